@@ -14,6 +14,8 @@ async fn each_answer_is_the_same_in_every_way_it_is_asked_for() {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         family: Family::BesideItself,
         peer: None,
+        arbiters: Vec::new(),
+        disputed: false,
         seed: 1,
         rounds: SEEDS,
         patience: PATIENCE,

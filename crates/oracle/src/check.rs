@@ -6,6 +6,7 @@ use mysql_async::Value;
 
 use crate::client::{Client, Outcome};
 use crate::compare::{Given, difference, fault};
+use crate::server::Server;
 use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +39,11 @@ pub(crate) struct Case {
 }
 
 impl Case {
+    pub(crate) fn mentions(&self, word: &str) -> bool {
+        let mut all = self.setup.iter().chain(&self.subject);
+        all.any(|tree| tree.sql(Style::Plain).contains(word))
+    }
+
     pub(crate) fn is_query(&self) -> bool {
         let text = self.subject[0].sql(Style::Plain);
         ["SELECT", "WITH", "("].iter().any(|word| text.starts_with(word))
@@ -52,6 +58,15 @@ pub(crate) struct Difference {
     pub(crate) seen: Vec<(String, Outcome)>,
 }
 
+impl Difference {
+    /// Whether Ilmenite's outcome is wrong whatever another one is.
+    pub(crate) fn is_fault(&self) -> bool {
+        self.seen
+            .iter()
+            .any(|(sql, outcome)| sql != OTHER && fault(outcome).is_some())
+    }
+}
+
 /// The connections to the servers.
 pub(crate) struct Stand {
     pub(crate) ours: Client,
@@ -59,15 +74,41 @@ pub(crate) struct Stand {
     pub(crate) peers: Vec<Client>,
     /// How many checks there were of statements that end in an error, by its number: they say little.
     pub(crate) refused: BTreeMap<u16, usize>,
+    /// With which the peer ended the last case's statement.
+    pub(crate) peers_error: Option<u16>,
 }
 
 const NO_SUCH_KEY: u16 = 1176;
+/// Stands for the statement before it, as the peer was given it.
+const OTHER: &str = "-- the other server";
 /// Without views.
 const TABLES: &str = "SELECT table_name FROM information_schema.tables \
                       WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE'";
 pub(crate) const DATABASE: &str = "oracle";
 
 impl Stand {
+    pub(crate) fn new(ours: &Server, peers: &[Server]) -> Stand {
+        let client = |server: &Server| Client::new(server.place.clone());
+        Stand {
+            ours: client(ours),
+            peers: peers.iter().map(client).collect(),
+            refused: BTreeMap::new(),
+            peers_error: None,
+        }
+    }
+
+    /// What connections begin with from now on.
+    pub(crate) fn greet(&mut self, ours: &[String], peers: &[String]) {
+        let database = [
+            format!("CREATE DATABASE IF NOT EXISTS {DATABASE}"),
+            format!("USE {DATABASE}"),
+        ];
+        self.ours.greet([ours, &database].concat());
+        for peer in &mut self.peers {
+            peer.greet([peers, &database].concat());
+        }
+    }
+
     pub(crate) async fn fresh(&mut self, setup: &[Tree]) {
         let begin = [
             format!("DROP DATABASE IF EXISTS {DATABASE}"),
@@ -121,6 +162,10 @@ impl Stand {
         {
             *self.refused.entry(*code).or_default() += 1;
         }
+        self.peers_error = match look.seen.get(1) {
+            Some((sql, Outcome::Error { code, .. })) if sql == OTHER => Some(*code),
+            _ => None,
+        };
         kind.map(|kind| Difference {
             kind,
             seen: look.seen,
@@ -177,7 +222,7 @@ impl Look<'_> {
             Ok(outcome) => outcome,
             Err(kind) => return Some(kind),
         };
-        self.seen.push(("-- the other server".into(), theirs.clone()));
+        self.seen.push((OTHER.into(), theirs.clone()));
         if let Some(kind) = difference(&ours, &theirs, self.given) {
             return Some(kind);
         }
@@ -192,7 +237,7 @@ impl Look<'_> {
             let (ours, theirs) = (self.ours.run(&sql).await, peer.run(&sql).await);
             if let Some(kind) = fault(&ours).or_else(|| difference(&ours, &theirs, Given::ROWS)) {
                 self.seen.push((sql, ours));
-                self.seen.push(("-- the other server".into(), theirs));
+                self.seen.push((OTHER.into(), theirs));
                 return Some(format!("the table afterwards: {kind}"));
             }
         }

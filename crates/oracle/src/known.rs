@@ -5,7 +5,7 @@
 use regex::Regex;
 
 pub(crate) struct Known {
-    patterns: Vec<Regex>,
+    patterns: Vec<(Regex, &'static str)>,
 }
 
 impl Known {
@@ -16,15 +16,19 @@ impl Known {
             .filter(|line| !line.starts_with('#') && !line.trim().is_empty());
         let lines: Vec<&str> = lines.collect();
         let patterns = lines.chunks(3).map(|entry| match entry {
-            [pattern, _reason, _source] => Regex::new(pattern).map_err(|e| e.to_string()),
+            [pattern, reason, _source] => Ok((Regex::new(pattern).map_err(|e| e.to_string())?, *reason)),
             _ => Err(format!("known.txt: not three lines: {entry:?}")),
         });
         let patterns = patterns.collect::<Result<_, _>>()?;
         Ok(Known { patterns })
     }
 
-    pub(crate) fn has(&self, statement: &str) -> bool {
-        self.patterns.iter().any(|pattern| pattern.is_match(statement))
+    pub(crate) fn reason(&self, finding: &str) -> Option<&'static str> {
+        let known = self
+            .patterns
+            .iter()
+            .find(|(pattern, _)| pattern.is_match(finding));
+        known.map(|(_, reason)| *reason)
     }
 }
 

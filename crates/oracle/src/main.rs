@@ -20,6 +20,12 @@ struct Arguments {
     /// The program of the other server: a mysqld or a mariadbd. By default the one that is installed.
     #[arg(long)]
     peer: Option<PathBuf>,
+    /// A further mysqld or mariadbd, asked where the peer answers otherwise than Ilmenite. May be given several times.
+    #[arg(long = "arbiter")]
+    arbiters: Vec<PathBuf>,
+    /// Shows differences also where the other servers do not agree with each other, unless one answers as Ilmenite does.
+    #[arg(long)]
+    disputed: bool,
     /// Only this seed, with all its statements.
     #[arg(long)]
     replay: bool,
@@ -37,7 +43,7 @@ struct Arguments {
     server: Option<PathBuf>,
 }
 
-#[tokio::main]
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let beside = std::env::current_exe().map(|path| path.with_file_name("ilmenite"));
@@ -51,6 +57,8 @@ async fn main() -> ExitCode {
         server,
         family: arguments.family,
         peer: arguments.peer,
+        arbiters: arguments.arbiters,
+        disputed: arguments.disputed,
         seed: arguments.seed.unwrap_or_else(ilmenite_base::clock::wall_ms),
         rounds: if arguments.replay { 1 } else { u64::MAX },
         patience: Duration::from_secs_f64(arguments.minutes * 60.0),
@@ -64,7 +72,8 @@ async fn main() -> ExitCode {
             return Ok(found);
         }
         if arguments.pairs {
-            return ilmenite_oracle::pairs(&settings.server, settings.peer.as_deref()).await;
+            return ilmenite_oracle::pairs(&settings.server, settings.peer.as_deref(), &settings.arbiters)
+                .await;
         }
         ilmenite_oracle::run(settings).await
     };

@@ -1,6 +1,6 @@
 //! Every function and comparison over every pair of types, beside MySQL or MariaDB: what random statements seldom bring together.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::client::{Client, Outcome, Row};
 use crate::compare::{Given, difference, fault};
@@ -85,13 +85,21 @@ const COLUMNS: &[(&str, [&str; 6])] = &[
 ];
 
 /// What differs, a text for each function.
-pub async fn pairs(program: &Path, peer: Option<&Path>) -> Result<Vec<String>, String> {
+pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) -> Result<Vec<String>, String> {
+    let mut others = Vec::new();
+    for arbiter in arbiters {
+        others.push(Server::peer(Some(arbiter)).await?);
+    }
     let (other, dialect) = Server::peer(peer).await?;
     let ilmenite = Server::ilmenite(program).await?;
     let mut stand = Pairs {
         ours: Client::new(ilmenite.place.clone()),
         peer: Client::new(other.place.clone()),
         known: Known::new()?,
+        arbiters: others
+            .iter()
+            .map(|(server, dialect)| (Client::new(server.place.clone()), *dialect))
+            .collect(),
         // To MariaDB, JSON is text.
         columns: COLUMNS.len() - usize::from(dialect == Dialect::MariaDb),
     };
@@ -111,6 +119,8 @@ pub async fn pairs(program: &Path, peer: Option<&Path>) -> Result<Vec<String>, S
 struct Pairs {
     ours: Client,
     peer: Client,
+    /// A difference counts where all of them that know the function answer as the peer does.
+    arbiters: Vec<(Client, Dialect)>,
     known: Known,
     columns: usize,
 }
@@ -129,7 +139,8 @@ impl Pairs {
             let values: Vec<&str> = values.map(|value| value.copied().unwrap_or("NULL")).collect();
             statements.push(format!("INSERT INTO t VALUES ({row}, {})", values.join(", ")));
         }
-        for client in [&mut self.ours, &mut self.peer] {
+        let arbiters = self.arbiters.iter_mut().map(|(client, _)| client);
+        for client in arbiters.chain([&mut self.ours, &mut self.peer]) {
             client.greet(vec![
                 "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci".into(),
                 "SET time_zone = '+00:00'".into(),
@@ -176,20 +187,42 @@ impl Pairs {
         };
         let kind = fault(&ours).or_else(|| difference(&ours, &theirs, given))?;
         let types = format!("{}, {}", COLUMNS[one].0, COLUMNS[other].0);
+        if fault(&ours).is_some() {
+            return Some(format!("   {types}: {kind}"));
+        }
+        let mut opinions = Vec::new();
+        for (arbiter, dialect) in &mut self.arbiters {
+            if *dialect != Dialect::MariaDb || !(call.contains("JSON") || call.contains("MEMBER")) {
+                opinions.push(arbiter.run(&sql).await);
+            }
+        }
         // As the reducer writes it, so that what is known is known here.
         let case = |values: &str, ours: &str, theirs: &str| {
             format!(
-                "{kind}\nCREATE TABLE t (a {types}); {values}, ); SELECT {call}\n--   {ours}\n-- the other server\n--   {theirs}\n"
+                "Peer: {kind}\nCREATE TABLE t (a {types}); {values}, ); SELECT {call}\n--   {ours}\n-- the other server\n--   {theirs}\n"
             )
         };
         let (Outcome::Rows(ours), Outcome::Rows(theirs)) = (&ours, &theirs) else {
-            let is_known = self.known.has(&case("", "", ""));
+            let is_disputed = opinions
+                .iter()
+                .any(|opinion| difference(opinion, &theirs, given).is_some());
+            let is_known = is_disputed || self.known.reason(&case("", "", "")).is_some();
             return (!is_known).then(|| format!("   {types}: {kind}"));
         };
         let cell = |row: &Row, at: usize| row[at].clone().unwrap_or_else(|| "NULL".to_owned());
-        let unknown = ours.iter().zip(theirs).find(|(ours, theirs)| {
+        let is_agreed = |at: &usize| {
+            opinions.iter().all(|opinion| matches!(opinion, Outcome::Rows(rows) if rows.get(*at).is_some_and(|row| row[2] == theirs[*at][2])))
+        };
+        let mut agreed = (0..ours.len().min(theirs.len()))
+            .filter(is_agreed)
+            .map(|at| (&ours[at], &theirs[at]));
+        let unknown = agreed.find(|(ours, theirs)| {
             let values = format!("{}), {}", cell(ours, 0), cell(ours, 1));
-            ours != theirs && !self.known.has(&case(&values, &cell(ours, 2), &cell(theirs, 2)))
+            ours != theirs
+                && self
+                    .known
+                    .reason(&case(&values, &cell(ours, 2), &cell(theirs, 2)))
+                    .is_none()
         });
         unknown.map(|(ours, theirs)| {
             let (a, b) = (cell(ours, 0), cell(ours, 1));

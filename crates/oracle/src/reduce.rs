@@ -8,14 +8,14 @@ const SLOW: usize = 500;
 
 pub(crate) struct Reducer<'a> {
     stand: &'a mut Stand,
-    case: Case,
-    found: Difference,
+    pub(crate) case: Case,
+    pub(crate) found: Difference,
     left: usize,
 }
 
 impl<'a> Reducer<'a> {
-    /// `None`: it does not show again, on tables made anew.
-    pub(crate) async fn run(stand: &'a mut Stand, case: Case) -> Option<(Case, Difference)> {
+    /// `None`: it does not show again, on tables made anew. A query is cut down at once, since that is quick.
+    pub(crate) async fn begin(stand: &'a mut Stand, case: Case) -> Option<Reducer<'a>> {
         let found = stand.judge(&case).await?;
         let mut reducer = Reducer {
             stand,
@@ -23,24 +23,33 @@ impl<'a> Reducer<'a> {
             found,
             left: QUICK,
         };
-        let reads_only = match reducer.case.way {
-            Way::Checked | Way::Altered => false,
-            Way::Peer => reducer.case.is_query(),
-            _ => true,
-        };
-        if reads_only {
+        if reducer.reads_only() {
             reducer.subject(false).await;
         }
-        reducer.left = SLOW;
+        Some(reducer)
+    }
+
+    fn reads_only(&self) -> bool {
+        match self.case.way {
+            Way::Checked | Way::Altered => false,
+            Way::Peer => self.case.is_query(),
+            _ => true,
+        }
+    }
+
+    /// Cuts tables and rows down as well.
+    pub(crate) async fn finish(mut self) -> (Case, Difference) {
+        self.left = SLOW;
         // What one pass takes away lets the next take more: a column goes once no key has it.
         loop {
-            let before = reducer.size();
-            reducer.statements().await;
-            reducer.parts_of_setup().await;
-            reducer.columns().await;
-            reducer.subject(true).await;
-            if reducer.size() == before || reducer.left == 0 {
-                return Some((reducer.case, reducer.found));
+            let before = self.size();
+            self.statements().await;
+            self.parts_of_setup().await;
+            self.columns().await;
+            self.stand.fresh(&self.case.setup).await;
+            self.subject(!self.reads_only()).await;
+            if self.size() == before || self.left == 0 {
+                return (self.case, self.found);
             }
         }
     }
@@ -73,7 +82,9 @@ impl<'a> Reducer<'a> {
     async fn subject(&mut self, anew: bool) {
         for at in 0..self.case.subject.len() {
             let mut next = 0;
-            while let Some(tree) = self.case.subject[at].smaller(next) {
+            while self.left > 0
+                && let Some(tree) = self.case.subject[at].smaller(next)
+            {
                 let mut case = self.case.clone();
                 case.subject[at] = tree;
                 if !self.try_case(case, anew).await {
@@ -113,7 +124,9 @@ impl<'a> Reducer<'a> {
     async fn parts_of_setup(&mut self) {
         for at in 0..self.case.setup.len() {
             let mut next = 0;
-            while let Some(tree) = self.case.setup[at].smaller(next) {
+            while self.left > 0
+                && let Some(tree) = self.case.setup[at].smaller(next)
+            {
                 let mut case = self.case.clone();
                 case.setup[at] = tree;
                 if !self.try_case(case, true).await {

@@ -16,6 +16,8 @@ pub(crate) struct Round {
     dialect: Dialect,
     /// One table with all types, and functions of its columns.
     is_matrix: bool,
+    /// Of all connections.
+    settings: Vec<String>,
     setup: Vec<Tree>,
     /// Steps still to come.
     tables_left: usize,
@@ -32,6 +34,7 @@ impl Round {
         let tables_left = if is_matrix { 1 } else { maker.chance.between(1, 3) };
         let views_left = usize::from(!is_matrix && maker.chance.percent(30));
         Round {
+            settings: settings(&mut maker),
             maker,
             is_matrix,
             dialect,
@@ -43,38 +46,27 @@ impl Round {
         }
     }
 
-    /// What the connections of a round begin with.
-    pub(crate) fn greeting(&mut self) -> (Vec<String>, Vec<String>) {
-        let collation = *self
-            .maker
-            .chance
-            .pick(&["utf8mb4_bin", "utf8mb4_general_ci", "utf8mb4_unicode_ci"]);
-        let mode = match self.maker.chance.percent(70) {
-            true => "STRICT_TRANS_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO",
-            false => "",
-        };
-        let variables = self.maker.set_variables();
-        let statements = |mode: &str| {
-            vec![
-                format!("SET NAMES utf8mb4 COLLATE {collation}"),
-                variables.clone(),
-                "SET time_zone = '+00:00'".to_owned(),
-                format!("SET sql_mode = '{mode}'"),
-            ]
-        };
-        let peers = match self.dialect {
+    /// What the round's connections to a server of that kind begin with.
+    pub(crate) fn greeting(&self, to: Dialect) -> Vec<String> {
+        let mut statements = self.settings.clone();
+        match to {
             // MySQL rounds fractions of seconds; MariaDB does when asked.
-            Dialect::MariaDb => format!("{mode},TIME_ROUND_FRACTIONAL"),
-            Dialect::MySql | Dialect::Ilmenite => mode.to_owned(),
-        };
-        // What CONVERT … USING gives.
-        let collation = match self.dialect {
-            Dialect::MariaDb => "utf8mb4_general_ci",
-            Dialect::MySql | Dialect::Ilmenite => "utf8mb4_0900_ai_ci",
-        };
-        let mut ours = statements(mode);
-        ours.push(format!("SET default_collation_for_utf8mb4 = {collation}"));
-        (ours, statements(&peers))
+            Dialect::MariaDb => {
+                statements.push("SET sql_mode = CONCAT(@@sql_mode, ',TIME_ROUND_FRACTIONAL')".into())
+            }
+            Dialect::MySql => {}
+            Dialect::Ilmenite => {
+                // What CONVERT … USING gives.
+                let collation = match self.dialect {
+                    Dialect::MariaDb => "utf8mb4_general_ci",
+                    Dialect::MySql | Dialect::Ilmenite => "utf8mb4_0900_ai_ci",
+                };
+                statements.push(format!(
+                    "SET default_collation_for_utf8mb4 = {collation}, ilmenite_ddl_undo_hours = 0"
+                ));
+            }
+        }
+        statements
     }
 
     /// The next statement to check.
@@ -185,6 +177,21 @@ impl Round {
     pub(crate) async fn again(&mut self, stand: &mut Stand) {
         stand.fresh(&self.setup).await;
     }
+}
+
+fn settings(maker: &mut Maker) -> Vec<String> {
+    let collation = *maker
+        .chance
+        .pick(&["utf8mb4_bin", "utf8mb4_general_ci", "utf8mb4_unicode_ci"]);
+    let mode = match maker.chance.percent(70) {
+        true => "STRICT_TRANS_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO",
+        false => "",
+    };
+    vec![
+        format!("SET NAMES utf8mb4 COLLATE {collation}"),
+        maker.set_variables(),
+        format!("SET time_zone = '+00:00', sql_mode = '{mode}'"),
+    ]
 }
 
 /// A script for the `mysql` client, with what was seen.

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use crate::arbiter::{self, Arbiter, Opinion};
 use crate::check::{Case, Difference, Stand};
-use crate::client::Client;
 use crate::known::Known;
 use crate::make::Dialect;
 use crate::reduce::Reducer;
 use crate::round::{Round, script};
-use crate::server::Server;
+use crate::server::{Server, processor_time};
 use crate::tree::Style;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -30,6 +30,10 @@ pub struct Settings {
     pub family: Family,
     /// The other server, for `BesideMysql`; by default the one that is installed.
     pub peer: Option<PathBuf>,
+    /// Further servers, which are asked where the peer answers otherwise than Ilmenite.
+    pub arbiters: Vec<PathBuf>,
+    /// Differences count also where the other servers do not agree with each other, unless one answers as Ilmenite does.
+    pub disputed: bool,
     /// The first seed.
     pub seed: u64,
     /// Seeds, at most.
@@ -55,6 +59,9 @@ struct Findings {
     settings: Settings,
     dialect: Dialect,
     known: Known,
+    arbiters: Vec<Arbiter>,
+    /// How many differences have which explanation.
+    explained: BTreeMap<String, usize>,
     /// By their shape: what the smallest statements say without names and literals.
     shapes: BTreeMap<String, usize>,
     /// Of this seed, by their kind.
@@ -69,7 +76,7 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
     let began = Instant::now();
     let mut ilmenite = Server::ilmenite(&settings.server).await?;
     // They run as long as they are held.
-    let (servers, dialect) = match settings.family {
+    let (mut servers, dialect) = match settings.family {
         Family::BesideItself => (Vec::new(), Dialect::Ilmenite),
         Family::BesideMysql => {
             let (server, dialect) = Server::peer(settings.peer.as_deref()).await?;
@@ -78,14 +85,18 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
         Family::BesideNodes => (Server::cluster(&settings.server, NODES).await?, Dialect::MySql),
     };
     let store = usize::from(settings.family == Family::BesideNodes);
-    let peers = servers[store..].iter();
-    let mut stand = Stand {
-        ours: Client::new(ilmenite.place.clone()),
-        peers: peers.map(|server| Client::new(server.place.clone())).collect(),
-        refused: BTreeMap::new(),
-    };
+    let mut stand = Stand::new(&ilmenite, &servers[store..]);
+    let mut arbiters = Vec::new();
+    for program in &settings.arbiters {
+        let (server, dialect) = Server::peer(Some(program)).await?;
+        let stand = Stand::new(&ilmenite, std::slice::from_ref(&server));
+        arbiters.push(Arbiter { stand, dialect });
+        servers.push(server);
+    }
     let mut findings = Findings {
         known: Known::new()?,
+        arbiters,
+        explained: BTreeMap::new(),
         shapes: BTreeMap::new(),
         kinds: BTreeMap::new(),
         scripts: Vec::new(),
@@ -106,14 +117,24 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
             stand.ours.move_to(ilmenite.place.clone());
         }
     }
+    for server in servers.iter_mut().chain([&mut ilmenite]) {
+        server.kill().await?;
+    }
     println!(
-        "{rounds} seeds from {}, {} checks in {:.0?}, some of errors {:?}: {} differences, {} shapes",
+        "{rounds} seeds from {}, {} checks in {:.0?} ({:.0?} of processor time), some of errors {:?}",
         settings.seed,
         findings.statements,
         began.elapsed(),
-        stand.refused,
+        processor_time().unwrap_or_default(),
+        stand.refused
+    );
+    for (explanation, times) in &findings.explained {
+        println!("{times:6} {explanation}");
+    }
+    println!(
+        "{:6} unexplained, of {} shapes",
         findings.differences,
-        findings.shapes.len(),
+        findings.shapes.len()
     );
     Ok(findings.scripts)
 }
@@ -122,19 +143,15 @@ impl Findings {
     async fn round(&mut self, stand: &mut Stand, ilmenite: &mut Server, seed: u64) -> Result<(), String> {
         self.kinds.clear();
         let mut round = Round::new(seed, self.dialect, &self.settings.without);
-        let (greeting, peers_greeting) = round.greeting();
-        let in_database = |statements: &[String]| {
-            let mut all = statements.to_vec();
-            all.push(format!(
-                "CREATE DATABASE IF NOT EXISTS {}",
-                crate::check::DATABASE
-            ));
-            all.push(format!("USE {}", crate::check::DATABASE));
-            all
+        let greeting = round.greeting(Dialect::Ilmenite);
+        let peer = match self.settings.family {
+            Family::BesideMysql => self.dialect,
+            _ => Dialect::Ilmenite,
         };
-        stand.ours.greet(in_database(&greeting));
-        for peer in &mut stand.peers {
-            peer.greet(in_database(&peers_greeting));
+        stand.greet(&greeting, &round.greeting(peer));
+        for arbiter in &mut self.arbiters {
+            arbiter.stand.ours.move_to(ilmenite.place.clone());
+            arbiter.stand.greet(&greeting, &round.greeting(arbiter.dialect));
         }
         stand.fresh(&[]).await;
         while let Some(case) = round.next() {
@@ -179,7 +196,21 @@ impl Findings {
         Ok(())
     }
 
-    /// Whether it is not known.
+    /// Whether the arbiters explain it. That they have answers of their own counts for the smallest statements only: in larger ones
+    /// the reason for that may be another.
+    async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
+        let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
+            Opinion::AsIlmenite => "An arbiter answers as Ilmenite does.",
+            Opinion::Third if is_smallest && !self.settings.disputed => {
+                "Disputed: the other servers do not agree with each other."
+            }
+            _ => return false,
+        };
+        *self.explained.entry(explanation.to_owned()).or_default() += 1;
+        true
+    }
+
+    /// Whether it has no explanation.
     async fn found(
         &mut self,
         stand: &mut Stand,
@@ -189,16 +220,33 @@ impl Findings {
         first: Difference,
     ) -> bool {
         let began = Instant::now();
-        let smallest = match stand.ours.answers().await {
-            true => Reducer::run(stand, case.clone()).await,
-            false => None,
-        };
+        let mut smallest = None;
+        if stand.ours.answers().await {
+            if self.is_settled(&case, &first, false).await {
+                return false;
+            }
+            if let Some(reducer) = Reducer::begin(stand, case.clone()).await {
+                if self.is_settled(&reducer.case, &reducer.found, false).await {
+                    return false;
+                }
+                let (case, found) = reducer.finish().await;
+                if self.is_settled(&case, &found, true).await {
+                    return false;
+                }
+                smallest = Some((case, found));
+            }
+        }
         // Otherwise it needs what came before on this connection, or another moment.
         let (case, found) = smallest.unwrap_or((case, first));
         let subject = case.subject.iter().map(|tree| tree.sql(Style::Plain) + "; ");
         let shape = format!("{}: {}", found.kind, shape(&subject.collect::<String>()));
         let script = script(greeting, &case, &found);
-        if self.known.has(&format!("{}\n{script}", found.kind)) {
+        if !found.is_fault()
+            && let Some(reason) = self
+                .known
+                .reason(&format!("{:?}: {}\n{script}", case.way, found.kind))
+        {
+            *self.explained.entry(reason.to_owned()).or_default() += 1;
             return false;
         }
         let times = self.shapes.entry(shape).or_default();

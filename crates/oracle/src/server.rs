@@ -150,6 +150,11 @@ impl Server {
             "--skip-log-bin",
             "--loose-mysqlx=OFF",
             "--innodb-flush-log-at-trx-commit=0",
+            "--innodb-file-per-table=OFF",
+            "--innodb-doublewrite=OFF",
+            "--performance-schema=OFF",
+            "--loose-innodb-log-writer-threads=OFF",
+            "--innodb-stats-persistent=OFF",
         ];
         arguments.extend(quick.map(str::to_owned));
         let process = spawn(program, &arguments, &dir.path().join("log"))?;
@@ -199,10 +204,24 @@ impl Server {
         }
     }
 
+    /// kill -9. Its processor time counts as this process's children's from now on.
+    pub(crate) async fn kill(&mut self) -> Result<(), String> {
+        self.process.kill().await.map_err(|e| e.to_string())
+    }
+
     /// kill -9, and another start on the same data.
     pub(crate) async fn restart(&mut self) -> Result<(), String> {
-        self.process.kill().await.map_err(|e| e.to_string())?;
+        self.kill().await?;
         self.process = spawn(&self.program, &self.arguments, &self.dir.path().join("log"))?;
         self.listens().await
     }
+}
+
+/// Of this process and of the servers that have ended; `None` where there is no `/proc`.
+pub(crate) fn processor_time() -> Option<Duration> {
+    const TICK: Duration = Duration::from_millis(10);
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // Fields 14 to 17 of proc_pid_stat(5); the name, which may have blanks, is the second.
+    let ticks = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    ticks.map(|ticks| Some(TICK * ticks.parse::<u32>().ok()?)).sum()
 }

@@ -1,0 +1,64 @@
+//! A second opinion on a difference. MySQL and MariaDB have faults too, and ways that no document promises: they show in that the two,
+//! or two versions of one, do not agree with each other. Asking is exact where a pattern in a list of known differences is not.
+
+use crate::check::{Case, Difference, Stand};
+use crate::client::Outcome;
+use crate::compare::difference;
+use crate::make::Dialect;
+
+/// Errors of a server that lacks a construct, or the table or view that was to be made with one.
+const NOT_UNDERSTOOD: &[u16] = &[1054, 1064, 1146, 1221, 1235, 1305, 1582, 1630];
+
+/// Another server beside Ilmenite, which is given a case's tables only when it is asked.
+pub(crate) struct Arbiter {
+    pub(crate) stand: Stand,
+    pub(crate) dialect: Dialect,
+}
+
+/// The later, the more it speaks for Ilmenite's answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Opinion {
+    /// It does not understand the case.
+    None,
+    /// It answers as the peer does.
+    AsPeer,
+    /// It has an answer of its own: there is none that applications can rely on.
+    Third,
+    AsIlmenite,
+}
+
+impl Arbiter {
+    async fn opinion(&mut self, case: &Case, found: &Difference) -> Opinion {
+        let own = self.stand.judge(case).await;
+        let refusal = self.stand.peers_error;
+        if refusal.is_some_and(|code| NOT_UNDERSTOOD.contains(&code)) {
+            return Opinion::None;
+        }
+        let is_refused_here = matches!(found.seen.first(), Some((_, Outcome::Error { .. })));
+        if own.is_none() && refusal.is_some() == is_refused_here {
+            return Opinion::AsIlmenite;
+        }
+        // To MariaDB, JSON is text.
+        if self.dialect == Dialect::MariaDb && case.mentions("JSON") {
+            return Opinion::None;
+        }
+        match (own.as_ref().and_then(|own| own.seen.last()), found.seen.last()) {
+            (Some((_, own)), Some((_, peers))) if difference(own, peers, case.given).is_none() => {
+                Opinion::AsPeer
+            }
+            _ => Opinion::Third,
+        }
+    }
+}
+
+/// The most that any of them says for Ilmenite. Nothing speaks for a fault that needs no peer to be seen.
+pub(crate) async fn ask(arbiters: &mut [Arbiter], case: &Case, found: &Difference) -> Opinion {
+    let mut best = Opinion::None;
+    for arbiter in arbiters {
+        if best == Opinion::AsIlmenite || found.is_fault() {
+            break;
+        }
+        best = best.max(arbiter.opinion(case, found).await);
+    }
+    best
+}
