@@ -25,6 +25,7 @@ use crate::meta;
 use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
+use crate::registry;
 use crate::staged::{Staged, View};
 
 const DEFAULT_NAME: &str = "default";
@@ -319,6 +320,7 @@ impl Keyspaces {
         self.meta
             .insert(registered_key(&name), [])
             .map_err(|e| self.map_error(e))?;
+        registry::sweep(&self.path);
         METRICS.keyspaces_created.inc();
         let prefix = Bytes::copy_from_slice(prefix);
         let keyspace = VersionedKeyspace::new(prefix.clone(), inner, Garbage::none(), &self.range_cache);
@@ -352,6 +354,7 @@ impl Keyspaces {
             self.map.write().insert(keyspace.prefix.clone(), keyspace.clone());
             return Err(self.map_error(e));
         }
+        registry::sweep(&self.path);
         METRICS.keyspaces_dropped.inc();
         self.any_dropped.store(true, Ordering::Relaxed);
         Ok(())

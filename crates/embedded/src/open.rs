@@ -19,6 +19,7 @@ use crate::maintenance;
 use crate::meta;
 use crate::options::EmbeddedOptions;
 use crate::oracle::{Clock, Oracle, PersistBound};
+use crate::registry;
 use crate::shutdown::Shutdown;
 use crate::space::{self, Purpose};
 use crate::staged;
@@ -92,6 +93,7 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
     let turns = Turns::new();
     let filters = compaction::filter_factory(&turns);
     let db = watermark::guarded(path, || {
+        registry::compact(path)?;
         fjall::Database::builder(path)
             .worker_threads(compaction::THREADS)
             .cache_size(options.cache_bytes - range_cache_bytes)

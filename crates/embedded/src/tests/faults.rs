@@ -436,3 +436,39 @@ async fn a_directory_of_a_newer_format_is_refused_with_the_program_to_use() {
         assert!(text.ends_with("use ilmenite 9.8.7 or newer"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn keyspaces_that_come_and_go_leave_little_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut s = open(&dir);
+    let tables = crate::registry::folder(&s.core.path).join("tables");
+    let sizes = || -> Vec<u64> {
+        std::fs::read_dir(&tables)
+            .unwrap()
+            .map(|file| file.unwrap().metadata().unwrap().len())
+            .collect()
+    };
+    let kept = ["pB1", "pC1", "pD1"];
+    for round in 0..kept.len() {
+        write(&s, &[(kept[round], Some("1"))]).await;
+        for _ in 0..70 {
+            write(&s, &[("pA1", Some("1"))]).await;
+            s.delete_range(KeyRange::prefix(b"pA")).await.unwrap();
+        }
+        let running = sizes();
+        assert!(running.len() < 8, "{running:?}");
+        s.close().await.unwrap();
+        drop(s);
+        s = open(&dir);
+        assert!(
+            sizes().iter().sum::<u64>() * 10 < running.iter().sum(),
+            "{:?} of {running:?}",
+            sizes()
+        );
+        let now = s.timestamp().await.unwrap();
+        for key in &kept[..=round] {
+            assert!(s.get(key.as_bytes(), now).await.unwrap().is_some());
+        }
+        assert!(s.get(b"pA1", now).await.unwrap().is_none());
+    }
+}
