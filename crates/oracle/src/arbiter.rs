@@ -9,6 +9,10 @@ use crate::make::Dialect;
 /// Errors of a server that lacks a construct, or the table or view that was to be made with one.
 const NOT_UNDERSTOOD: &[u16] = &[1054, 1064, 1146, 1221, 1235, 1305, 1582, 1630];
 
+/// Arbiters read no index and rewrite no query: many faults of theirs lie there.
+pub(crate) const PLAIN_PLANS: &str =
+    "SET optimizer_switch = 'derived_merge=off,semijoin=off,materialization=off'";
+
 /// Another server beside Ilmenite, which is given a case's tables only when it is asked.
 pub(crate) struct Arbiter {
     pub(crate) stand: Stand,

@@ -6,6 +6,7 @@ use mysql_async::Value;
 
 use crate::client::{Client, Outcome};
 use crate::compare::{Given, difference, fault};
+use crate::make::DEFAULT_SETTINGS;
 use crate::server::Server;
 use crate::tree::{Style, Tree};
 
@@ -13,7 +14,7 @@ use crate::tree::{Style, Tree};
 pub(crate) enum Way {
     /// One statement, here and on another server; after a change, all tables.
     Peer,
-    /// A query by other indexes, without any, in other orders of its tables, and in columns.
+    /// A query by other indexes, without any, in other orders of its tables, and under each of the settings that follow it.
     Paths,
     /// A query as text and as a prepared statement with its literals as parameters.
     Prepared,
@@ -76,9 +77,15 @@ pub(crate) struct Stand {
     pub(crate) refused: BTreeMap<u16, usize>,
     /// With which the peer ended the last case's statement.
     pub(crate) peers_error: Option<u16>,
+    /// How the peers are given a case's statement.
+    pub(crate) style: Style,
+    database: String,
+    /// The CREATE statements of what is in it; `None`: not known.
+    made: Option<Vec<String>>,
 }
 
 const NO_SUCH_KEY: u16 = 1176;
+const OUT_OF_QUOTA: u16 = 8175;
 /// Stands for the statement before it, as the peer was given it.
 const OTHER: &str = "-- the other server";
 /// Without views.
@@ -87,21 +94,25 @@ const TABLES: &str = "SELECT table_name FROM information_schema.tables \
 pub(crate) const DATABASE: &str = "oracle";
 
 impl Stand {
-    pub(crate) fn new(ours: &Server, peers: &[Server]) -> Stand {
+    pub(crate) fn new(ours: &Server, peers: &[Server], database: &str) -> Stand {
         let client = |server: &Server| Client::new(server.place.clone());
         Stand {
             ours: client(ours),
             peers: peers.iter().map(client).collect(),
             refused: BTreeMap::new(),
             peers_error: None,
+            database: database.to_owned(),
+            made: None,
+            style: Style::Plain,
         }
     }
 
     /// What connections begin with from now on.
     pub(crate) fn greet(&mut self, ours: &[String], peers: &[String]) {
+        let name = &self.database;
         let database = [
-            format!("CREATE DATABASE IF NOT EXISTS {DATABASE}"),
-            format!("USE {DATABASE}"),
+            format!("CREATE DATABASE IF NOT EXISTS {name}"),
+            format!("USE {name}"),
         ];
         self.ours.greet([ours, &database].concat());
         for peer in &mut self.peers {
@@ -109,21 +120,43 @@ impl Stand {
         }
     }
 
+    /// Has the tables as `setup` leaves them. Those that are there are emptied rather than made anew, which takes the others long.
     pub(crate) async fn fresh(&mut self, setup: &[Tree]) {
-        let begin = [
-            format!("DROP DATABASE IF EXISTS {DATABASE}"),
-            format!("CREATE DATABASE {DATABASE} CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"),
-            format!("USE {DATABASE}"),
-        ];
-        let statements = setup.iter().map(|tree| tree.sql(Style::Plain));
+        let mut statements: Vec<String> = setup.iter().map(|tree| tree.sql(Style::Plain)).collect();
+        let (wanted, others): (Vec<String>, Vec<String>) = statements
+            .iter()
+            .cloned()
+            .partition(|sql| sql.starts_with("CREATE"));
+        let name = &self.database;
+        let mut begin = Vec::new();
+        match self.made.take() {
+            Some(made) => {
+                for sql in made.iter().rev() {
+                    let words: Vec<&str> = sql.splitn(4, ' ').collect();
+                    let (kind, name) = (words[1], words[2]);
+                    if made != wanted && (kind == "VIEW" || !wanted.contains(sql)) {
+                        begin.push(format!("DROP {kind} IF EXISTS {name}"));
+                        continue;
+                    }
+                    statements.retain(|other| other != sql);
+                    begin.extend((kind == "TABLE").then(|| format!("DELETE FROM {name}")));
+                }
+            }
+            None => begin.extend([
+                format!("DROP DATABASE IF EXISTS {name}"),
+                format!("CREATE DATABASE {name} CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"),
+                format!("USE {name}"),
+            ]),
+        }
+        self.made = others.iter().all(|sql| changes_rows(sql)).then_some(wanted);
         for sql in begin.into_iter().chain(statements) {
             match self.peers.first_mut() {
-                Some(peer) => drop(on_both(&mut self.ours, peer, &sql).await),
+                Some(peer) => drop(on_both(&mut self.ours, peer, &sql, &sql).await),
                 None => drop(self.ours.run(&sql).await),
             }
         }
         for peer in self.peers.iter_mut().skip(1) {
-            peer.run(&format!("USE {DATABASE}")).await;
+            peer.run(&format!("USE {name}")).await;
         }
     }
 
@@ -137,6 +170,11 @@ impl Stand {
     pub(crate) async fn differs(&mut self, case: &Case) -> Option<Difference> {
         let subject = &case.subject;
         let texts: Vec<String> = subject.iter().map(|tree| tree.sql(Style::Plain)).collect();
+        match &mut self.made {
+            Some(made) if texts[0].starts_with("CREATE") => made.push(texts[0].clone()),
+            made if case.way == Way::Altered => *made = None,
+            _ => {}
+        }
         let next = 1.min(self.peers.len());
         self.peers.rotate_left(next);
         let mut look = Look {
@@ -146,10 +184,10 @@ impl Stand {
         };
         let kind = match case.way {
             Way::Peer => match self.peers.first_mut() {
-                Some(peer) => look.beside(peer, &texts[0]).await,
+                Some(peer) => look.beside(peer, &texts[0], &subject[0].sql(self.style)).await,
                 None => None,
             },
-            Way::Paths => look.paths(&subject[0]).await,
+            Way::Paths => look.paths(&subject[0], &texts[1..]).await,
             Way::Prepared => look.prepared(&subject[0]).await,
             Way::Partition => look.partition(&texts).await,
             Way::Counted => look.counted(&texts).await,
@@ -173,15 +211,20 @@ impl Stand {
     }
 }
 
+fn changes_rows(sql: &str) -> bool {
+    ["INSERT", "REPLACE", "UPDATE", "DELETE"]
+        .iter()
+        .any(|word| sql.starts_with(word))
+}
+
 /// A statement on both servers. Where an error ends it on one of them only, neither keeps what it did.
-async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str) -> (Outcome, Outcome) {
-    let words = ["INSERT", "REPLACE", "UPDATE", "DELETE"];
-    if !words.iter().any(|word| sql.starts_with(word)) {
-        return (ours.run(sql).await, peer.run(sql).await);
+async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) -> (Outcome, Outcome) {
+    if !changes_rows(sql) {
+        return (ours.run(sql).await, peer.run(theirs).await);
     }
     ours.run("BEGIN").await;
     peer.run("BEGIN").await;
-    let outcomes = (ours.run(sql).await, peer.run(sql).await);
+    let outcomes = (ours.run(sql).await, peer.run(theirs).await);
     let fails = |outcome: &Outcome| matches!(outcome, Outcome::Error { .. });
     let end = match fails(&outcomes.0) == fails(&outcomes.1) {
         true => "COMMIT",
@@ -216,8 +259,8 @@ impl Look<'_> {
         }
     }
 
-    async fn beside(&mut self, peer: &mut Client, sql: &str) -> Option<String> {
-        let (ours, theirs) = on_both(self.ours, peer, sql).await;
+    async fn beside(&mut self, peer: &mut Client, sql: &str, theirs: &str) -> Option<String> {
+        let (ours, theirs) = on_both(self.ours, peer, sql, theirs).await;
         let ours = match self.saw(sql.to_owned(), ours) {
             Ok(outcome) => outcome,
             Err(kind) => return Some(kind),
@@ -244,7 +287,7 @@ impl Look<'_> {
         None
     }
 
-    async fn paths(&mut self, query: &Tree) -> Option<String> {
+    async fn paths(&mut self, query: &Tree, settings: &[String]) -> Option<String> {
         let plain = match self.ask(query.sql(Style::Plain)).await {
             Ok(outcome) => outcome,
             Err(kind) => return Some(kind),
@@ -275,21 +318,25 @@ impl Look<'_> {
                 }
             }
         }
-        self.in_columns(query, &plain).await
-    }
-
-    /// All that can runs in columns, however few rows there are.
-    async fn in_columns(&mut self, query: &Tree, plain: &Outcome) -> Option<String> {
-        self.seen.truncate(1);
-        let set = "SET SESSION ilmenite_vectorized_min_rows =";
-        self.seen
-            .push((format!("{set} 0"), self.ours.run(&format!("{set} 0")).await));
-        let answer = self.ask(query.sql(Style::Plain)).await;
-        self.ours.run(&format!("{set} DEFAULT")).await;
-        match answer {
-            Err(kind) => Some(kind),
-            Ok(outcome) => difference(plain, &outcome, self.given).map(|kind| format!("in columns: {kind}")),
+        for settings in settings {
+            self.seen.truncate(1);
+            if let Ok(Outcome::Error { code, .. }) = self.ask(settings.clone()).await {
+                return Some(format!("the settings are refused with {code}"));
+            }
+            let answer = self.ask(query.sql(Style::Plain)).await;
+            self.ours.run(DEFAULT_SETTINGS).await;
+            let kind = match answer {
+                Err(kind) => Some(kind),
+                Ok(Outcome::Error {
+                    code: OUT_OF_QUOTA, ..
+                }) => None,
+                Ok(outcome) => difference(&plain, &outcome, self.given),
+            };
+            if kind.is_some() {
+                return kind;
+            }
         }
+        None
     }
 
     async fn prepared(&mut self, query: &Tree) -> Option<String> {

@@ -27,7 +27,7 @@ impl Given {
 
 /// Errors of values: whether one is met depends on which rows and conditions are looked at first.
 const OF_VALUES: &[u16] = &[
-    1210, 1242, 1292, 1365, 1411, 1525, 1690, 3140, 3141, 3143, 3146, 3147,
+    1139, 1210, 1242, 1292, 1365, 1411, 1525, 1690, 3064, 3140, 3141, 3143, 3144, 3146, 3147, 3156, 3685,
 ];
 /// An error without a number of its own: nobody has thought of it.
 const UNKNOWN: u16 = 1105;

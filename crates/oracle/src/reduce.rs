@@ -1,31 +1,33 @@
 //! Cuts a case down to the smallest statements that still show its difference.
 
+use std::time::{Duration, Instant};
+
 use crate::check::{Case, Difference, Stand, Way};
 
-/// Trials on the tables as they are, and trials that make them anew.
-const QUICK: usize = 600;
-const SLOW: usize = 500;
+/// For one case; what it is by then will do.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Reducer<'a> {
     stand: &'a mut Stand,
     pub(crate) case: Case,
     pub(crate) found: Difference,
-    left: usize,
+    began: Instant,
 }
 
 impl<'a> Reducer<'a> {
-    /// `None`: it does not show again, on tables made anew. A query is cut down at once, since that is quick.
+    /// `None`: it does not show again, on tables made anew. The statement itself is cut down at once, since that is quick.
     pub(crate) async fn begin(stand: &'a mut Stand, case: Case) -> Option<Reducer<'a>> {
         let found = stand.judge(&case).await?;
         let mut reducer = Reducer {
             stand,
             case,
             found,
-            left: QUICK,
+            began: Instant::now(),
         };
-        if reducer.reads_only() {
-            reducer.subject(false).await;
+        if !reducer.reads_only() {
+            reducer.statements().await;
         }
+        reducer.subject(!reducer.reads_only()).await;
         Some(reducer)
     }
 
@@ -39,19 +41,22 @@ impl<'a> Reducer<'a> {
 
     /// Cuts tables and rows down as well.
     pub(crate) async fn finish(mut self) -> (Case, Difference) {
-        self.left = SLOW;
         // What one pass takes away lets the next take more: a column goes once no key has it.
         loop {
             let before = self.size();
             self.statements().await;
-            self.parts_of_setup().await;
             self.columns().await;
+            self.parts_of_setup().await;
             self.stand.fresh(&self.case.setup).await;
             self.subject(!self.reads_only()).await;
-            if self.size() == before || self.left == 0 {
+            if self.size() == before || !self.has_time() {
                 return (self.case, self.found);
             }
         }
+    }
+
+    fn has_time(&self) -> bool {
+        self.began.elapsed() < PATIENCE
     }
 
     fn size(&self) -> usize {
@@ -62,10 +67,10 @@ impl<'a> Reducer<'a> {
 
     /// Takes the smaller case if it shows the same kind of difference.
     async fn try_case(&mut self, case: Case, anew: bool) -> bool {
-        if self.left == 0 {
+        if !self.has_time() {
             return false;
         }
-        self.left -= 1;
+
         let found = match anew {
             true => self.stand.judge(&case).await,
             false => self.stand.differs(&case).await,
@@ -82,7 +87,7 @@ impl<'a> Reducer<'a> {
     async fn subject(&mut self, anew: bool) {
         for at in 0..self.case.subject.len() {
             let mut next = 0;
-            while self.left > 0
+            while self.has_time()
                 && let Some(tree) = self.case.subject[at].smaller(next)
             {
                 let mut case = self.case.clone();
@@ -124,7 +129,7 @@ impl<'a> Reducer<'a> {
     async fn parts_of_setup(&mut self) {
         for at in 0..self.case.setup.len() {
             let mut next = 0;
-            while self.left > 0
+            while self.has_time()
                 && let Some(tree) = self.case.setup[at].smaller(next)
             {
                 let mut case = self.case.clone();

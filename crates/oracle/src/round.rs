@@ -31,7 +31,12 @@ impl Round {
     pub(crate) fn new(seed: u64, dialect: Dialect, without: &[String]) -> Round {
         let mut maker = Maker::new(seed, dialect, without);
         let is_matrix = dialect != Dialect::Ilmenite && seed.is_multiple_of(3);
-        let tables_left = if is_matrix { 1 } else { maker.chance.between(1, 3) };
+        maker.has_large = dialect == Dialect::Ilmenite && seed.is_multiple_of(4);
+        let tables_left = if is_matrix {
+            1
+        } else {
+            maker.chance.between(1 + usize::from(maker.has_large), 3)
+        };
         let views_left = usize::from(!is_matrix && maker.chance.percent(30));
         Round {
             settings: settings(&mut maker),
@@ -114,7 +119,8 @@ impl Round {
         match self.maker.chance.below(100) {
             0..35 => {
                 let made = self.maker.statement();
-                self.query(Way::Paths, made, None)
+                let settings = self.maker.settings();
+                self.query(Way::Paths, made, settings)
             }
             35..50 => {
                 let made = self.maker.statement();
@@ -128,7 +134,7 @@ impl Round {
                 let parts = self.maker.parts();
                 self.case(Way::Counted, exact, parts)
             }
-            83..95 => {
+            83..92 => {
                 let parts = self.maker.deletion();
                 self.case(Way::Deleted, exact, parts)
             }
@@ -149,7 +155,7 @@ impl Round {
         }
     }
 
-    fn query(&self, way: Way, made: Made, then: Option<Tree>) -> Case {
+    fn query(&self, way: Way, made: Made, then: impl IntoIterator<Item = Tree>) -> Case {
         // CASE and IF give a number with the digits of its branch in MySQL, until a temporary table brings them to those of the type.
         let text = made.tree.sql(Style::Plain);
         let picks = ["CASE ", "IF("].iter().any(|word| text.contains(word));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::arbiter::{self, Arbiter, Opinion};
-use crate::check::{Case, Difference, Stand};
+use crate::check::{Case, DATABASE, Difference, Stand};
 use crate::known::Known;
 use crate::make::Dialect;
 use crate::reduce::Reducer;
@@ -50,6 +50,9 @@ pub struct Settings {
 /// mostly one fault.
 const CUT_DOWN: usize = 3;
 
+/// Making a table takes the longer, the more were dropped since the server started (docs/limits.md).
+const ROUNDS_A_START: u64 = 20;
+
 /// Nodes of the cluster.
 const NODES: usize = 3;
 /// So many checks lie between a kill of the single node and the next.
@@ -85,11 +88,16 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
         Family::BesideNodes => (Server::cluster(&settings.server, NODES).await?, Dialect::MySql),
     };
     let store = usize::from(settings.family == Family::BesideNodes);
-    let mut stand = Stand::new(&ilmenite, &servers[store..]);
+    let mut stand = Stand::new(&ilmenite, &servers[store..], DATABASE);
     let mut arbiters = Vec::new();
     for program in &settings.arbiters {
         let (server, dialect) = Server::peer(Some(program)).await?;
-        let stand = Stand::new(&ilmenite, std::slice::from_ref(&server));
+        let mut stand = Stand::new(
+            &ilmenite,
+            std::slice::from_ref(&server),
+            &format!("{DATABASE}{}", arbiters.len()),
+        );
+        stand.style = Style::NoIndex;
         arbiters.push(Arbiter { stand, dialect });
         servers.push(server);
     }
@@ -111,8 +119,11 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
             .round(&mut stand, &mut ilmenite, settings.seed + rounds)
             .await?;
         rounds += 1;
-        if !stand.ours.answers().await {
+        let is_gone = !stand.ours.answers().await;
+        if is_gone {
             println!("the server is gone; it is started again\n{}", ilmenite.log());
+        }
+        if is_gone || rounds.is_multiple_of(ROUNDS_A_START) {
             ilmenite.restart().await?;
             stand.ours.move_to(ilmenite.place.clone());
         }
@@ -151,7 +162,14 @@ impl Findings {
         stand.greet(&greeting, &round.greeting(peer));
         for arbiter in &mut self.arbiters {
             arbiter.stand.ours.move_to(ilmenite.place.clone());
-            arbiter.stand.greet(&greeting, &round.greeting(arbiter.dialect));
+            arbiter.stand.greet(
+                &greeting,
+                &[
+                    round.greeting(arbiter.dialect),
+                    vec![arbiter::PLAIN_PLANS.to_owned()],
+                ]
+                .concat(),
+            );
         }
         stand.fresh(&[]).await;
         while let Some(case) = round.next() {
@@ -210,6 +228,18 @@ impl Findings {
         true
     }
 
+    /// Whether the list has it: by its kind alone, or by the script of its smallest statements.
+    fn is_known(&mut self, case: &Case, found: &Difference, script: &str) -> bool {
+        let reason = self
+            .known
+            .reason(&format!("{:?}: {}\n{script}", case.way, found.kind));
+        let Some(reason) = reason.filter(|_| !found.is_fault()) else {
+            return false;
+        };
+        *self.explained.entry(reason.to_owned()).or_default() += 1;
+        true
+    }
+
     /// Whether it has no explanation.
     async fn found(
         &mut self,
@@ -222,11 +252,11 @@ impl Findings {
         let began = Instant::now();
         let mut smallest = None;
         if stand.ours.answers().await {
-            if self.is_settled(&case, &first, false).await {
+            if self.is_known(&case, &first, "") || self.is_settled(&case, &first, false).await {
                 return false;
             }
             if let Some(reducer) = Reducer::begin(stand, case.clone()).await {
-                if self.is_settled(&reducer.case, &reducer.found, false).await {
+                if self.is_settled(&reducer.case, &reducer.found, true).await {
                     return false;
                 }
                 let (case, found) = reducer.finish().await;
@@ -241,12 +271,7 @@ impl Findings {
         let subject = case.subject.iter().map(|tree| tree.sql(Style::Plain) + "; ");
         let shape = format!("{}: {}", found.kind, shape(&subject.collect::<String>()));
         let script = script(greeting, &case, &found);
-        if !found.is_fault()
-            && let Some(reason) = self
-                .known
-                .reason(&format!("{:?}: {}\n{script}", case.way, found.kind))
-        {
-            *self.explained.entry(reason.to_owned()).or_default() += 1;
+        if self.is_known(&case, &found, &script) {
             return false;
         }
         let times = self.shapes.entry(shape).or_default();

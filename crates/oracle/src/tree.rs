@@ -3,6 +3,7 @@
 //! parameters in place of literals.
 
 use std::fmt::Write;
+use std::ops::Range;
 
 /// What may stand in whose place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,9 +147,7 @@ impl Tree {
                 Style::Index(nth) if !keys.is_empty() => {
                     let _ = write!(text, " FORCE INDEX ({})", keys[nth % keys.len()]);
                 }
-                Style::NoIndex if !keys.is_empty() => {
-                    let _ = write!(text, " IGNORE INDEX ({})", keys.join(", "));
-                }
+                Style::NoIndex if !keys.is_empty() => text.push_str(" USE INDEX ()"),
                 _ => {}
             },
             Tree::Order if style == Style::Straight => text.push_str("STRAIGHT_JOIN "),
@@ -217,6 +216,23 @@ impl Tree {
     }
 
     fn cut(&self, left: &mut usize) -> Option<Tree> {
+        // Lists are long: only the one is made that is asked for.
+        if let Tree::List {
+            items,
+            between,
+            least,
+        } = self
+        {
+            let runs = runs_that_may_go(items, *least);
+            if let Some(run) = runs.get(*left) {
+                return Some(Tree::list(
+                    [&items[..run.start], &items[run.end..]].concat(),
+                    between,
+                    *least,
+                ));
+            }
+            *left -= runs.len();
+        }
         let own = self.cuts();
         if *left < own.len() {
             return own.into_iter().nth(*left);
@@ -229,27 +245,6 @@ impl Tree {
     fn cuts(&self) -> Vec<Tree> {
         match self {
             Tree::Optional(_) => vec![Tree::none()],
-            Tree::List {
-                items,
-                between,
-                least,
-            } => {
-                let mut found = Vec::new();
-                let mut size = items.len().div_ceil(2);
-                while size > 0 {
-                    for from in (0..items.len()).step_by(size) {
-                        let to = (from + size).min(items.len());
-                        let is_column = |item: &Tree| matches!(item, Tree::Column { .. });
-                        if items.len() - (to - from) < *least || items[from..to].iter().any(is_column) {
-                            continue;
-                        }
-                        let kept = [&items[..from], &items[to..]].concat();
-                        found.push(Tree::list(kept, between, *least));
-                    }
-                    size /= 2;
-                }
-                found
-            }
             Tree::Node { kind, .. } if *kind != Kind::Fixed => {
                 let mut found = Vec::new();
                 if *kind == Kind::Value {
@@ -280,6 +275,20 @@ impl Tree {
                 .for_each(|child| child.nearest(wanted, found)),
         }
     }
+}
+
+/// Halves first, single items last.
+fn runs_that_may_go(items: &[Tree], least: usize) -> Vec<Range<usize>> {
+    let sizes = std::iter::successors(Some(items.len().div_ceil(2)), |size| Some(size / 2))
+        .take_while(|size| *size > 0);
+    let runs = sizes.flat_map(|size| {
+        (0..items.len())
+            .step_by(size)
+            .map(move |from| from..(from + size).min(items.len()))
+    });
+    let is_column = |item: &Tree| matches!(item, Tree::Column { .. });
+    runs.filter(|run| items.len() - run.len() >= least && !items[run.clone()].iter().any(is_column))
+        .collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::tree::{Kind, Tree};
 impl Maker {
     pub(crate) fn change(&mut self) -> Tree {
         self.begin();
-        let table = self.chance.pick(&self.tables).clone();
+        let table = self.any_table();
         match self.chance.below(100) {
             0..40 => self.insert(&table),
             40..65 => self.update(&table),
@@ -21,7 +21,7 @@ impl Maker {
     /// A table, and a condition on its rows.
     pub(crate) fn deletion(&mut self) -> Vec<Tree> {
         self.begin();
-        let table = self.chance.pick(&self.tables).clone();
+        let table = self.any_table();
         self.see(&table);
         let condition = self.condition(2);
         self.scopes.pop();
@@ -45,7 +45,7 @@ impl Maker {
             _ => ("REPLACE", false),
         };
         let names = names(table);
-        let source = if self.may("INSERT SELECT", 20) {
+        let source = if !self.has_large && self.may("INSERT SELECT", 20) {
             let query = self.query(1, Some(table.columns.len()));
             let order = (1..=table.columns.len()).map(|at| format!("{at}"));
             let order = order.collect::<Vec<_>>().join(", ");

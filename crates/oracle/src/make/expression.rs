@@ -14,6 +14,7 @@ fn fits(letter: Letter, class: Class) -> bool {
         'd' => matches!(class, Class::Date | Class::Datetime),
         'h' => matches!(class, Class::Time | Class::Datetime),
         'j' => class == Class::Json,
+        'e' => matches!(class, Class::Enum | Class::Set),
         _ => true,
     }
 }
@@ -108,6 +109,9 @@ impl Maker {
 
     /// An expression whose type fits the letter, or, now and then, any other.
     pub(super) fn value(&mut self, letter: Letter, depth: usize) -> Tree {
+        if letter == 'e' {
+            return self.atom(letter, false);
+        }
         let letter = match letter != 's' && letter != 'b' && self.may("mixed types", 12) {
             true => 'a',
             false => letter,
@@ -156,6 +160,10 @@ impl Maker {
         let order = self.chance.pick(&sorting).clone();
         let arguments = arguments.chars().map(|letter| match letter {
             'o' => order.tree.clone(),
+            // A number would be a position there.
+            'a' => self
+                .of_own_rows(|maker| maker.seen('a', false))
+                .map_or(order.tree.clone(), |seen| seen.tree),
             _ => self.of_own_rows(|maker| maker.atom(letter, false)),
         });
         let tree = Tree::value(form, arguments.collect());

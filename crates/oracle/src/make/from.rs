@@ -133,7 +133,7 @@ impl Maker {
             let tree = Tree::fixed(&format!("({{}}) AS {alias}"), vec![made.tree]);
             return Source::of(tree, &alias, made.outputs);
         }
-        let table = self.chance.pick(&self.tables).clone();
+        let table = self.any_table();
         let alias = self.alias("a");
         let name = Tree::text(format!("{} AS {alias}", table.name));
         let tree = Tree::fixed("{}{}", vec![name, Tree::Keys(table.keys.clone())]);

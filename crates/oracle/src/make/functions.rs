@@ -3,7 +3,7 @@
 /// What an argument has to be, or a result is.
 ///
 /// `i` an integer, `n` a number, `t` a string, `d` a date or a date with a time, `h` a time, `b` a condition, `a` anything, `j` JSON;
-/// `s` a small integer as a literal.
+/// `s` a small integer as a literal, `e` a member of an ENUM or SET.
 pub(crate) type Letter = char;
 
 /// (form, arguments, result)
@@ -282,6 +282,7 @@ pub(super) const CONDITIONS: &[Function] = &[
     ("({} IS UNKNOWN)", "b", 'b'),
     ("({} LIKE {})", "tt", 'b'),
     ("({} LIKE 'a%')", "t", 'b'),
+    ("({} LIKE CONCAT({}, '%'))", "tt", 'b'),
     ("({} LIKE '%b')", "t", 'b'),
     ("({} NOT LIKE {})", "tt", 'b'),
     ("({} LIKE {} ESCAPE '|')", "tt", 'b'),
@@ -304,6 +305,8 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("MIN({})", "d", 'd'),
     ("MAX({})", "h", 'h'),
     ("MIN(HEX({}))", "t", 't'),
+    ("HEX(MIN({}))", "e", 't'),
+    ("HEX(MAX({}))", "e", 't'),
     ("MAX(HEX({}))", "a", 't'),
     ("BIT_AND({})", "i", 'i'),
     ("BIT_OR({})", "i", 'i'),

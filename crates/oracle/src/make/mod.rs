@@ -10,12 +10,14 @@ mod functions;
 mod matrix;
 mod query;
 mod schema;
+mod settings;
 mod types;
 
 pub(crate) use functions::{FUNCTION_TABLES, Function};
 pub(crate) use query::Made;
 use query::Output;
 pub(crate) use schema::Table;
+pub(crate) use settings::DEFAULT_SETTINGS;
 
 use crate::chance::Chance;
 use crate::tree::{Style, Tree};
@@ -57,6 +59,10 @@ pub(crate) struct Maker {
     may_nest: bool,
     /// Whether a query may have a LIMIT here.
     may_limit: bool,
+    /// The first table has hundreds of rows, so that indexes pay and memory runs out; the others have very few then.
+    pub(crate) has_large: bool,
+    /// The statement reads that table already: twice would take too long.
+    reads_large: bool,
     /// Aliases so far.
     aliases: usize,
 }
@@ -90,6 +96,8 @@ impl Maker {
             may_nest: true,
             may_limit: true,
             aliases: 0,
+            has_large: false,
+            reads_large: false,
         }
     }
 
@@ -116,6 +124,7 @@ impl Maker {
     fn begin(&mut self) {
         self.scopes.clear();
         self.named.clear();
+        self.reads_large = false;
         (self.may_nest, self.may_limit) = (true, true);
     }
 
@@ -123,6 +132,15 @@ impl Maker {
     fn may(&mut self, name: &str, share: usize) -> bool {
         let drawn = self.chance.percent(share);
         drawn && !self.without.iter().any(|other| other.eq_ignore_ascii_case(name))
+    }
+
+    /// A table for the statement to read or write.
+    fn any_table(&mut self) -> Table {
+        let at = self
+            .chance
+            .between(usize::from(self.reads_large), self.tables.len() - 1);
+        self.reads_large |= self.has_large && at == 0;
+        self.tables[at].clone()
     }
 
     fn alias(&mut self, letter: &str) -> String {

@@ -38,6 +38,8 @@ impl Maker {
         self.begin();
         let depth = *self.chance.pick(&[0, 1, 1, 2, 2, 3]);
         let mut names = Vec::new();
+        // What has a name may be read several times.
+        self.reads_large = self.has_large;
         let is_recursive = self.may("WITH RECURSIVE", 4);
         if is_recursive {
             names.push(self.recursive());
@@ -50,6 +52,7 @@ impl Maker {
                 self.named.push((name, made.outputs));
             }
         }
+        self.reads_large = false;
         let made = self.query(depth, None);
         if names.is_empty() {
             return made;
@@ -63,6 +66,7 @@ impl Maker {
     /// The statement that makes a view, which later queries read.
     pub(crate) fn view(&mut self) -> Tree {
         self.begin();
+        self.reads_large = self.has_large;
         let made = self.query(1, None);
         let name = self.alias("v");
         self.views.push((name.clone(), made.outputs));
@@ -71,7 +75,7 @@ impl Maker {
 
     /// From rows of a table to others of it, three steps at most.
     fn recursive(&mut self) -> Tree {
-        let table = self.chance.pick(&self.tables).clone();
+        let table = self.any_table();
         let column = self.chance.pick(&table.columns).clone();
         let (name, next) = (self.alias("n"), self.alias("a"));
         let (table, read) = (&table.name, &column.name);
@@ -324,7 +328,10 @@ impl Maker {
             }
             3..7 => {
                 let word = *self.chance.pick(&["IN", "IN", "NOT IN"]);
-                let value = self.value('a', 0);
+                let fitting = self
+                    .seen_of(query.outputs[0].class)
+                    .filter(|_| self.chance.percent(70));
+                let value = fitting.unwrap_or_else(|| self.value('a', 0));
                 Tree::value(&format!("({{}} {word} ({{}}))"), vec![value, query.tree])
             }
             7..9 => {

@@ -74,7 +74,7 @@ impl Maker {
             keys.push("PRIMARY".to_owned());
         }
         for nth in 0..self.chance.below(4) {
-            let unique = self.chance.percent(25);
+            let unique = self.chance.percent(25) && !self.is_large(number);
             let key = format!("k{nth}");
             let Some(parts) = self.key_parts(&columns, unique) else {
                 continue;
@@ -123,12 +123,16 @@ impl Maker {
         (table, create)
     }
 
+    fn is_large(&self, table: usize) -> bool {
+        self.has_large && table == 0
+    }
+
     /// Mostly a number of its own, sometimes one or two of the other columns.
     fn primary(&mut self, number: usize, columns: &mut Vec<Column>, items: &mut Vec<Tree>) -> Vec<usize> {
         if self.chance.percent(10) {
             return Vec::new();
         }
-        let own = self.chance.percent(50);
+        let own = self.chance.percent(50) || self.is_large(number);
         let parts = match own {
             true => None,
             false => self.key_parts(columns, true),
@@ -189,10 +193,16 @@ impl Maker {
         (!parts.is_empty()).then_some(parts)
     }
 
-    /// A change of a table's keys.
+    /// A change of a table's keys, or of its statistics, which later changes of its rows make wrong.
     pub(crate) fn alteration(&mut self) -> Tree {
         let at = self.chance.below(self.tables.len());
         let table = self.tables[at].clone();
+        if self.may("ANALYZE", 40) {
+            let words = *self
+                .chance
+                .pick(&["ANALYZE TABLE", "ANALYZE TABLE", "ANALYZE TABLE", "DROP STATS"]);
+            return Tree::text(format!("{words} {}", table.name));
+        }
         let keys: Vec<&String> = table.keys.iter().filter(|key| *key != "PRIMARY").collect();
         if !keys.is_empty() && self.chance.percent(40) {
             let key = (*self.chance.pick(&keys)).clone();
@@ -213,7 +223,11 @@ impl Maker {
 
     /// Rows for a new table. IGNORE: some would be twice in a unique key.
     pub(crate) fn fill(&mut self, table: &Table) -> Tree {
-        let count = *self.chance.pick(&[1, 4, 9, 16, 16]);
+        let count = *self.chance.pick(match self.has_large {
+            true if table.number == 0 => &[150, 600][..],
+            true => &[2, 4],
+            false => &[1, 4, 9, 16, 16],
+        });
         let rows = (0..count).map(|_| self.row(table)).collect();
         let names = names(table);
         let form = format!("INSERT IGNORE INTO {} ({{}}) VALUES {{}}", table.name);
@@ -224,6 +238,7 @@ impl Maker {
         let cells = table.columns.iter().enumerate().map(|(at, column)| {
             let value = match column.may_be_null && self.chance.percent(15) {
                 true => "NULL".to_owned(),
+                false if column.is_key && self.is_large(table.number) => self.chance.below(2000).to_string(),
                 false if column.is_key => column.ty.any_value(&mut self.chance),
                 false => column.ty.value(&mut self.chance),
             };
