@@ -287,6 +287,23 @@ impl ColumnCodec {
         Ok(())
     }
 
+    /// The keys of all strings whose first characters count as those of `text`: from the first to before the second. `None`: they
+    /// may be any.
+    pub fn keys_beginning_with(&self, text: &[u8]) -> Option<[Vec<u8>; 2]> {
+        let mut least = Vec::new();
+        let len = self.prefix_len.unwrap_or(usize::MAX);
+        self.collation
+            .least_key(self.truncate(text), len, false, &mut least);
+        let beyond = crate::prefix_next(&least);
+        (!beyond.is_empty()).then(|| {
+            [least, beyond].map(|bytes| {
+                let mut key = vec![BYTES_FLAG];
+                encode_bytes(&bytes, &mut key);
+                key
+            })
+        })
+    }
+
     /// Reads the value at the start of `key`, and returns it with the bytes it took. A string is given as its sort
     /// key, which is the string itself only where `Collation::has_text_as_key` says so (trailing spaces aside).
     pub fn decode_key(&self, key: &[u8], zone: Option<&TimeZone>) -> Result<(Datum, usize)> {

@@ -7,7 +7,7 @@ use ahash::{AHashMap, RandomState};
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, row_bytes};
+use super::runtime::{Executor, MemoryGuard, Runtime, build, row_bytes};
 use super::spill::{SpillReader, SpillWriter};
 use crate::result::Row;
 use crate::statement::{LONG_BYTES, compute_aside};
@@ -242,8 +242,8 @@ impl Executor for AggregateExecutor<'_> {
         }
         loop {
             rt.env.statement.turn().await?;
-            let (memory, full) = (&rt.env.statement.memory, rt.batch_end());
-            while out.len() < BATCH_ROWS && memory.used_bytes() < full {
+            let end = rt.batch_end();
+            while rt.has_room(out, end) {
                 let Some(group) = self.done.next() else { break };
                 rt.env.statement.turn_at(out.len()).await?;
                 let long = group.states.iter().any(|s| s.memory_bytes() > LONG_BYTES);

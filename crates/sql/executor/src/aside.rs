@@ -50,6 +50,13 @@ impl Aside {
         self.parts[part].write(&row)
     }
 
+    /// The parts that have rows, of what was set aside at `depth` if anything was; each with its own depth.
+    pub(crate) fn deeper(aside: Option<Aside>, depth: u32) -> Result<Vec<(Part, u32)>> {
+        let parts = aside.map_or_else(|| Ok(Vec::new()), Aside::finish)?;
+        let parts = parts.into_iter().filter(|part| !part.is_empty());
+        Ok(parts.map(|part| (part, depth + 1)).collect())
+    }
+
     /// The parts, in which rows are in the order in which they came; the same keys are in the same part of others of this depth.
     pub(crate) fn finish(self) -> Result<Vec<Part>> {
         let parts = self.parts.into_iter();

@@ -6,19 +6,19 @@ mod parts;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ahash::AHashSet;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_types::Datum;
 
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build as build_node, collect, holds};
+use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
 use super::scan::TableAccess;
-use super::simple::{rows_bytes, values};
+use super::simple::values;
+use crate::members::Members;
 use crate::profile::{Operator, operator_of};
 use crate::result::Row;
 use hash::HashJoin;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, EvalContext, Expr, SubqueryId, append_group_key};
+use ilmenite_expr::{Expr, SubqueryId};
 use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, NodeKind, SemiJoin, Slot};
 
 pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
@@ -253,17 +253,8 @@ pub(crate) struct SemiJoinExecutor<'p> {
     join: &'p SemiJoin,
     input: Box<dyn Executor + 'p>,
     left_needs: Needs,
-    members: Option<Members>,
+    members: Option<Arc<Members>>,
     batch: Vec<Row>,
-}
-
-pub(crate) struct Members {
-    keys: AHashSet<Vec<u8>>,
-    /// Rows with a NULL in them: whether they equal something is not known.
-    partly_null: Vec<Row>,
-    empty: bool,
-    rows: Vec<Row>,
-    _memory: MemoryGuard,
 }
 
 impl<'p> SemiJoinExecutor<'p> {
@@ -278,95 +269,12 @@ impl<'p> SemiJoinExecutor<'p> {
     }
 }
 
-impl Members {
-    pub(crate) async fn read(join: &SemiJoin, rt: &Runtime<'_>) -> Result<Members> {
-        let plan = rt.subqueries.plan(join.subquery)?;
-        let (rows, mut memory) = collect(&plan.plan.root, rt, usize::MAX).await?;
-        let mut members = AHashSet::new();
-        let mut partly_null = Vec::new();
-        let mut plain = Vec::new();
-        let empty = rows.is_empty();
-        for (at, row) in rows.into_iter().enumerate() {
-            rt.env.statement.turn_at(at).await?;
-            if row.contains(&Datum::Null) {
-                partly_null.push(row);
-                continue;
-            }
-            let mut key = Vec::with_capacity(16);
-            for ((value, comparer), ty) in row.iter().zip(&join.comparers).zip(&plan.types) {
-                let named = matches!(
-                    (value, comparer),
-                    (Datum::Enum(_) | Datum::Set(_), Comparer::Bytes(_))
-                );
-                let text = named.then(|| Datum::Bytes(ilmenite_expr::text_of(value, ty)));
-                append_group_key(text.as_ref().unwrap_or(value), comparer, &rt.eval, &mut key)?;
-            }
-            memory.grow(key.len() as u64 + 48)?;
-            members.insert(key);
-            if join.left.len() > 1 {
-                plain.push(row);
-            }
-        }
-        memory.grow(rows_bytes(&partly_null))?;
-        Ok(Members {
-            keys: members,
-            partly_null,
-            empty,
-            rows: plain,
-            _memory: memory,
-        })
-    }
-
-    /// IN, with SQL's three values.
-    pub(crate) fn has(
-        &self,
-        comparers: &[Comparer],
-        left: &[Datum],
-        eval: &EvalContext,
-    ) -> Result<Option<bool>> {
-        if self.empty {
-            return Ok(Some(false));
-        }
-        let unknown_with = |rows: &[Row]| -> Result<bool> {
-            for row in rows {
-                let mut possible = true;
-                for ((l, r), comparer) in left.iter().zip(row).zip(comparers) {
-                    if *l != Datum::Null && *r != Datum::Null && comparer.order(l, r, eval)?.is_ne() {
-                        possible = false;
-                        break;
-                    }
-                }
-                if possible {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        };
-        if left.contains(&Datum::Null) {
-            let unknown = left.len() == 1 || unknown_with(&self.rows)? || unknown_with(&self.partly_null)?;
-            return Ok(if unknown { None } else { Some(false) });
-        }
-        let mut key = Vec::with_capacity(16);
-        for (value, comparer) in left.iter().zip(comparers) {
-            append_group_key(value, comparer, eval, &mut key)?;
-        }
-        if self.keys.contains(&key) {
-            return Ok(Some(true));
-        }
-        Ok(if unknown_with(&self.partly_null)? {
-            None
-        } else {
-            Some(false)
-        })
-    }
-}
-
 #[async_trait]
 impl Executor for SemiJoinExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.members.is_none() {
-            self.members = Some(Members::read(self.join, rt).await?);
+            self.members = Some(rt.subqueries.members(rt, self.join.subquery).await?);
         }
         while out.is_empty() {
             rt.env.statement.turn().await?;
@@ -380,7 +288,7 @@ impl Executor for SemiJoinExecutor<'_> {
                 rt.env.statement.turn_at(at).await?;
                 let left = rt.evaluate(&self.left_needs, &row, || values(&self.join.left, &row, &rt.eval));
                 let left = left.await?;
-                if members.has(&self.join.comparers, &left, &rt.eval)? == Some(!self.join.negated) {
+                if members.has(&left, &rt.eval)? == Some(!self.join.negated) {
                     out.push(row);
                 }
             }

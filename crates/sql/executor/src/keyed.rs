@@ -38,7 +38,13 @@ pub(crate) enum Answer {
 }
 
 impl Keyed {
-    pub(crate) async fn answer(&self, plan: &KeyedPlan, outer: &[Datum], rt: &Runtime<'_>) -> Result<Answer> {
+    pub(crate) async fn answer(
+        &self,
+        plan: &KeyedPlan,
+        outer: &[Datum],
+        most: usize,
+        rt: &Runtime<'_>,
+    ) -> Result<Answer> {
         if self.runs.fetch_add(1, Ordering::Relaxed) < plan.worth_after {
             return Ok(Answer::Unknown);
         }
@@ -55,7 +61,7 @@ impl Keyed {
             None
         });
         match rows.await {
-            Some(rows) => rows.answer(plan, outer, rt),
+            Some(rows) => rows.answer(plan, outer, most, rt),
             None => Ok(Answer::Unknown),
         }
     }
@@ -90,7 +96,7 @@ impl KeyedRows {
         })
     }
 
-    fn answer(&self, plan: &KeyedPlan, outer: &[Datum], rt: &Runtime<'_>) -> Result<Answer> {
+    fn answer(&self, plan: &KeyedPlan, outer: &[Datum], most: usize, rt: &Runtime<'_>) -> Result<Answer> {
         let nothing = || match plan.groups_all {
             true => Answer::OfNothing,
             false => Answer::Rows(Vec::new()),
@@ -116,8 +122,11 @@ impl KeyedRows {
         let Some(found) = self.by_key.get(&key) else {
             return Ok(nothing());
         };
-        let mut rows = Vec::with_capacity(found.len());
+        let mut rows = Vec::with_capacity(found.len().min(most));
         for at in found {
+            if rows.len() == most {
+                break;
+            }
             let row = &self.rows[*at as usize];
             if plan.conditions.is_empty() || holds_now(&plan.conditions, row, eval)? {
                 rows.push(row[..plan.width].to_vec());

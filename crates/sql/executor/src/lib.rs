@@ -23,6 +23,7 @@ mod insert;
 mod join;
 mod keyed;
 mod load;
+mod members;
 mod once;
 mod partition;
 mod profile;

@@ -51,9 +51,7 @@ impl Keys {
 
     /// Parts of what was set aside, with their depth.
     fn finish(self) -> Result<Vec<(Part, u32)>> {
-        let parts = self.aside.map_or_else(|| Ok(Vec::new()), Aside::finish)?;
-        let parts = parts.into_iter().filter(|part| !part.is_empty());
-        Ok(parts.map(|part| (part, self.depth + 1)).collect())
+        Aside::deeper(self.aside, self.depth)
     }
 }
 

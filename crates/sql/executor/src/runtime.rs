@@ -17,12 +17,13 @@ use tokio::sync::OnceCell;
 use super::cte::KeptRows;
 use super::keyed::{Answer, Keyed, OfNothing};
 use crate::env::StatementEnv;
+use crate::members::{Members, extremes};
 use crate::profile::{Counted, operator_of};
 use crate::result::Row;
 use crate::statement::{LONG_BYTES, compute_aside};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, Expr, Subqueries, SubqueryId, SubqueryNeed};
-use ilmenite_planner::{Needs, Node, NodeKind, SubqueryPlan};
+use ilmenite_expr::{EvalContext, Expr, Subqueries, SubqueryId};
+use ilmenite_planner::{Needs, Node, NodeKind, SubqueryPlan, Wanted};
 
 /// Rows handed on at once, about.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -121,6 +122,11 @@ impl Runtime<'_> {
         let memory = &self.env.statement.memory;
         memory.used_bytes() + BATCH_BYTES.min(memory.quota_bytes() / 8).max(1)
     }
+
+    /// Whether a batch that ends at `end` takes another row. An empty one does, whatever is held: it would mean that there are no more.
+    pub(crate) fn has_room(&self, batch: &[Row], end: u64) -> bool {
+        batch.is_empty() || (batch.len() < BATCH_ROWS && self.env.statement.memory.used_bytes() < end)
+    }
 }
 
 /// An operator at work. Rows are pulled in batches.
@@ -169,9 +175,15 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
             Box::new(sort::SortExecutor::new(build(input)?, keys, limit.as_ref()))
         }
         NodeKind::Limit { input, limit } => Box::new(simple::LimitExecutor::new(build(input)?, limit)),
+        NodeKind::Leading {
+            input,
+            keys,
+            limit,
+            of_groups,
+        } => Box::new(sort::Leading::new(build(input)?, keys, limit, *of_groups)),
         NodeKind::Cut { input, width } => Box::new(simple::Cut::new(build(input)?, *width)),
         NodeKind::SetOp(node) => Box::new(sets::SetOpExecutor::new(node)?),
-        NodeKind::Union(node) => Box::new(sets::UnionExecutor::new(node)),
+        NodeKind::Union(node) | NodeKind::IndexMerge(node) => Box::new(sets::UnionExecutor::new(node)),
     };
     Ok(match operator_of(node) {
         None => executor,
@@ -257,11 +269,27 @@ pub struct SubqueryRows {
 #[derive(Clone)]
 struct Run {
     rows: Result<Arc<Vec<Row>>>,
+    /// Where they are wanted so.
+    members: Option<Arc<Members>>,
     /// What the rows take, as long as anybody may ask for them.
     memory: Option<Arc<MemoryGuard>>,
 }
 
+impl Run {
+    fn of(rows: Result<Arc<Vec<Row>>>) -> Run {
+        Run {
+            rows,
+            members: None,
+            memory: None,
+        }
+    }
+}
+
 impl SubqueryRows {
+    fn members(&self, id: SubqueryId) -> Option<Arc<Members>> {
+        self.current.lock().get(id.0)?.as_ref()?.members.clone()
+    }
+
     pub fn new(count: usize) -> Arc<Self> {
         Arc::new(SubqueryRows {
             current: Mutex::new(vec![None; count]),
@@ -270,13 +298,11 @@ impl SubqueryRows {
 }
 
 impl Subqueries for SubqueryRows {
-    fn rows(&self, id: SubqueryId, _: SubqueryNeed, _: &[Datum], _: &EvalContext) -> Result<Arc<Vec<Row>>> {
-        self.ready(id)
+    fn contains(&self, id: SubqueryId, left: &[Datum], eval: &EvalContext) -> Option<Result<Option<bool>>> {
+        Some(self.members(id)?.has(left, eval))
     }
-}
 
-impl SubqueryRows {
-    fn ready(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
+    fn rows(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
         match self.current.lock().get(id.0) {
             Some(Some(run)) => run.rows.clone(),
             _ => Err(Error::bug(format!("subquery {} was not run", id.0))),
@@ -334,7 +360,17 @@ impl<'a> SubqueryRunner<'a> {
 
     /// The rows that `prepare` has made ready.
     pub(crate) fn ready(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
-        self.rows.ready(id)
+        self.rows.rows(id)
+    }
+
+    /// Of a subquery of IN that reads nothing of the rows around it.
+    pub(crate) async fn members(&self, rt: &Runtime<'_>, id: usize) -> Result<Arc<Members>> {
+        let id = SubqueryId(id);
+        self.prepare(rt, &[id], &[]).await?;
+        self.ready(id)?;
+        self.rows
+            .members(id)
+            .ok_or_else(|| Error::bug("a semi join without members"))
     }
 
     pub(crate) fn set_working(&self, id: usize, rows: Arc<Vec<Row>>) {
@@ -406,26 +442,14 @@ impl<'a> SubqueryRunner<'a> {
             None => {
                 rt.env.statement.turn().await?;
                 if let Some(rows) = self.by_key(rt, id, &outer).await? {
-                    self.set_current(
-                        id,
-                        Run {
-                            rows: Ok(rows),
-                            memory: None,
-                        },
-                    );
+                    self.set_current(id, Run::of(Ok(rows)));
                     return Ok(());
                 }
                 // An error counts only if the expression really asks for the rows.
-                let run = match self.run(rt, plan, &outer).await {
-                    Ok((rows, memory)) => Run {
-                        rows: Ok(Arc::new(rows)),
-                        memory: Some(Arc::new(memory)),
-                    },
-                    Err(e) => Run {
-                        rows: Err(e),
-                        memory: None,
-                    },
-                };
+                let run = self
+                    .run(rt, plan, &outer)
+                    .await
+                    .unwrap_or_else(|e| Run::of(Err(e)));
                 if rt.env.statement.cancel.is_cancelled() {
                     return Err(rt.env.statement.stop_error());
                 }
@@ -456,30 +480,63 @@ impl<'a> SubqueryRunner<'a> {
             return Ok(None);
         };
         let (keyed, of_nothing) = &self.keyed[id];
-        Ok(match keyed.answer(by_key, outer, rt).await? {
+        Ok(match keyed.answer(by_key, outer, plan.wanted.most(), rt).await? {
             Answer::Unknown => None,
             Answer::Rows(rows) => Some(Arc::new(rows)),
             Answer::OfNothing => {
-                let run = || async { Ok::<_, Error>(Arc::new(self.run(rt, plan, outer).await?.0)) };
+                let run = || async { self.run(rt, plan, outer).await?.rows };
                 Some(of_nothing.get_or_try_init(run).await?.clone())
             }
         })
     }
 
-    async fn run(
-        &self,
-        rt: &Runtime<'_>,
-        plan: &SubqueryPlan,
-        outer: &[Datum],
-    ) -> Result<(Vec<Row>, MemoryGuard)> {
+    async fn run(&self, rt: &Runtime<'_>, plan: &SubqueryPlan, outer: &[Datum]) -> Result<Run> {
         let inner = Runtime {
             env: rt.env,
             view: rt.view,
             eval: rt.eval.with_outer(outer),
             subqueries: self,
         };
-        collect(&plan.plan.root, &inner, usize::MAX).await
+        let root = &plan.plan.root;
+        match &plan.wanted {
+            Wanted::Members(comparers) => members_of(root, Members::new(comparers), &inner).await,
+            Wanted::Extremes(comparer) => {
+                let (mut executor, mut batch, mut rows) = (build(root)?, Vec::new(), Vec::new());
+                while executor.next(&inner, &mut batch).await? {
+                    rt.env.statement.turn().await?;
+                    rows = extremes(rows.into_iter().chain(batch.drain(..)), comparer, &rt.eval)?;
+                }
+                rows.iter_mut().for_each(|row| detach(row));
+                Ok(Run::of(Ok(Arc::new(rows))))
+            }
+            Wanted::All | Wanted::First(_) => {
+                let (rows, memory) = collect(root, &inner, plan.wanted.most()).await?;
+                Ok(Run {
+                    memory: Some(Arc::new(memory)),
+                    ..Run::of(Ok(Arc::new(rows)))
+                })
+            }
+        }
     }
+}
+
+async fn members_of(node: &Node, mut members: Members, rt: &Runtime<'_>) -> Result<Run> {
+    let (mut executor, mut batch, mut memory) = (build(node)?, Vec::new(), MemoryGuard::new(rt));
+    while executor.next(rt, &mut batch).await? {
+        rt.env.statement.turn().await?;
+        for row in batch.drain(..) {
+            if let Some(kept) = members.add(row, &rt.eval)? {
+                detach(kept);
+                // Its key takes as much again.
+                memory.grow(2 * row_bytes(kept))?;
+            }
+        }
+    }
+    Ok(Run {
+        rows: Ok(members.rows.clone()),
+        members: Some(Arc::new(members)),
+        memory: Some(Arc::new(memory)),
+    })
 }
 
 fn append_exact(value: &Datum, out: &mut Vec<u8>) {

@@ -421,6 +421,39 @@ impl Position {
         }
     }
 
+    /// Takes the range's first entry, and leaves of the range what differs from it in the first `columns`.
+    async fn first_of_group(
+        &mut self,
+        mut range: BytesRange,
+        columns: usize,
+        access: &mut TableAccess<'_>,
+        rt: &Runtime<'_>,
+        out: &mut Vec<Row>,
+    ) -> Result<()> {
+        let options = ScanOptions {
+            limit: 1,
+            batch_bytes: SMALL_BATCH_BYTES,
+            ..self.options
+        };
+        let mut scan = rt
+            .view
+            .scan(KeyRange::new(range.start.clone(), range.end.clone()), options)?;
+        let mut batch = KvBatch::new();
+        scan.next_batch(&mut batch).await?;
+        let Some((key, _)) = batch.iter().next() else {
+            return Ok(());
+        };
+        let group = access.scan.readers.keys.beginning(key, columns)?;
+        match options.reverse {
+            true => range.end = group.to_vec(),
+            false => range.start = ilmenite_codec::prefix_next(group),
+        }
+        if range.start < range.end {
+            self.ranges.push_front(range);
+        }
+        access.take_batch(batch, None, rt, &mut self.pending, out).await
+    }
+
     /// The next rows, at least one; `false` at the end.
     pub(crate) async fn next(
         &mut self,
@@ -469,6 +502,10 @@ impl Position {
                 let Some(range) = self.ranges.pop_front() else {
                     return Ok(false);
                 };
+                if let Some(columns) = access.scan.skip {
+                    Box::pin(self.first_of_group(range, columns, access, rt, out)).await?;
+                    continue;
+                }
                 let options = ScanOptions {
                     limit: self
                         .options
@@ -519,6 +556,10 @@ impl<'p> TableExecutor<'p> {
 impl Executor for TableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.position.is_none() {
+            let subqueries = &self.access.scan.readers.bound_subqueries;
+            if !subqueries.is_empty() {
+                rt.subqueries.prepare(rt, subqueries, &[]).await?;
+            }
             let ranges = self.access.ranges(&[], &rt.eval)?;
             self.position = Some(Position::new(&self.access, ranges, None));
         }

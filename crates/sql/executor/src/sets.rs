@@ -3,6 +3,7 @@
 use ahash::AHashMap;
 use async_trait::async_trait;
 
+use super::aside::{Aside, Given, Merged, Part};
 use super::once::{Once, SET_ENTRY_BYTES};
 use super::runtime::{Executor, MemoryGuard, Runtime, build};
 use super::simple::group_key;
@@ -67,46 +68,103 @@ impl Executor for UnionExecutor<'_> {
     }
 }
 
+/// The right side's rows by how often each came. Once memory is full, rows of both sides with other keys are set aside.
+struct Counts {
+    seen: AHashMap<Vec<u8>, u64>,
+    memory: MemoryGuard,
+    aside: Option<Aside>,
+    depth: u32,
+}
+
+/// The number that rows of the right side are set aside with; those of the left count from 1.
+const RIGHT: u64 = 0;
+
+impl Counts {
+    fn new(depth: u32, rt: &Runtime<'_>) -> Counts {
+        Counts {
+            seen: AHashMap::new(),
+            memory: MemoryGuard::new(rt),
+            aside: None,
+            depth,
+        }
+    }
+
+    /// Takes all rows of the right side, then those of the left; gives those back that are of the result.
+    fn meet(
+        &mut self,
+        set: &SetOp,
+        (key, row, number): (Vec<u8>, Row, u64),
+        rt: &Runtime<'_>,
+    ) -> Result<Option<Row>> {
+        let is_except = set.kind == SetKind::Except;
+        if let Some(count) = self.seen.get_mut(&key) {
+            let is_there = *count > 0;
+            *count = match (number, set.all) {
+                (RIGHT, _) => *count + 1,
+                // Each row of the right side answers for one of the left.
+                (_, true) => count.saturating_sub(1),
+                (_, false) => u64::from(is_except),
+            };
+            return Ok((number != RIGHT && is_there != is_except).then_some(row));
+        }
+        let is_kept = number == RIGHT || (is_except && !set.all);
+        if is_kept && self.aside.is_none() && !self.memory.take(key.len() as u64 + SET_ENTRY_BYTES) {
+            self.aside = Some(Aside::new(self.depth, rt)?);
+        }
+        if let Some(aside) = &mut self.aside {
+            aside.put(Some(key), row, number)?;
+            return Ok(None);
+        }
+        if is_kept {
+            self.seen.insert(key, 1);
+        }
+        Ok((number != RIGHT && is_except).then_some(row))
+    }
+
+    /// Parts of what was set aside, with their depth.
+    fn parts(self) -> Result<Vec<(Part, u32)>> {
+        Aside::deeper(self.aside, self.depth)
+    }
+
+    /// The rows of the result among those that were set aside.
+    async fn rest(self, set: &SetOp, rt: &Runtime<'_>) -> Result<Merged> {
+        let (mut parts, mut rest) = (self.parts()?, Merged::default());
+        while let Some((mut part, depth)) = parts.pop() {
+            let (mut counts, mut given) = (Counts::new(depth, rt), Given::new(rt)?);
+            for at in 0.. {
+                rt.env.statement.turn_at(at).await?;
+                let Some((key, row, number)) = part.next()? else {
+                    break;
+                };
+                if let Some(row) = counts.meet(set, (key.unwrap_or_default(), row, number), rt)? {
+                    given.put(row, number)?;
+                }
+            }
+            rest.add(given)?;
+            parts.extend(counts.parts()?);
+        }
+        Ok(rest)
+    }
+}
+
 pub(crate) struct SetOpExecutor<'p> {
     set: &'p SetOp,
-    left: Box<dyn Executor + 'p>,
-    /// Until it is read.
-    right: Option<Box<dyn Executor + 'p>>,
-    /// The right side's rows, with how often each came.
-    seen: AHashMap<Vec<u8>, u64>,
-    memory: Option<MemoryGuard>,
-    batch: Vec<Row>,
+    /// The left side, and the right one, each until it is read.
+    sides: Vec<Box<dyn Executor + 'p>>,
+    counts: Option<Counts>,
+    lefts: u64,
+    rest: Merged,
 }
 
 impl<'p> SetOpExecutor<'p> {
     pub(crate) fn new(set: &'p SetOp) -> Result<Self> {
         Ok(SetOpExecutor {
             set,
-            left: build(&set.left)?,
-            right: Some(build(&set.right)?),
-            seen: AHashMap::new(),
-            memory: None,
-            batch: Vec::new(),
+            sides: vec![build(&set.left)?, build(&set.right)?],
+            counts: None,
+            lefts: 0,
+            rest: Merged::default(),
         })
-    }
-
-    async fn read_right(&mut self, rt: &Runtime<'_>) -> Result<()> {
-        let Some(mut right) = self.right.take() else {
-            return Ok(());
-        };
-        let memory = self.memory.get_or_insert_with(|| MemoryGuard::new(rt));
-        while right.next(rt, &mut self.batch).await? {
-            rt.env.statement.turn().await?;
-            for (at, row) in self.batch.drain(..).enumerate() {
-                rt.env.statement.turn_at(at).await?;
-                let key = group_key(&row, &self.set.keys, &rt.eval)?;
-                if !self.seen.contains_key(&key) {
-                    memory.grow(key.len() as u64 + SET_ENTRY_BYTES)?;
-                }
-                *self.seen.entry(key).or_default() += 1;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -114,46 +172,33 @@ impl<'p> SetOpExecutor<'p> {
 impl Executor for SetOpExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        self.read_right(rt).await?;
-        while out.is_empty() {
+        let mut batch = Vec::new();
+        while let Some(side) = self.sides.last_mut() {
             rt.env.statement.turn().await?;
-            if !self.left.next(rt, &mut self.batch).await? {
-                return Ok(false);
+            if !side.next(rt, &mut batch).await? {
+                self.sides.pop();
+                continue;
             }
-            let memory = self.memory.get_or_insert_with(|| MemoryGuard::new(rt));
-            for (at, row) in self.batch.drain(..).enumerate() {
+            let counts = self.counts.get_or_insert_with(|| Counts::new(0, rt));
+            for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
                 let key = group_key(&row, &self.set.keys, &rt.eval)?;
-                let known = self.seen.get_mut(&key);
-                let keep = match (self.set.kind, self.set.all, known) {
-                    // With ALL, each row of the right side answers for one of the left.
-                    (SetKind::Except, true, Some(count)) if *count > 0 => {
-                        *count -= 1;
-                        false
+                let numbered = match self.sides.len() {
+                    1 => {
+                        self.lefts += 1;
+                        (key, row, self.lefts)
                     }
-                    (SetKind::Except, true, _) => true,
-                    (SetKind::Intersect, true, Some(count)) if *count > 0 => {
-                        *count -= 1;
-                        true
-                    }
-                    (SetKind::Intersect, true, _) => false,
-                    (SetKind::Except, false, Some(_)) => false,
-                    (SetKind::Except, false, None) => {
-                        memory.grow(key.len() as u64 + SET_ENTRY_BYTES)?;
-                        self.seen.insert(key, 0);
-                        true
-                    }
-                    (SetKind::Intersect, false, Some(count)) if *count > 0 => {
-                        *count = 0;
-                        true
-                    }
-                    (SetKind::Intersect, false, _) => false,
+                    _ => (key, Row::new(), RIGHT),
                 };
-                if keep {
-                    out.push(row);
-                }
+                out.extend(counts.meet(self.set, numbered, rt)?);
+            }
+            if !out.is_empty() {
+                return Ok(true);
             }
         }
-        Ok(true)
+        if let Some(counts) = self.counts.take() {
+            self.rest = counts.rest(self.set, rt).await?;
+        }
+        self.rest.next(rt, out).await
     }
 }

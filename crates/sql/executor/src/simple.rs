@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, holds, row_bytes};
+use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, holds};
 use crate::env::VirtualFilter;
 use crate::result::Row;
 use crate::statement::compute_aside;
@@ -271,8 +271,8 @@ impl Executor for Project<'_> {
                 return Ok(false);
             }
         }
-        let (memory, full) = (&rt.env.statement.memory, rt.batch_end());
-        while self.at < self.batch.len() && memory.used_bytes() < full {
+        let end = rt.batch_end();
+        while self.at < self.batch.len() && rt.has_room(out, end) {
             rt.env.statement.turn_at(self.at).await?;
             let row = std::mem::take(&mut self.batch[self.at]);
             self.at += 1;
@@ -425,9 +425,4 @@ impl Executor for Cut<'_> {
         out.iter_mut().for_each(|row| row.truncate(self.width));
         Ok(more)
     }
-}
-
-/// Memory of rows kept, for those who keep them.
-pub(crate) fn rows_bytes(rows: &[Row]) -> u64 {
-    rows.iter().map(|row| row_bytes(row)).sum()
 }

@@ -256,3 +256,63 @@ impl Executor for SortExecutor<'_> {
         Ok(!out.is_empty())
     }
 }
+
+/// Ends rows that are sorted in part once none of the rest can be among the first.
+pub(crate) struct Leading<'p> {
+    /// Until it has ended.
+    input: Option<Box<dyn Executor + 'p>>,
+    keys: &'p [SortKey],
+    limit: &'p Limit,
+    of_groups: bool,
+    /// The first row with the latest keys.
+    last: Option<Row>,
+    counted: u64,
+}
+
+impl<'p> Leading<'p> {
+    pub(crate) fn new(
+        input: Box<dyn Executor + 'p>,
+        keys: &'p [SortKey],
+        limit: &'p Limit,
+        of_groups: bool,
+    ) -> Self {
+        Leading {
+            input: Some(input),
+            keys,
+            limit,
+            of_groups,
+            last: None,
+            counted: 0,
+        }
+    }
+}
+
+#[async_trait]
+impl Executor for Leading<'_> {
+    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        out.clear();
+        let Some(input) = &mut self.input else {
+            return Ok(false);
+        };
+        if !input.next(rt, out).await? {
+            return Ok(false);
+        }
+        let (count, offset) = limit_values(self.limit, &rt.eval)?;
+        for (at, row) in out.iter().enumerate() {
+            let is_new = match &self.last {
+                Some(last) => compare(last, row, self.keys, &rt.eval)?.is_ne(),
+                None => true,
+            };
+            if is_new && self.counted >= count.saturating_add(offset) {
+                self.input = None;
+                out.truncate(at);
+                break;
+            }
+            if is_new {
+                self.last = Some(row.clone());
+            }
+            self.counted += u64::from(is_new || !self.of_groups);
+        }
+        Ok(!out.is_empty())
+    }
+}

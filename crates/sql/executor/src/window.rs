@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use ilmenite_types::Datum;
 
 use super::partition::{Gathered, Partition};
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build};
+use super::runtime::{Executor, MemoryGuard, Runtime, build};
 use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::{
@@ -122,8 +122,8 @@ impl<'p> WindowExecutor<'p> {
 impl Executor for WindowExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        let (memory, full) = (&rt.env.statement.memory, rt.batch_end());
-        while out.len() < BATCH_ROWS && memory.used_bytes() < full {
+        let end = rt.batch_end();
+        while rt.has_room(out, end) {
             match &mut self.open {
                 Some(open) if open.next < open.rows.len() => {
                     rt.env.statement.turn_at(out.len()).await?;
@@ -376,7 +376,9 @@ impl Over {
 
     fn new(call: &AggregateCall) -> Over {
         match call.kind {
-            AggregateKind::Min | AggregateKind::Max => Over::Extremes(VecDeque::new()),
+            AggregateKind::Min | AggregateKind::Max if call.args[0].is_ordered_as_key() => {
+                Over::Extremes(VecDeque::new())
+            }
             _ => Over::State(call.new_state()),
         }
     }

@@ -150,27 +150,16 @@ pub type LockWait = Pin<Box<dyn Future<Output = bool> + Send>>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SubqueryId(pub usize);
 
-/// How many rows of a subquery are looked at.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SubqueryNeed {
-    /// EXISTS: whether there is a first.
-    One,
-    /// A scalar: the first, and whether there is a second.
-    Two,
-    /// IN, ANY, ALL.
-    All,
-}
-
 /// Runs subqueries for expressions; the executor implements it. A subquery that does not depend on the outer row should be run once and
 /// its rows kept, which is why they are shared.
 pub trait Subqueries: Send + Sync {
-    fn rows(
-        &self,
-        id: SubqueryId,
-        need: SubqueryNeed,
-        row: &[Datum],
-        ctx: &EvalContext,
-    ) -> Result<Arc<Vec<Vec<Datum>>>>;
+    /// For the row that is being evaluated.
+    fn rows(&self, id: SubqueryId) -> Result<Arc<Vec<Vec<Datum>>>>;
+
+    /// `left IN (subquery)`, where that can be told without going through the rows.
+    fn contains(&self, _id: SubqueryId, _left: &[Datum], _ctx: &EvalContext) -> Option<Result<Option<bool>>> {
+        None
+    }
 }
 
 /// Whom a session belongs to.

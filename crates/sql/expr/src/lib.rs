@@ -47,8 +47,8 @@ mod window;
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
 pub use build::ExprBuilder;
 pub use context::{
-    EvalContext, LockWait, SequenceValue, Sequences, StatementFacts, Subqueries, SubqueryId, SubqueryNeed,
-    UserLocks, UserNames, UserVariable, Variables,
+    EvalContext, LockWait, SequenceValue, Sequences, StatementFacts, Subqueries, SubqueryId, UserLocks,
+    UserNames, UserVariable, Variables,
 };
 pub use elements::ElementsAsked;
 pub use json_table::JsonTable;

@@ -30,6 +30,8 @@ pub struct Expr {
 #[repr(u8)]
 pub enum Coercibility {
     Explicit = 0,
+    /// Made of texts of two collations, neither of which wins: it can be shown, and not compared.
+    None = 1,
     Implicit = 2,
     SystemConstant = 3,
     Coercible = 4,
@@ -164,7 +166,8 @@ pub enum Op {
         id: SubqueryId,
         usage: SubqueryUse,
         comparers: Arc<[Comparer]>,
-        types: Arc<[FieldType]>,
+        /// About so many rows it has.
+        rows: usize,
         /// It has the same rows for every outer row.
         fixed: bool,
     },
@@ -458,6 +461,11 @@ impl Expr {
     /// `GROUPING(…)`: which of these are rolled up.
     pub fn grouping(args: Vec<Expr>) -> Expr {
         Expr::new(Op::Grouping, args, types::int(21))
+    }
+
+    /// Whether MIN and MAX of it go by the order of keys, which have members of ENUM and SET by number and not by name.
+    pub fn is_ordered_as_key(&self) -> bool {
+        !matches!(self.ty.tp, TypeCode::Enum | TypeCode::Set)
     }
 
     /// `ANY_VALUE(…)`: of a group's rows, the value of any.

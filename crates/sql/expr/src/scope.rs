@@ -8,7 +8,8 @@ use sqlparser::ast::{Query, WindowSpec, WindowType};
 
 use crate::agg::call::AggregateCall;
 use crate::context::SubqueryId;
-use crate::node::{Coercibility, Expr};
+use crate::kernel::compare::Comparer;
+use crate::node::{Coercibility, Expr, SubqueryUse};
 use crate::types;
 use crate::window::WindowCall;
 
@@ -37,6 +38,8 @@ pub struct BoundSubquery {
     pub columns: Vec<(FieldType, Coercibility)>,
     /// It has the same rows for every outer row.
     pub fixed: bool,
+    /// About so many.
+    pub rows: usize,
 }
 
 /// What the names in an expression mean. The planner implements it; what it does not offer is an error.
@@ -54,8 +57,18 @@ pub trait Scope {
         Err(Error::unknown_column(name, "field list"))
     }
 
-    fn subquery(&mut self, _query: &Query) -> Result<BoundSubquery> {
+    fn subquery(&mut self, _query: &Query, _usage: SubqueryUse) -> Result<BoundSubquery> {
         Err(Error::not_supported_yet("a subquery here"))
+    }
+
+    /// A subquery's rows are compared in these ways, and are wanted as `columns` make them of its own.
+    fn compared(
+        &mut self,
+        _id: SubqueryId,
+        _usage: SubqueryUse,
+        _columns: Vec<Expr>,
+        _comparers: &[Comparer],
+    ) {
     }
 
     /// The arguments of an aggregate come next.

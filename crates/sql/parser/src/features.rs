@@ -658,12 +658,12 @@ pub const FEATURES: &[Feature] = &[
     //
     done(
         Hint,
-        "MAX_EXECUTION_TIME",
+        "MAX_EXECUTION_TIME, MEMORY_QUOTA, SET_VAR",
         "SELECT /*+ MAX_EXECUTION_TIME(60000) */ id FROM t",
     ),
     done(
         Hint,
-        "HASH_JOIN, INL_JOIN",
+        "HASH_JOIN, INL_JOIN, NO_HASH_JOIN, NO_INDEX_JOIN",
         "SELECT /*+ HASH_JOIN(t) */ id FROM t",
     ),
     done(

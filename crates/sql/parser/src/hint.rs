@@ -9,7 +9,9 @@ pub struct Hint<'t> {
 }
 
 /// What the planner goes by, behind SELECT. The names are TiDB's and MySQL's.
-const PLANNED: [&str; 12] = [
+const PLANNED: [&str; 14] = [
+    "NO_HASH_JOIN",
+    "NO_INDEX_JOIN",
     "HASH_JOIN",
     "INL_JOIN",
     "LEADING",
@@ -28,6 +30,31 @@ impl<'t> Hint<'t> {
     /// Whether a SELECT is planned by it. Names of query blocks are not understood.
     pub fn is_planned(&self) -> bool {
         PLANNED.iter().any(|name| name.eq_ignore_ascii_case(self.name)) && !self.arguments.contains('@')
+    }
+
+    /// The system variable that it sets for one statement, and the value.
+    pub(crate) fn setting(&self) -> Option<(String, String)> {
+        if self.name.eq_ignore_ascii_case("MEMORY_QUOTA") {
+            let amount = self.arguments.trim().to_ascii_uppercase();
+            let units = [("MB", 1 << 20), ("GB", 1 << 30)];
+            let bytes = units.iter().find_map(|(unit, bytes)| {
+                amount
+                    .strip_suffix(unit)?
+                    .trim()
+                    .parse::<u64>()
+                    .ok()?
+                    .checked_mul(*bytes)
+            })?;
+            return Some(("tidb_mem_quota_query".to_owned(), bytes.to_string()));
+        }
+        let (name, value) = self
+            .arguments
+            .split_once('=')
+            .filter(|_| self.name.eq_ignore_ascii_case("SET_VAR"))?;
+        Some((
+            name.trim().to_ascii_lowercase(),
+            value.trim().trim_matches(['\'', '"']).to_owned(),
+        ))
     }
 
     /// The names in the parentheses, with commas or blanks between them.

@@ -168,6 +168,7 @@ fn bare(text: Arc<str>, statement: Statement) -> Parsed {
         params: 0,
         warnings: Vec::new(),
         max_execution_time_ms: None,
+        settings: Vec::new(),
         reads_diagnostics: false,
     }
 }
@@ -276,6 +277,7 @@ fn parse_one(
         if let Some((heads, head)) = head
             && aside.warnings.is_empty()
             && aside.max_execution_time_ms.is_none()
+            && aside.settings.is_empty()
             && cursor.warnings.is_empty()
         {
             heads.add(head, mode, query);
@@ -322,6 +324,7 @@ fn parse_one(
         params,
         warnings,
         max_execution_time_ms: aside.max_execution_time_ms,
+        settings: aside.settings,
         reads_diagnostics: aside.asks_for_counts || is_diagnostic(&statement),
         statement,
     }))

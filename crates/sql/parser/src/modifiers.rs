@@ -1,5 +1,5 @@
 //! Words between a statement's verb and its object that say how urgent or how large it is, and hints in comments: nothing
-//! here goes by them, but for one. They leave the tokens, and a warning.
+//! here goes by them, but for some hints. They leave the tokens, and a warning.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
@@ -17,6 +17,8 @@ pub(crate) struct Aside {
     pub warnings: Vec<Error>,
     /// `/*+ MAX_EXECUTION_TIME(n) */` of a SELECT.
     pub max_execution_time_ms: Option<u64>,
+    /// `SET_VAR(name = value)` and `MEMORY_QUOTA(n MB)`.
+    pub settings: Vec<(String, String)>,
     /// It asks for `@@warning_count` or `@@error_count`.
     pub asks_for_counts: bool,
     /// DELETE IGNORE
@@ -31,7 +33,7 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
         match &tokens[at].token {
             Token::Whitespace(Whitespace::MultiLineComment(comment)) => {
                 let of_select = at > 0 && is_select(tokens.get(at - 1));
-                read_hints(comment, of_select && at == 1, of_select, &mut aside);
+                read_hints(comment, at == 1, of_select, &mut aside);
             }
             Token::Word(word) if word.value.starts_with("@@") => {
                 let name = match &word.value[2..] {
@@ -138,8 +140,14 @@ fn read_hints(comment: &str, of_the_statement: bool, of_select: bool, aside: &mu
                 continue;
             }
         };
+        if let Some(setting) = hint.setting().filter(|_| of_the_statement) {
+            aside.settings.push(setting);
+            continue;
+        }
         let limit = hint.arguments.trim().parse().ok();
-        match limit.filter(|_| of_the_statement && hint.name.eq_ignore_ascii_case("MAX_EXECUTION_TIME")) {
+        match limit
+            .filter(|_| of_the_statement && of_select && hint.name.eq_ignore_ascii_case("MAX_EXECUTION_TIME"))
+        {
             Some(limit) => aside.max_execution_time_ms = Some(limit),
             None if of_select && hint.is_planned() => {}
             None => aside.warnings.push(Error::hint_ignored(hint.name)),

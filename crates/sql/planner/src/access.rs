@@ -1,25 +1,32 @@
 //! How one table is read: by its rows' keys, or by an index.
 
+mod key;
+mod merge;
+mod skip;
+
 use std::cell::OnceCell;
 
 use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::TypeCode;
 
 use super::binder::{Binder, Block, Source};
-use super::condition::{is_fixed, is_volatile, walk};
+use super::condition::{is_volatile, walk};
 use super::cost;
 use super::estimate::Estimate;
 use super::partitions::PartitionedScan;
-use super::ranges::{ColumnBound, Interval, Matched, match_condition};
+use super::ranges::{ColumnBound, Matched, match_condition, pinned};
 use super::{EntryReader, Path, Readers, Slot, TableScan, TableUse};
+use crate::switches::Optimization;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_table::Partitioner;
+use key::{Key, KeyColumn, order_given};
 
 /// An order asked of a table: (position of the column, descending).
 pub(crate) type WantedOrder = [(usize, bool)];
 
 /// What is asked of a table.
+#[derive(Clone, Copy)]
 pub(crate) struct Request<'r> {
     pub level: usize,
     pub source: usize,
@@ -63,61 +70,6 @@ pub(crate) struct Choice {
     /// The rows come in the order asked for.
     pub ordered: bool,
     pub cost: f64,
-}
-
-/// A key that a table can be read by.
-struct Key<'k> {
-    index: Option<&'k IndexInfo>,
-    columns: Vec<KeyColumn>,
-    unique: bool,
-}
-
-#[derive(Clone, Copy)]
-struct KeyColumn {
-    /// Position in `TableInfo::columns`.
-    at: usize,
-    /// No prefix of it.
-    whole: bool,
-    descending: bool,
-}
-
-impl KeyColumn {
-    fn ascending(at: usize) -> Self {
-        KeyColumn {
-            at,
-            whole: true,
-            descending: false,
-        }
-    }
-}
-
-impl<'k> Key<'k> {
-    /// The rows themselves, by the clustered primary key if there is one.
-    fn of_rows(info: &TableInfo) -> Self {
-        let columns = match (info.handle_column(), info.primary_index()) {
-            (Some(column), _) => vec![KeyColumn::ascending(column.offset)],
-            (None, Some(index)) if info.is_common_handle => parts(index),
-            _ => Vec::new(),
-        };
-        Key {
-            index: None,
-            unique: !columns.is_empty(),
-            columns,
-        }
-    }
-
-    fn of_index(index: &'k IndexInfo) -> Self {
-        Key {
-            index: Some(index),
-            columns: parts(index),
-            unique: index.unique,
-        }
-    }
-
-    /// No column's prefix is among its columns.
-    fn is_whole(&self) -> bool {
-        self.columns.iter().all(|column| column.whole)
-    }
 }
 
 impl Binder<'_> {
@@ -188,6 +140,7 @@ impl Binder<'_> {
             reverse: choice.reverse,
             keep_order: choice.ordered,
             limit: None,
+            skip: None,
             scan_rows: choice.scan_rows,
             readers,
         })
@@ -229,7 +182,7 @@ impl<'a> Access<'a> {
             columns: columns.map(|column| KeyColumn::ascending(*column)).collect(),
             unique: false,
         };
-        let bounds = self.bounded(&key).bounds;
+        let bounds = self.bounded(&key, false).bounds;
         let named = self.source.hints.partitions.clone();
         let eval = &self.binder.env.eval;
         let scan = PartitionedScan::new(self.table, partitioner, named, bounds, eval)?;
@@ -265,7 +218,12 @@ impl<'a> Access<'a> {
                 && hinted
                 && !hints.ignore.contains(&index.name.lower)
         };
-        keys.extend(info.indexes.iter().filter(usable).map(Key::of_index));
+        keys.extend(
+            info.indexes
+                .iter()
+                .filter(usable)
+                .map(|index| Key::of_index(info, index, self.binder.env.may(Optimization::IndexExtensions))),
+        );
         // An index that was named but cannot be read yet (or any more): the table answers instead.
         if keys.is_empty() {
             keys.push(Key::of_rows(info));
@@ -275,13 +233,15 @@ impl<'a> Access<'a> {
 
     /// Reading by one key; `None` when that would gain nothing.
     fn by_key(&self, key: &Key<'_>) -> Option<Choice> {
-        let info = &self.table.info;
         let Bounded {
             bounds,
             residual,
             points,
-        } = self.bounded(key);
-        let (ordered, reverse) = order_given(info, key, &bounds, self.request.order);
+        } = self.bounded(
+            key,
+            self.request.available == 0 && self.binder.env.may(Optimization::SubqueryRanges),
+        );
+        let (ordered, reverse) = order_given(key, &bounds, self.request.order);
         let held = self.slots_held(key);
         let covering = key.index.is_some() && self.covered_by(&held);
         let useful = key.index.is_none()
@@ -343,9 +303,10 @@ impl<'a> Access<'a> {
     }
 
     /// Bounds on the key's first columns, from the conditions that are ranges of them.
-    fn bounded(&self, key: &Key<'_>) -> Bounded {
+    /// `by_subqueries`: also from those that are run once, before the table is read.
+    fn bounded(&self, key: &Key<'_>, by_subqueries: bool) -> Bounded {
         let conditions = self.request.conditions;
-        let fixed = |expr: &Expr| self.is_known(expr);
+        let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
         let mut used = vec![false; conditions.len()];
         let mut counted = vec![false; conditions.len()];
         // As long as every column so far is tied to one value, and surely so, the next one's bounds all take effect.
@@ -372,17 +333,16 @@ impl<'a> Access<'a> {
             let mut all = Vec::new();
             let mut tied = false;
             for (at, condition) in conditions.iter().enumerate() {
-                let Some(Matched { union, exact }) = match_condition(condition, slot, ty, &fixed) else {
+                let Some(Matched { union, exact }) =
+                    match_condition(condition, slot, ty, &fixed, &self.binder.env.eval)
+                else {
                     continue;
                 };
                 // A TIMESTAMP's local time may stand for two moments: the condition is looked at again.
                 let exact = exact && whole && union.len() == 1 && ty.tp != TypeCode::Timestamp;
                 used[at] |= exact && certain;
                 counted[at] = true;
-                tied |= exact
-                    && !union
-                        .iter()
-                        .any(|interval| matches!(interval, Interval::Between { .. }));
+                tied |= exact && pinned(&union).is_some();
                 all.push(union);
             }
             if all.is_empty() {
@@ -417,7 +377,7 @@ impl<'a> Access<'a> {
     }
 
     /// What a bound is computed from must not be this table, nor one not read yet.
-    fn is_known(&self, expr: &Expr) -> bool {
+    fn is_known(&self, expr: &Expr, by_subqueries: bool) -> bool {
         let mut known = true;
         walk(expr, &mut |node| {
             known &= match &node.op {
@@ -426,11 +386,12 @@ impl<'a> Access<'a> {
                     .owners
                     .get(*slot)
                     .is_some_and(|owner| self.request.available & (1 << owner) != 0),
-                Op::Subquery { .. } | Op::Aggregate { .. } | Op::Row => false,
+                Op::Subquery { fixed, .. } => by_subqueries && *fixed,
+                Op::Aggregate { .. } | Op::Window { .. } | Op::Row => false,
                 _ => true,
             };
         });
-        known && (self.request.available != 0 || is_fixed(expr)) && !is_volatile(expr)
+        known && !is_volatile(expr)
     }
 
     /// Slots of the columns that stand in every entry of the key.
@@ -514,24 +475,11 @@ impl<'a> Access<'a> {
         };
         let mut cost = cost::of_path(path, needed, left_by_index);
         if !ordered {
-            let out = (scan_rows * left).max(1.0);
-            cost += out * out.log2().max(1.0) * cost::SORT_ROW;
+            cost += cost::sorted(scan_rows * left);
         }
         // Of equals, the one that ties down more of its columns.
         cost - 0.001 * path.bounds().len() as f64
     }
-}
-
-fn parts(index: &IndexInfo) -> Vec<KeyColumn> {
-    index
-        .columns
-        .iter()
-        .map(|part| KeyColumn {
-            at: part.offset,
-            whole: part.length < 0,
-            descending: part.descending,
-        })
-        .collect()
 }
 
 /// Slots of the columns that every index entry carries as its row's handle.
@@ -552,49 +500,4 @@ fn handle_slots(info: &TableInfo, source: &Source) -> Vec<Slot> {
 
 fn needs_restoring(ty: &ilmenite_types::FieldType) -> bool {
     ty.is_string() && !ty.is_binary_string()
-}
-
-/// Do the key's rows come in the order wanted, and read backwards?
-fn order_given(
-    info: &TableInfo,
-    key: &Key<'_>,
-    bounds: &[ColumnBound],
-    wanted: &WantedOrder,
-) -> (bool, bool) {
-    let mut columns = key.columns.clone();
-    if let Some(handle) = info.handle_column()
-        && key.index.is_some_and(|index| !index.unique)
-        && !handle.field_type.is_unsigned()
-    {
-        columns.push(KeyColumn::ascending(handle.offset));
-    }
-    let single = |column: usize| {
-        bounds
-            .iter()
-            .any(|bound| bound.column == column && bound.points() == Some(1))
-    };
-    let mut at = 0;
-    let mut reverse = None;
-    for (column, descending) in wanted {
-        // A column that has one value only sorts nothing.
-        while columns.get(at).is_some_and(|c| c.at != *column && single(c.at)) {
-            at += 1;
-        }
-        match columns.get(at) {
-            _ if single(*column) => at += usize::from(columns.get(at).is_some_and(|c| c.at == *column)),
-            Some(c) if c.whole && c.at == *column => {
-                let against = c.descending != *descending;
-                if *reverse.get_or_insert(against) != against {
-                    return (false, false);
-                }
-                at += 1;
-            }
-            _ => return (false, false),
-        }
-        // All columns of a unique key without NULLs are given: nothing after them matters.
-        if at == key.columns.len() && key.unique && key.index.is_none() {
-            break;
-        }
-    }
-    (true, reverse.unwrap_or(false))
 }

@@ -1,16 +1,18 @@
 //! The state of binding one statement: its blocks (one for each SELECT being read), subqueries and CTEs.
 
+mod slots;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, Op, SubqueryId, WindowCall};
+use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, SubqueryId, WindowCall};
 use ilmenite_types::FieldType;
 use sqlparser::ast::NamedWindowDefinition;
 
 use super::arrays::IndexedArray;
-use crate::context::{PlanEnv, TableUse, VirtualTable};
+use crate::context::{PlanEnv, Rights, TableUse, VirtualTable};
 use crate::hints::JoinHints;
 use crate::tree::FromTree;
 use crate::{Extent, KeyOfRows, Privilege, QueryPlan, ResultColumn, Slot, SubqueryPlan};
@@ -42,6 +44,7 @@ pub(crate) enum ViewColumn {
 }
 
 /// A view being bound.
+#[derive(Clone)]
 pub(crate) struct OpenView {
     pub id: i64,
     pub database: Arc<str>,
@@ -69,8 +72,8 @@ pub(crate) struct FoundByKey {
 pub(crate) struct Joinable {
     pub tree: FromTree,
     pub conditions: Vec<Expr>,
-    /// Its first column.
-    pub selected: Expr,
+    /// Its columns.
+    pub selected: Vec<Expr>,
     /// By alias and database.
     pub tables: Vec<(String, Option<String>, TableUse, IndexHints)>,
     /// Source and column of each slot.
@@ -96,6 +99,8 @@ pub(crate) struct Binder<'a> {
     /// Subqueries that may be joins, by number; and the one that was bound last.
     pub joinable: BTreeMap<usize, Joinable>,
     pub last_joinable: Option<Joinable>,
+    /// Queries in FROM that were planned again.
+    pub planned_again: usize,
 }
 
 /// Queries nested deeper are refused: binding and running them recurses.
@@ -115,6 +120,7 @@ impl<'a> Binder<'a> {
             views: Vec::new(),
             joinable: BTreeMap::new(),
             last_joinable: None,
+            planned_again: 0,
         }
     }
 
@@ -238,7 +244,7 @@ pub(crate) struct Block {
     pub outer: Vec<Expr>,
     /// It has no tables and only passes names on: around the SELECTs of a subquery, which share its outer row.
     pub carrier: bool,
-    /// Rows may be left out once they are read (SKIP LOCKED): no LIMIT says how many to read.
+    /// Rows may be left out once they are read (SKIP LOCKED), or more be wanted another time: no LIMIT says how many to read.
     pub may_lose_rows: bool,
     /// How many values columns have, as joins tell where nothing else does.
     pub values: Vec<(Slot, f64)>,
@@ -272,6 +278,7 @@ pub(crate) enum SourceKind {
     },
     Derived {
         plan: Option<Box<QueryPlan>>,
+        origin: Option<Box<Origin>>,
         columns: Vec<DerivedColumn>,
     },
     /// A derived table that reads the tables before it: a subquery for each of their rows.
@@ -288,6 +295,16 @@ pub(crate) enum SourceKind {
         table: TableRef,
         names: Option<Vec<String>>,
     },
+}
+
+/// A query in FROM with all that was in reach where it stands: it is planned again once it is known what is asked of its rows.
+pub(crate) struct Origin {
+    pub query: sqlparser::ast::Query,
+    pub around: Option<usize>,
+    pub ctes: Vec<CteDef>,
+    pub views: Vec<OpenView>,
+    pub acting: Vec<Arc<dyn Rights + Send + Sync>>,
+    pub joinable: Option<Joinable>,
 }
 
 /// A column of a query in FROM.
@@ -434,149 +451,4 @@ impl Source {
 /// Identifiers compare without case.
 pub fn same_name(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b) || (!(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase())
-}
-
-impl Block {
-    /// The slot of a column, given to it at its first use.
-    pub(crate) fn slot(&mut self, source: usize, column: usize) -> Slot {
-        if let Some(slot) = self.sources[source].slot_of(column) {
-            return slot;
-        }
-        let slot = self.new_slot(source);
-        let source = &mut self.sources[source];
-        match source.slots.get_mut(column) {
-            Some(given) => *given = Some(slot),
-            None => source.hidden.push((column, slot)),
-        }
-        slot
-    }
-
-    fn new_slot(&mut self, source: usize) -> Slot {
-        let slot = self.width;
-        self.width += 1;
-        self.owners.push(source);
-        slot
-    }
-
-    /// The slot of a table's row keys.
-    pub(crate) fn key_slot(&mut self, source: usize) -> Slot {
-        if let Some(slot) = self.sources[source].key_slot {
-            return slot;
-        }
-        let slot = self.new_slot(source);
-        self.sources[source].key_slot = Some(slot);
-        slot
-    }
-
-    /// The slot of a table's rows as stored.
-    pub(crate) fn raw_slot(&mut self, source: usize) -> Slot {
-        if let Some(slot) = self.sources[source].raw_slot {
-            return slot;
-        }
-        let slot = self.new_slot(source);
-        self.sources[source].raw_slot = Some(slot);
-        slot
-    }
-
-    /// The column as an expression.
-    pub(crate) fn column_expr(&mut self, source: usize, column: usize) -> Expr {
-        if let SourceKind::View { columns } = &self.sources[source].kind {
-            let stands_for = columns[column].0.clone();
-            // It has no slot of its own, but is read.
-            self.sources[source].slots[column] = Some(usize::MAX);
-            return match stands_for {
-                ViewColumn::Column(source, column) => self.column_expr(source, column),
-                ViewColumn::Computed(expr) => expr,
-            };
-        }
-        let slot = self.slot(source, column);
-        let source = &self.sources[source];
-        let (name, ty) = source.column(column);
-        let shown = match source.database.as_deref() {
-            Some(database) if !source.alias.is_empty() => format!("{database}.{}.{name}", source.alias),
-            _ if source.alias.is_empty() => name.to_owned(),
-            _ => format!("{}.{name}", source.alias),
-        };
-        let expr = Expr::column(slot, ty.clone(), &shown);
-        match &source.kind {
-            SourceKind::Derived { columns, .. } | SourceKind::Lateral { columns, .. } => {
-                expr.with_coercibility(columns[column].coercibility)
-            }
-            _ => expr,
-        }
-    }
-
-    /// The sources that are read, which a view is not whose tables are.
-    pub(crate) fn sources_read(&self) -> usize {
-        let read = |source: &&Source| !matches!(source.kind, SourceKind::View { .. });
-        self.sources.iter().filter(read).count()
-    }
-
-    /// What the query calls a column: that of a view, where the column's own table is there for it.
-    pub(crate) fn as_named(&self, source: usize, column: usize) -> (usize, usize) {
-        let view = self.sources[source].read_for;
-        let Some((view, SourceKind::View { columns })) = view.map(|view| (view, &self.sources[view].kind))
-        else {
-            return (source, column);
-        };
-        let is_it = |(of_view, _): &(ViewColumn, FieldType)| matches!(of_view, ViewColumn::Column(s, c) if (*s, *c) == (source, column));
-        match columns.iter().position(is_it) {
-            Some(column) => self.as_named(view, column),
-            None => (source, column),
-        }
-    }
-
-    /// The table's own column, where one of a view is nothing else.
-    pub(crate) fn behind(&self, source: usize, column: usize) -> (usize, usize) {
-        match &self.sources[source].kind {
-            SourceKind::View { columns } => match columns[column].0 {
-                ViewColumn::Column(source, column) => self.behind(source, column),
-                ViewColumn::Computed(_) => (source, column),
-            },
-            _ => (source, column),
-        }
-    }
-
-    /// Is the source what another stands for, or read for it?
-    pub(crate) fn belongs_to(&self, source: usize, other: usize) -> bool {
-        source == other
-            || self.sources[source]
-                .read_for
-                .is_some_and(|view| self.belongs_to(view, other))
-    }
-
-    /// Source and column that a slot was given to.
-    pub(crate) fn owner(&self, slot: Slot) -> Option<(usize, usize)> {
-        let source = *self.owners.get(slot)?;
-        Some((source, self.sources[source].column_at(slot)?))
-    }
-
-    /// Is it a column that the name may mean?
-    pub(crate) fn is_called(&self, expr: &Expr, name: &ColumnName<'_>) -> bool {
-        let Op::Column { slot, .. } = &expr.op else {
-            return false;
-        };
-        let Some((source, column)) = self.owner(*slot) else {
-            return false;
-        };
-        let (source, column) = self.as_named(source, column);
-        let source = &self.sources[source];
-        same_name(source.column(column).0, name.column) && source.is_called(name)
-    }
-
-    /// All slots of a source.
-    pub(crate) fn slots_of(&self, source: usize) -> Vec<Slot> {
-        (0..self.width)
-            .filter(|slot| self.owners[*slot] == source)
-            .collect()
-    }
-
-    /// (column, slot) of the columns of a source that are used.
-    pub(crate) fn used_columns(&self, source: usize) -> Vec<(usize, Slot)> {
-        let slots = self.sources[source].slots.iter().enumerate();
-        slots
-            .filter_map(|(column, slot)| Some((column, (*slot)?)))
-            .chain(self.sources[source].hidden.iter().copied())
-            .collect()
-    }
 }

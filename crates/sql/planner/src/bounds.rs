@@ -34,6 +34,8 @@ pub(super) fn to_column(
         Comparer::Bytes(_) if ty.tp == TypeCode::Enum => {
             let name = convert::to_text(value);
             Some(match ty.member_number(&name) {
+                // So is what was no member: two values have that name.
+                Some(_) if name.iter().all(|b| *b == b' ') => return Ok(None),
                 Some(number) => (Datum::Enum(number), Ordering::Equal),
                 // What was no member is stored as the empty string.
                 None if name.iter().all(|b| *b == b' ') => (Datum::Enum(0), Ordering::Equal),

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::binder::{Binder, Block};
 use ilmenite_error::Result;
-use ilmenite_expr::{AggregateCall, CmpOp, Expr, Op, SubqueryId};
+use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId};
+use ilmenite_types::TypeCode;
 
 /// Splits at AND, also what all branches of an OR ask for.
 pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
@@ -49,7 +50,7 @@ fn factor_out(or: Expr, into: &mut Vec<Expr>) {
 }
 
 /// The conditions of each branch of an OR.
-fn branches_of(or: &Expr) -> Vec<Vec<Expr>> {
+pub(crate) fn branches_of(or: &Expr) -> Vec<Vec<Expr>> {
     let mut open: Vec<&Expr> = or.args.iter().rev().collect();
     let mut branches = Vec::new();
     while let Some(branch) = open.pop() {
@@ -68,7 +69,7 @@ fn either(or: &Expr, branches: impl Iterator<Item = Expr>) -> Expr {
     Expr::new(Op::Or, branches.collect(), or.field_type().clone())
 }
 
-fn all_of(or: &Expr, mut parts: Vec<Expr>) -> Expr {
+pub(crate) fn all_of(or: &Expr, mut parts: Vec<Expr>) -> Expr {
     match parts.len() {
         1 => parts.remove(0),
         _ => Expr::new(Op::And, parts, or.field_type().clone()),
@@ -309,5 +310,48 @@ pub(crate) fn equality(
         Some((b, a))
     } else {
         None
+    }
+}
+
+/// Does it say the same of rows that are one to GROUP BY? `LENGTH(name) = 1` does not: `'a'` and `'a '` may be one.
+pub(crate) fn keeps_groups(condition: &Expr) -> bool {
+    let ty = condition.field_type();
+    if matches!(condition.op, Op::Column { .. }) {
+        return ty.is_integer()
+            || ty.is_time()
+            || matches!(
+                ty.tp,
+                TypeCode::NewDecimal | TypeCode::Duration | TypeCode::Year | TypeCode::Enum
+            );
+    }
+    let is_as_grouped = |column: &Expr| {
+        let own = Comparer::for_type(column.field_type());
+        match &condition.op {
+            Op::IsNull { .. } => true,
+            Op::Compare(_, comparer) => *comparer == own,
+            Op::Between { low, high, .. } => *low == own && *high == own,
+            Op::In { comparers, .. } => comparers.iter().all(|comparer| *comparer == own),
+            _ => false,
+        }
+    };
+    let mut args = condition.args.iter();
+    args.all(|arg| keeps_groups(arg) || (matches!(arg.op, Op::Column { .. }) && is_as_grouped(arg)))
+}
+
+/// The expression over other columns; `None`: one has no counterpart, or a subquery or an aggregate may read it.
+pub(crate) fn over_columns(expr: &Expr, column: &impl Fn(usize, &Expr) -> Option<Expr>) -> Option<Expr> {
+    match &expr.op {
+        Op::Column { slot, .. } => column(*slot, expr),
+        Op::Subquery { fixed: false, .. } | Op::Aggregate { .. } | Op::Window { .. } => None,
+        op => {
+            let args = expr
+                .args
+                .iter()
+                .map(|arg| over_columns(arg, column))
+                .collect::<Option<_>>()?;
+            Some(
+                Expr::new(op.clone(), args, expr.field_type().clone()).with_coercibility(expr.coercibility()),
+            )
+        }
     }
 }

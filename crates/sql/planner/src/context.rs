@@ -14,6 +14,7 @@ use ilmenite_types::FieldType;
 use sqlparser::ast::{Query, Statement};
 
 use crate::privilege::{Extent, Privilege};
+use crate::switches::{Optimization, Switches};
 
 /// What somebody may do.
 pub trait Rights {
@@ -33,6 +34,10 @@ pub trait Rights {
 /// The session, as planning sees it, with the rights of its user.
 pub trait PlanContext: Rights {
     fn database(&self) -> Option<&str>;
+
+    fn switches(&self) -> Switches {
+        Switches::default()
+    }
 
     /// 1049 or 1146 when there is none of that name. `in_view`: as a view names it, to which no table is the session's own.
     fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse>;
@@ -236,6 +241,10 @@ impl<'a> PlanEnv<'a> {
                 Error::table_access_denied(privilege.as_str(), user, host, &table.info.name.original)
             })
         })
+    }
+
+    pub(crate) fn may(&self, optimization: Optimization) -> bool {
+        self.context.switches().has(optimization)
     }
 
     /// The current database, or 1046.

@@ -29,7 +29,7 @@ const SCAN_ROW: f64 = 1.0;
 const SCAN_ENTRY: f64 = 0.6;
 const FETCH_ROW: f64 = 3.0;
 /// Of opening a range.
-const SEEK: f64 = 5.0;
+pub(crate) const SEEK: f64 = 5.0;
 pub(crate) const SORT_ROW: f64 = 0.3;
 /// Of keeping a row in a hash table, of looking for the rows equal to one there, of making a joined row, and of holding one row
 /// against another.
@@ -51,6 +51,16 @@ pub(crate) fn of_path(path: &Path, rows: f64, left_by_index: f64) -> f64 {
         Path::Index { point: true, .. } => rows * 2.0 * FETCH_ROW,
         Path::Index { .. } => SEEK + rows * (SCAN_ENTRY + left_by_index * FETCH_ROW),
     }
+}
+
+/// Putting rows in order.
+pub(crate) fn sorted(rows: f64) -> f64 {
+    rows.max(1.0) * rows.log2().max(1.0) * SORT_ROW
+}
+
+/// Reading the first entry of each of so many groups.
+pub(crate) fn skipped(groups: f64) -> f64 {
+    groups * 4.0 * SEEK
 }
 
 /// Keeping the rows of a right side, before the first row of the left can be joined.
@@ -116,6 +126,8 @@ pub(crate) fn part_of(union: &[Interval]) -> f64 {
 fn part_of_one(interval: &Interval) -> f64 {
     match interval {
         Interval::Point { .. } | Interval::Elements { .. } | Interval::Null => EQUAL,
+        Interval::Selected { count, .. } => EQUAL * *count as f64,
+        Interval::Prefix { .. } => TWO_SIDED,
         Interval::Between {
             low: Some(_),
             high: Some(_),
@@ -139,7 +151,7 @@ fn width(union: &[Interval], ctx: &EvalContext) -> Option<f64> {
                 low: Some(low),
                 high: Some(high),
             } => (number(&high.value, ctx)? - number(&low.value, ctx)? + 1.0).max(0.0),
-            Interval::Between { .. } | Interval::Elements { .. } => return None,
+            _ => return None,
         };
     }
     Some(width)

@@ -42,7 +42,37 @@ impl<'a> Estimate<'a> {
 
     /// How much of the table all of the conditions leave.
     pub(crate) fn left<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> f64 {
-        let (part, others) = self.told(conditions);
+        let conditions: Vec<&Expr> = conditions.into_iter().collect();
+        let apart = self.left_if_independent(&conditions);
+        let mut slots = Vec::new();
+        if conditions.len() < 2
+            || !conditions
+                .iter()
+                .all(|condition| self.reads_only(condition, &mut slots))
+            || slots.len() < 2
+            || self.is_few(&conditions)
+        {
+            return apart;
+        }
+        // Columns may depend on each other. The kept rows say so where chance cannot explain how many of them are left.
+        let (kept, together) = (
+            self.statistics.kept.len() as f64,
+            self.left_of_sample(&conditions, &slots),
+        );
+        let is_telling = |together: &f64| (together - apart).abs() * kept > 2.0 + 3.0 * (apart * kept).sqrt();
+        together.filter(is_telling).unwrap_or(apart)
+    }
+
+    /// Does one of them leave so few rows that to read them costs less than to look at the kept ones?
+    fn is_few(&self, conditions: &[&Expr]) -> bool {
+        let kept = self.statistics.kept.len() as f64;
+        conditions
+            .iter()
+            .any(|condition| self.told([*condition]).0 * self.table.rows < kept)
+    }
+
+    fn left_if_independent(&self, conditions: &[&Expr]) -> f64 {
+        let (part, others) = self.told(conditions.iter().copied());
         let mut slots = Vec::new();
         let others = others.into_iter();
         let (own, others): (Vec<&Expr>, Vec<&Expr>) =
@@ -198,7 +228,14 @@ impl<'a> Estimate<'a> {
 
     /// What the condition says of one column, if it is that kind of condition.
     fn bound(&self, condition: &Expr) -> Option<ColumnBound> {
-        if matches!(condition.op, Op::Or) {
+        // These are better told by their parts, or by their opposite.
+        if matches!(
+            condition.op,
+            Op::Or
+                | Op::CompareInt(CmpOp::Ne)
+                | Op::Compare(CmpOp::Ne, _)
+                | Op::Between { negated: true, .. }
+        ) {
             return None;
         }
         let mut columns = Vec::new();
@@ -219,7 +256,7 @@ impl<'a> Estimate<'a> {
         };
         columns.iter().find_map(|(column, slot)| {
             let ty = &self.table.info.columns[*column].field_type;
-            let matched = match_condition(condition, *slot, ty, &given)?;
+            let matched = match_condition(condition, *slot, ty, &given, &self.env.eval)?;
             Some(ColumnBound {
                 column: *column,
                 all: vec![matched.union],
@@ -290,7 +327,8 @@ impl<'a> Estimate<'a> {
         let parts = union.iter().map(|interval| match interval {
             Interval::Point { .. } => not_null / column.distinct.max(1) as f64,
             Interval::Null => 1.0 - not_null,
-            Interval::Between { .. } | Interval::Elements { .. } => {
+            Interval::Selected { count, .. } => not_null * *count as f64 / column.distinct.max(1) as f64,
+            Interval::Prefix { .. } | Interval::Between { .. } | Interval::Elements { .. } => {
                 not_null * cost::part_of(std::slice::from_ref(interval))
             }
         });

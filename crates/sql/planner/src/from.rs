@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, ObjectName, Query, TableAlias, TableFactor, TableIndexHintType,
+    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableIndexHintType,
     TableWithJoins, Visit,
 };
 
 use super::binder::{
-    Binder, Clause, CteDef, DerivedColumn, IndexHints, Source, SourceKind, VisibleColumn, same_name,
+    Binder, Clause, CteDef, DerivedColumn, IndexHints, Origin, Source, SourceKind, VisibleColumn, same_name,
 };
 use super::condition::split_and;
 use super::partitions::named_partitions;
@@ -244,8 +244,8 @@ impl Binder<'_> {
                 // In a subquery it may read what that may: the rows around, unless these are all to be read at once.
                 let around = self.blocks[level].parent;
                 let around = around.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none());
-                let plan = self.query_in_from(subquery, around)?;
-                let source = derived(plan, alias.name.value.clone(), &names)?;
+                let (plan, origin) = self.query_in_from(subquery, around)?;
+                let source = derived(plan, origin, alias.name.value.clone(), &names)?;
                 self.add_source(level, source)
             }
             TableFactor::NestedJoin {
@@ -292,19 +292,12 @@ impl Binder<'_> {
         Ok((FromTree::Source(at), visible))
     }
 
-    pub(crate) fn query_in_from(&mut self, query: &Query, around: Option<usize>) -> Result<QueryPlan> {
-        self.enter()?;
-        let plan = self.query_under(query, around)?;
-        self.leave();
-        Ok(plan)
-    }
-
     /// The rows of the CTE in that place of those in reach.
-    fn cte(&mut self, at: usize) -> Result<QueryPlan> {
+    fn cte(&mut self, at: usize) -> Result<(QueryPlan, Option<Box<Origin>>)> {
         let cte = self.ctes[at].clone();
         if let Some((id, columns)) = cte.working {
             let rows = Node::new(1.0, NodeKind::Working { subquery: id.0 });
-            return Ok(QueryPlan::of(rows, columns.to_vec()));
+            return Ok((QueryPlan::of(rows, columns.to_vec()), None));
         }
         let id = match cte.plan {
             Some(id) => id,
@@ -322,15 +315,15 @@ impl Binder<'_> {
                 let volatile_before = self.volatile_calls;
                 let plan = self.query_in_from(&cte.query, None);
                 self.ctes.extend(later);
-                let plan = plan?;
+                let (plan, origin) = plan?;
                 if !cte.shared {
-                    return Ok(plan);
+                    return Ok((plan, origin));
                 }
                 // Whatever is in it, who names it finds the same rows each time.
                 self.volatile_calls = volatile_before;
                 let id = SubqueryId(self.subqueries.len());
                 self.subqueries.push(Some(SubqueryPlan {
-                    types: plan.columns.iter().map(|c| c.field_type.clone()).collect(),
+                    wanted: crate::Wanted::All,
                     plan,
                     outer: Vec::new(),
                     keyed: None,
@@ -347,7 +340,7 @@ impl Binder<'_> {
             subquery: id.0,
         };
         let root = Node::new(query.root.rows, NodeKind::Cte(scan));
-        Ok(QueryPlan::of(root, query.columns.to_vec()))
+        Ok((QueryPlan::of(root, query.columns.to_vec()), None))
     }
 
     /// A table, virtual table or CTE by name.
@@ -363,9 +356,9 @@ impl Binder<'_> {
         if database.is_none()
             && let Some(at) = self.ctes.iter().rposition(|cte| same_name(&cte.name, table))
         {
-            let plan = self.cte(at)?;
+            let (plan, origin) = self.cte(at)?;
             let cte = &self.ctes[at];
-            let source = derived(plan, shown(&cte.name), &cte.columns)?;
+            let source = derived(plan, origin, shown(&cte.name), &cte.columns)?;
             return self.add_source(level, source);
         }
         let env = self.env;
@@ -486,7 +479,12 @@ impl Binder<'_> {
 }
 
 /// The rows of a query as a source.
-pub(crate) fn derived(plan: QueryPlan, alias: String, names: &[String]) -> Result<Source> {
+pub(crate) fn derived(
+    plan: QueryPlan,
+    origin: Option<Box<Origin>>,
+    alias: String,
+    names: &[String],
+) -> Result<Source> {
     if !names.is_empty() && names.len() != plan.columns.len() {
         return Err(Error::view_wrong_list());
     }
@@ -504,6 +502,7 @@ pub(crate) fn derived(plan: QueryPlan, alias: String, names: &[String]) -> Resul
         slots: vec![None; columns.len()],
         kind: SourceKind::Derived {
             plan: Some(Box::new(plan)),
+            origin,
             columns,
         },
         hidden: Vec::new(),

@@ -84,6 +84,7 @@ fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
         | NodeKind::Distinct { input, .. }
         | NodeKind::Sort { input, .. }
         | NodeKind::Limit { input, .. }
+        | NodeKind::Leading { input, .. }
         | NodeKind::Cut { input, .. } => visit(input, look),
         NodeKind::Join(join) => {
             visit(&join.left, look);
@@ -96,7 +97,9 @@ fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
             visit(&recursive.step, look);
         }
         NodeKind::Aggregate(aggregate) => visit(&aggregate.input, look),
-        NodeKind::Union(union) => union.inputs.iter().for_each(|input| visit(input, look)),
+        NodeKind::Union(union) | NodeKind::IndexMerge(union) => {
+            union.inputs.iter().for_each(|input| visit(input, look))
+        }
         NodeKind::SetOp(set) => {
             visit(&set.left, look);
             visit(&set.right, look);

@@ -5,6 +5,7 @@ use ilmenite_parser::{Hint, hints};
 use sqlparser::ast::OptimizerHint;
 
 use crate::binder::{Binder, same_name};
+use crate::switches::Optimization;
 
 /// Of one SELECT. Tables are sources, as bits.
 #[derive(Debug, Clone, Default)]
@@ -36,6 +37,16 @@ impl JoinHints {
 impl Binder<'_> {
     /// Reads the hints of a SELECT whose FROM is bound. Whether its tables are to be joined as they are written.
     pub(crate) fn take_hints(&mut self, level: usize, comments: &[OptimizerHint]) -> bool {
+        let all_unless = |optimization| if self.env.may(optimization) { 0 } else { u64::MAX };
+        let (by_index, by_hash) = (
+            all_unless(Optimization::HashJoin),
+            all_unless(Optimization::IndexJoin),
+        );
+        self.blocks[level].hints = JoinHints {
+            by_index,
+            by_hash,
+            first: Vec::new(),
+        };
         let mut as_written = false;
         for comment in comments {
             for hint in hints(&comment.text).flatten().filter(Hint::is_planned) {
@@ -64,8 +75,8 @@ impl Binder<'_> {
         let all = sources.iter().fold(0, |all, source| all | source);
         let hints = &mut self.blocks[level].hints;
         match &name[..] {
-            "INL_JOIN" => hints.by_index |= all,
-            "HASH_JOIN" => hints.by_hash |= all,
+            "INL_JOIN" | "NO_HASH_JOIN" => hints.by_index |= all,
+            "HASH_JOIN" | "NO_INDEX_JOIN" => hints.by_hash |= all,
             _ => hints.first = sources,
         }
         false

@@ -47,9 +47,9 @@ impl Binder<'_> {
         let rows = plan(NodeKind::JsonTable { document, table });
         let alias = alias.name.value.clone();
         if outer.is_empty() {
-            return self.add_source(level, derived(rows, alias, &[])?);
+            return self.add_source(level, derived(rows, None, alias, &[])?);
         }
-        let mut source = derived(plan(NodeKind::Empty), alias, &[])?;
+        let mut source = derived(plan(NodeKind::Empty), None, alias, &[])?;
         if let SourceKind::Derived { columns, .. } = source.kind {
             source.kind = SourceKind::Lateral {
                 subquery: self.subqueries.len(),
@@ -57,11 +57,7 @@ impl Binder<'_> {
             };
         }
         self.subqueries.push(Some(SubqueryPlan {
-            types: rows
-                .columns
-                .iter()
-                .map(|column| column.field_type.clone())
-                .collect(),
+            wanted: crate::Wanted::All,
             plan: rows,
             outer,
             keyed: None,

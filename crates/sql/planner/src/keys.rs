@@ -1,5 +1,6 @@
 //! Key ranges from bounds, when the values are known.
 
+mod describe;
 mod elements;
 
 use std::cmp::Ordering;
@@ -10,10 +11,10 @@ use ilmenite_table::Elements;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::bounds::to_column;
-use super::ranges::{ColumnBound, Edge, Interval};
+use super::ranges::{ColumnBound, Edge, Interval, like_prefix};
 use super::spans::{Span, after, intersect, merge};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, EvalContext, Expr};
+use ilmenite_expr::{Comparer, EvalContext, Op};
 
 /// Where a bound falls among a column's values.
 enum Place {
@@ -112,11 +113,24 @@ impl KeyBuilder {
 
     pub(crate) fn for_index(table: &TableInfo, index: &IndexInfo) -> Result<Self> {
         let prefix = ilmenite_codec::index_prefix(table.id, index.id).to_vec();
+        let mut columns = key_columns(table, index)?;
+        if let Some(handle) = handle_behind(table, index) {
+            columns.extend(Self::for_columns(table, &[handle])?.columns);
+        }
         Ok(KeyBuilder {
             prefix,
-            columns: key_columns(table, index)?,
+            columns,
             int_handle: None,
         })
+    }
+
+    /// An entry's key up to the end of its first `columns`, which are ascending.
+    pub fn beginning<'k>(&self, key: &'k [u8], columns: usize) -> Result<&'k [u8]> {
+        let mut len = self.prefix.len();
+        for column in &self.columns[..columns] {
+            len += column.codec.decode_key(&key[len..], None)?.1;
+        }
+        Ok(&key[..len])
     }
 
     /// The whole table or index.
@@ -149,6 +163,7 @@ impl KeyBuilder {
         // Prefixes that are pinned so far.
         let mut pinned: Vec<Vec<u8>> = vec![self.prefix.clone()];
         let mut last: Option<Vec<Span>> = None;
+        let mut point = true;
         for (bound, column) in bounds.iter().zip(&self.columns) {
             let spans = self.spans(bound, column, row, ctx)?;
             if spans.is_empty() {
@@ -163,7 +178,8 @@ impl KeyBuilder {
                         .collect(),
                 });
             }
-            if spans.iter().all(|span| span.point) && pinned.len() * spans.len() <= MAX_RANGES {
+            let fits = pinned.len().min(spans.len()) == 1 || pinned.len() * spans.len() <= MAX_RANGES;
+            if fits && spans.iter().all(|span| span.point) {
                 let mut longer = Vec::with_capacity(pinned.len() * spans.len());
                 for prefix in &pinned {
                     for span in &spans {
@@ -175,9 +191,7 @@ impl KeyBuilder {
                 }
                 pinned = longer;
             } else {
-                if pinned.len() * spans.len() <= MAX_RANGES {
-                    last = Some(spans);
-                }
+                (last, point) = (fits.then_some(spans), false);
                 break;
             }
         }
@@ -187,7 +201,7 @@ impl KeyBuilder {
                 .map(|start| BytesRange {
                     end: ilmenite_codec::prefix_next(&start),
                     start,
-                    point: true,
+                    point,
                 })
                 .collect());
         };
@@ -196,21 +210,6 @@ impl KeyBuilder {
             ranges.extend(spans.iter().map(|span| self.whole(prefix, span.clone())));
         }
         Ok(ranges)
-    }
-
-    /// The bounds as EXPLAIN shows them: `[1,5]`, `(-inf,3)`, `[7,7]`, one for each range of the columns bound.
-    pub(crate) fn describe(&self, bounds: &[ColumnBound], ctx: &EvalContext) -> Result<String> {
-        let mut texts: Vec<String> = Vec::new();
-        for (bound, column) in bounds.iter().zip(&self.columns) {
-            let mut parts = Vec::new();
-            for union in &bound.all {
-                for interval in union {
-                    parts.push(describe_interval(interval, &column.ty, ctx)?);
-                }
-            }
-            texts.push(parts.join(", "));
-        }
-        Ok(texts.join(" "))
     }
 
     fn whole(&self, prefix: &[u8], span: Span) -> BytesRange {
@@ -282,6 +281,20 @@ impl KeyBuilder {
                     spans.extend(self.elements(&document, *any, elements, &column.codec)?);
                     continue;
                 }
+                if let Interval::Selected {
+                    subquery,
+                    column: at,
+                    comparer,
+                    ..
+                } = interval
+                    && let (Op::Subquery { id, .. }, Some(subqueries)) = (&subquery.op, ctx.subqueries.get())
+                {
+                    for selected in subqueries.rows(*id)?.iter() {
+                        ctx.check_cancelled()?;
+                        spans.extend(self.point(&selected[*at], comparer, column, ctx)?);
+                    }
+                    continue;
+                }
                 if let Some(span) = self.span(interval, column, row, ctx)? {
                     spans.push(span);
                 }
@@ -327,6 +340,19 @@ impl KeyBuilder {
     ) -> Result<Option<Span>> {
         match interval {
             Interval::Elements { .. } => Err(Error::bug("elements of what is no array")),
+            Interval::Selected { .. } => Err(Error::bug("bounds of a subquery that nobody runs")),
+            Interval::Prefix { pattern, escape } => {
+                let prefix = like_prefix(&pattern.eval(row, ctx)?, *escape);
+                let codec = column.prefix.as_ref().unwrap_or(&column.codec);
+                Ok(Some(match codec.keys_beginning_with(prefix.as_bytes()) {
+                    Some([start, end]) => Span {
+                        start,
+                        end,
+                        point: false,
+                    },
+                    None => self.not_null(),
+                }))
+            }
             Interval::Null if self.int_handle.is_some() => Ok(None),
             Interval::Null => Ok(Some(Span {
                 start: vec![0],
@@ -505,6 +531,14 @@ pub(crate) fn values_within(
     alone.spans(bound, &column, &[], ctx)
 }
 
+/// The column that an index's keys have behind its own, as one more of them: a signed integer handle.
+pub(crate) fn handle_behind(table: &TableInfo, index: &IndexInfo) -> Option<usize> {
+    let handle = table.handle_column()?;
+    let is_own = index.columns.iter().any(|part| part.offset == handle.offset);
+    (!index.unique && !index.is_global() && !is_own && !handle.field_type.is_unsigned())
+        .then_some(handle.offset)
+}
+
 fn key_columns(table: &TableInfo, index: &IndexInfo) -> Result<Vec<KeyColumn>> {
     index
         .columns
@@ -531,42 +565,4 @@ fn least_key(prefix: &ColumnCodec, value: &Datum, or_after: bool) -> Result<Vec<
     let mut key = Vec::with_capacity(16);
     prefix.encode_least_key(value, or_after, &mut key)?;
     Ok(key)
-}
-
-fn describe_interval(interval: &Interval, ty: &FieldType, ctx: &EvalContext) -> Result<String> {
-    let shown = |value: &Expr| -> Result<String> {
-        let value = value.eval(&[], ctx)?;
-        Ok(match &value {
-            Datum::Null => "NULL".to_owned(),
-            Datum::Bytes(bytes) => format!("\"{}\"", String::from_utf8_lossy(bytes)),
-            other => String::from_utf8_lossy(&ilmenite_expr::text_of(other, ty)).into_owned(),
-        })
-    };
-    Ok(match interval {
-        Interval::Null => "[NULL,NULL]".to_owned(),
-        Interval::Elements { of, .. } => shown(of)?,
-        Interval::Point { value, .. } => {
-            let value = shown(value)?;
-            format!("[{value},{value}]")
-        }
-        Interval::Between { low, high } => {
-            let low = match low {
-                Some(edge) => format!(
-                    "{}{}",
-                    if edge.inclusive { "[" } else { "(" },
-                    shown(&edge.value)?
-                ),
-                None => "[-inf".to_owned(),
-            };
-            let high = match high {
-                Some(edge) => format!(
-                    "{}{}",
-                    shown(&edge.value)?,
-                    if edge.inclusive { "]" } else { ")" }
-                ),
-                None => "+inf]".to_owned(),
-            };
-            format!("{low},{high}")
-        }
-    })
 }

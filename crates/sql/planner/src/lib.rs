@@ -5,7 +5,7 @@
 //!
 //! - `binder`: what is known while one statement is read: a *block* for each of its SELECTs, with the *sources* of its FROM;
 //!   `from` fills in the sources and gives their joins (`tree`), `resolve` says what a name in an expression means, in the block or in those around it,
-//!   `view` takes views apart, `json_table` is one without a table, `window` says what named windows are, `aggregates` whose rows an aggregate is computed over; `names` is a block as expressions are built over it;
+//!   `view` takes views apart, `derived` plans queries in FROM with what is asked of their rows, `json_table` is one without a table, `window` says what named windows are, `aggregates` whose rows an aggregate is computed over; `names` is a block as expressions are built over it;
 //! - `query`: a query with what stands after its body; `sets`: set operations; `recursive`: CTEs that read themselves; `select`: one SELECT, clause by clause; `dml`: INSERT,
 //!   UPDATE, DELETE, LOAD DATA; `defaults`: what columns are when nothing is said of them;
 //! - `join`: FROM and WHERE as a plan, conditions pushed down and joins put in order; `condition` looks into conditions;
@@ -15,7 +15,7 @@
 //! - `readers`: what a scan reads with, worked out once for a plan; `keys`: when the plan runs, the key ranges that its
 //!   bounds come to; `bounds`: a bound as a value of the column;
 //! - `partitions`: which partitions of a table a scan reads;
-//! - `guard`: which plans a session wants refused; `hints`: what comments ask of joins and indexes;
+//! - `guard`: which plans a session wants refused; `hints`: what comments ask of joins and indexes; `switches`: which optimisations are on;
 //! - `privilege`: the rights there are, since binding asks for them.
 //!
 //! A plan's rows are vectors of datums, one *slot* for each column the statement really uses: slots are given out as names
@@ -33,6 +33,7 @@ mod condition;
 mod context;
 mod cost;
 mod defaults;
+mod derived;
 mod dml;
 mod estimate;
 mod explain;
@@ -57,6 +58,7 @@ mod select;
 mod sets;
 mod spans;
 mod statement;
+mod switches;
 mod text;
 mod tree;
 mod view;
@@ -83,4 +85,5 @@ pub use query::limit_number;
 pub use ranges::ColumnBound;
 pub use readers::{EntryReader, Readers};
 pub use statement::{Planned, PlannedKind, plan, plan_expression, plan_load};
+pub use switches::Switches;
 pub use view::is_updatable;

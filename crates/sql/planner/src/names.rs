@@ -4,9 +4,14 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use sqlparser::ast::{Query, WindowSpec, WindowType};
 
 use super::binder::{Binder, Clause, SourceKind, same_name};
+use crate::ops::project;
 use crate::window::whole_window;
+use crate::{Node, NodeKind, Wanted};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{AggregateCall, BoundSubquery, ColumnName, Expr, Scope, UserVariable, WindowCall};
+use ilmenite_expr::{
+    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SubqueryId, SubqueryUse, UserVariable,
+    WindowCall,
+};
 
 /// One block's view, for `ExprBuilder`.
 pub(crate) struct BlockScope<'s, 'a> {
@@ -137,8 +142,41 @@ impl Scope for BlockScope<'_, '_> {
         super::defaults::default_expr(self.binder.env, &info.columns[column])
     }
 
-    fn subquery(&mut self, query: &Query) -> Result<BoundSubquery> {
-        self.binder.subquery(self.level, query)
+    fn subquery(&mut self, query: &Query, usage: SubqueryUse) -> Result<BoundSubquery> {
+        let wanted = match usage {
+            SubqueryUse::Exists { .. } => Wanted::First(1),
+            SubqueryUse::Scalar | SubqueryUse::Row(_) => Wanted::First(2),
+            SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => Wanted::All,
+        };
+        self.binder.subquery(self.level, query, wanted)
+    }
+
+    fn compared(&mut self, id: SubqueryId, usage: SubqueryUse, columns: Vec<Expr>, comparers: &[Comparer]) {
+        let Some(subquery) = &mut self.binder.subqueries[id.0] else {
+            return;
+        };
+        match (usage, comparers) {
+            (SubqueryUse::In { .. }, _) if subquery.outer.is_empty() => {
+                subquery.wanted = Wanted::Members(comparers.to_vec())
+            }
+            (SubqueryUse::Any(_) | SubqueryUse::All(_), [comparer]) => {
+                subquery.wanted = Wanted::Extremes(comparer.clone())
+            }
+            _ => {}
+        }
+        if columns.iter().all(|column| column.args.is_empty()) {
+            return;
+        }
+        let keyed = subquery.keyed.as_mut().map(|keyed| &mut keyed.plan);
+        for plan in keyed.into_iter().chain([&mut subquery.plan]) {
+            let behind = plan.columns.iter().enumerate().skip(columns.len());
+            let row = columns
+                .iter()
+                .cloned()
+                .chain(behind.map(|(at, column)| column.value(at)));
+            let rows = std::mem::replace(&mut plan.root, Node::new(0.0, NodeKind::Empty));
+            plan.root = project(rows, row.collect());
+        }
     }
 
     fn aggregate_begins(&mut self) {

@@ -116,6 +116,33 @@ impl Node {
         }
     }
 
+    /// All that the operator itself evaluates.
+    pub fn exprs(&self) -> Vec<&Expr> {
+        match &self.kind {
+            NodeKind::Table(scan) => scan.exprs(),
+            NodeKind::Filter { conditions, .. } => conditions.iter().collect(),
+            NodeKind::Project { exprs, .. } => exprs.iter().collect(),
+            NodeKind::Derived(derived) => derived.filter.iter().collect(),
+            NodeKind::SemiJoin(join) => join.left.iter().collect(),
+            NodeKind::Join(join) => {
+                let of_method = match (&join.method, &join.right.kind) {
+                    (JoinMethod::Hash { keys }, _) => keys.iter().flat_map(|(l, r, _)| [l, r]).collect(),
+                    (JoinMethod::Index, NodeKind::Table(scan)) => scan.exprs(),
+                    _ => Vec::new(),
+                };
+                join.conditions.iter().chain(of_method).collect()
+            }
+            NodeKind::Aggregate(aggregate) => {
+                let of_calls = aggregate
+                    .calls
+                    .iter()
+                    .flat_map(|call| call.args.iter().chain(call.order_by.iter().map(|(e, _)| e)));
+                of_calls.chain(&aggregate.keys).chain(&aggregate.firsts).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// SELECT without FROM.
     pub fn is_without_tables(&self) -> bool {
         match &self.kind {
@@ -210,6 +237,14 @@ pub enum NodeKind {
         input: Box<Node>,
         limit: Limit,
     },
+    /// Of rows that come in the order of `keys`, those that a LIMIT further up may need: so many rows and all that are equal to the
+    /// last, or (`of_groups`) the rows of so many different keys.
+    Leading {
+        input: Box<Node>,
+        keys: Vec<SortKey>,
+        limit: Limit,
+        of_groups: bool,
+    },
     /// Cuts rows to their first `width` datums.
     Cut {
         input: Box<Node>,
@@ -217,6 +252,8 @@ pub enum NodeKind {
     },
     SetOp(Box<SetOp>),
     Union(Box<Union>),
+    /// One table read by several keys, each for a branch of an OR; no row comes from two of them.
+    IndexMerge(Box<Union>),
 }
 
 #[derive(Debug, Clone)]
@@ -235,6 +272,8 @@ pub struct Limit {
     pub offset: Option<Expr>,
     /// What is known of offset + count while planning.
     pub known_rows: Option<u64>,
+    /// That is of this run only: the plan is kept for other values of `?`.
+    pub varies: bool,
 }
 
 impl Limit {
@@ -245,6 +284,7 @@ impl Limit {
             count: Some(count),
             offset: None,
             known_rows: Some(1),
+            varies: false,
         }
     }
 }
@@ -276,12 +316,19 @@ pub struct TableScan {
     pub keep_order: bool,
     /// So many are enough, if this is all that is asked of the table.
     pub limit: Option<u64>,
+    /// Of the entries that are equal in so many of the index's first columns only the first is read.
+    pub skip: Option<usize>,
     /// Rows in the ranges, before filters.
     pub scan_rows: f64,
     pub readers: Readers,
 }
 
 impl TableScan {
+    fn exprs(&self) -> Vec<&Expr> {
+        let filters = self.filter.iter().chain(&self.index_filter);
+        filters.chain(self.bound_exprs()).collect()
+    }
+
     fn is_of_one_key(&self) -> bool {
         let bounds = match &self.path {
             Path::Table { bounds, point: true } => bounds,
@@ -293,7 +340,9 @@ impl TableScan {
             } => bounds,
             _ => return false,
         };
-        self.partitions.is_none() && bounds.iter().all(|bound| bound.points() == Some(1))
+        self.readers.bound_subqueries.is_empty()
+            && self.partitions.is_none()
+            && bounds.iter().all(|bound| bound.points() == Some(1))
     }
 
     /// What the ranges of keys are worked out from: of a table that is joined by them, the other rows' values.
@@ -427,7 +476,6 @@ pub struct SemiJoin {
     pub input: Node,
     pub subquery: usize,
     pub left: Vec<Expr>,
-    pub comparers: Vec<Comparer>,
     pub negated: bool,
 }
 
@@ -485,9 +533,31 @@ pub struct SubqueryPlan {
     pub outer: Vec<Expr>,
     /// The same for all outer rows at once, where it finds its rows by a key.
     pub keyed: Option<Box<KeyedPlan>>,
-    pub types: Vec<FieldType>,
+    pub wanted: Wanted,
     /// Each run may give something else, even for the same outer row.
     pub volatile: bool,
+}
+
+/// What is kept of a subquery's rows, so that no outer row has to go through all of them.
+#[derive(Debug)]
+pub enum Wanted {
+    All,
+    /// EXISTS needs one; of a value, a second is an error.
+    First(usize),
+    /// IN: each once, in a hash table.
+    Members(Vec<Comparer>),
+    /// ANY and ALL: the least, the greatest, and a NULL.
+    Extremes(Comparer),
+}
+
+impl Wanted {
+    /// Rows that are looked at, at most.
+    pub fn most(&self) -> usize {
+        match self {
+            Wanted::First(rows) => *rows,
+            _ => usize::MAX,
+        }
+    }
 }
 
 /// A correlated subquery without the condition that ties it to the outer row. Its rows are the subquery's, and behind those what

@@ -40,7 +40,7 @@ pub(crate) fn limited(mut input: Node, limit: Limit) -> Node {
 }
 
 /// Tells joins whose rows go up as they come.
-fn few_wanted(node: &mut Node) {
+pub(crate) fn few_wanted(node: &mut Node) {
     match &mut node.kind {
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
             few_wanted(input);

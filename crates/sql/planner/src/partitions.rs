@@ -364,7 +364,7 @@ fn values_of(
                         None => continue 'conditions,
                     }
                 }
-                Interval::Between { .. } | Interval::Elements { .. } => continue 'conditions,
+                _ => continue 'conditions,
             }
         }
         return Ok(Some(values));

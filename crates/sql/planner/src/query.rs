@@ -13,6 +13,15 @@ use ilmenite_expr::Expr;
 const STACK_LEFT_BYTES: usize = 256 << 10;
 const STACK_BYTES: usize = 2 << 20;
 
+/// What its reader asks of a query's rows, and sees to itself: the query may go by it, or not.
+#[derive(Default, Clone, Copy)]
+pub(crate) struct Asked<'q> {
+    /// Over its columns.
+    pub conditions: &'q [Expr],
+    /// No more are read.
+    pub enough: Option<u64>,
+}
+
 /// What stands after the body of a query.
 #[derive(Default)]
 pub(crate) struct Tail<'q> {
@@ -23,6 +32,7 @@ pub(crate) struct Tail<'q> {
     pub lock_of: Vec<&'q ObjectName>,
     /// Whoever reads the rows can lock them, for the sake of a query in FROM if not of this one.
     pub may_lock: bool,
+    pub asked: Asked<'q>,
 }
 
 impl Tail<'_> {
@@ -35,11 +45,26 @@ impl Tail<'_> {
 impl Binder<'_> {
     /// Binds a query that is part of a statement; its columns may also come from the blocks from `parent` outwards.
     pub(crate) fn query_under(&mut self, query: &Query, parent: Option<usize>) -> Result<QueryPlan> {
-        self.whole_query(query, parent).map(settled)
+        self.query_for(query, parent, Asked::default())
+    }
+
+    /// As `query_under`, for one who does not need all rows.
+    pub(crate) fn query_for(
+        &mut self,
+        query: &Query,
+        parent: Option<usize>,
+        asked: Asked<'_>,
+    ) -> Result<QueryPlan> {
+        self.whole_query(query, parent, asked).map(settled)
     }
 
     /// Binds a query that may be the statement.
-    pub(crate) fn whole_query(&mut self, query: &Query, parent: Option<usize>) -> Result<QueryPlan> {
+    pub(crate) fn whole_query(
+        &mut self,
+        query: &Query,
+        parent: Option<usize>,
+        asked: Asked<'_>,
+    ) -> Result<QueryPlan> {
         if query.fetch.is_some() || query.for_clause.is_some() || query.format_clause.is_some() {
             return Err(Error::not_supported_yet("FETCH and FOR XML"));
         }
@@ -49,7 +74,11 @@ impl Binder<'_> {
         };
         // Queries in queries go as deep as `enter` allows, whatever the thread's stack is.
         let plan = stacker::maybe_grow(STACK_LEFT_BYTES, STACK_BYTES, || {
-            let tail = self.tail_of(query, parent)?;
+            let mut tail = self.tail_of(query, parent)?;
+            // A LIMIT counts the other rows too.
+            if tail.limit.is_none() {
+                tail.asked = asked;
+            }
             self.body(&query.body, parent, tail)
         });
         if let Some(before) = ctes {
@@ -107,6 +136,7 @@ impl Binder<'_> {
             lock,
             lock_of: if all { Vec::new() } else { named.collect() },
             may_lock: parent.is_none(),
+            asked: Asked::default(),
         })
     }
 
@@ -138,7 +168,6 @@ impl Binder<'_> {
             None => Some(absent),
             Some(expr) => {
                 let value = match &expr.op {
-                    ilmenite_expr::Op::Param(_) if self.env.mode.keep => None,
                     ilmenite_expr::Op::Param(index) => self.env.eval.params().get(*index),
                     _ => expr.const_value(),
                 };
@@ -149,6 +178,11 @@ impl Binder<'_> {
             .zip(known(&offset, 0))
             .map(|(c, o)| c.saturating_add(o));
         Ok(Some(Limit {
+            varies: self.env.mode.keep
+                && count
+                    .iter()
+                    .chain(&offset)
+                    .any(|expr| expr.const_value().is_none()),
             count,
             offset,
             known_rows: known_rows.filter(|n| *n != u64::MAX),
@@ -166,12 +200,19 @@ impl Binder<'_> {
             SetExpr::Query(query) => {
                 // `(SELECT … LIMIT 1) ORDER BY …`: the inner query is done before what stands outside of it.
                 self.enter()?;
-                let inner = self.query_under(query, parent)?;
+                let inner = self.query_for(
+                    query,
+                    parent,
+                    Asked {
+                        enough: None,
+                        ..tail.asked
+                    },
+                )?;
                 self.leave();
                 self.finish_rows(inner, tail)
             }
             SetExpr::SetOperation { .. } => {
-                let plan = self.set_operation(body, parent)?;
+                let plan = self.set_operation(body, parent, tail.asked.conditions)?;
                 self.finish_rows(plan, tail)
             }
             SetExpr::Values(values) => {

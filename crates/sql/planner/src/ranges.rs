@@ -7,8 +7,8 @@
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
 use super::Slot;
-use super::condition::split_and;
-use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
+use super::condition::{is_fixed, split_and};
+use ilmenite_expr::{CmpOp, Comparer, EvalContext, Expr, Op, SubqueryUse};
 
 /// What is known of one key column: every element must hold, each of them by one of its intervals.
 #[derive(Debug, Clone)]
@@ -31,6 +31,18 @@ pub(crate) enum Interval {
         high: Option<Box<Edge>>,
     },
     Null,
+    /// Strings that begin as a pattern of LIKE does.
+    Prefix {
+        pattern: Box<Expr>,
+        escape: Option<char>,
+    },
+    /// The values in a column of a subquery that is run once; about `count`.
+    Selected {
+        subquery: Box<Expr>,
+        column: usize,
+        comparer: Comparer,
+        count: usize,
+    },
     /// Of an array's elements, those that are in this document; any of them, or the first for all.
     Elements {
         of: Box<Expr>,
@@ -46,23 +58,21 @@ pub(crate) struct Edge {
 }
 
 impl ColumnBound {
-    /// At most this many points and nothing else, by one of the conditions; `None` for ranges.
+    /// So many points and nothing else, by one of the conditions; `None` for ranges. One is sure, more may be a guess.
     pub(crate) fn points(&self) -> Option<usize> {
-        let all_points = |union: &Vec<Interval>| {
-            union
-                .iter()
-                .all(|i| matches!(i, Interval::Point { null_safe: false, .. }))
-                .then_some(union.len())
+        let is_value = |i: &Interval| {
+            matches!(
+                i,
+                Interval::Point { null_safe: false, .. } | Interval::Selected { .. }
+            )
         };
-        self.all.iter().filter_map(all_points).min()
+        let unions = self.all.iter().filter(|union| union.iter().all(is_value));
+        unions.filter_map(|union| pinned(union)).min()
     }
 
     /// As `points`, with IS NULL and `<=>` among them.
     pub(crate) fn pinned(&self) -> Option<usize> {
-        let all_points = |union: &Vec<Interval>| {
-            (!union.iter().any(|i| matches!(i, Interval::Between { .. }))).then_some(union.len())
-        };
-        self.all.iter().filter_map(all_points).min()
+        self.all.iter().filter_map(|union| pinned(union)).min()
     }
 
     pub(crate) fn exprs<'b>(&'b self, into: &mut Vec<&'b Expr>) {
@@ -71,6 +81,16 @@ impl ColumnBound {
             .flatten()
             .for_each(|interval| interval.exprs(into));
     }
+}
+
+/// How many single values the intervals are, unless one is a range.
+pub(crate) fn pinned(union: &[Interval]) -> Option<usize> {
+    let counts = union.iter().map(|interval| match interval {
+        Interval::Between { .. } | Interval::Prefix { .. } => None,
+        Interval::Selected { count, .. } => Some(*count),
+        Interval::Point { .. } | Interval::Null | Interval::Elements { .. } => Some(1),
+    });
+    counts.sum()
 }
 
 /// A condition understood as intervals of one column.
@@ -86,8 +106,15 @@ pub(crate) fn match_condition(
     slot: Slot,
     ty: &FieldType,
     fixed: &dyn Fn(&Expr) -> bool,
+    eval: &EvalContext,
 ) -> Option<Matched> {
-    Column { slot, ty, fixed }.matched(condition)
+    Column {
+        slot,
+        ty,
+        fixed,
+        eval,
+    }
+    .matched(condition)
 }
 
 /// The column that conditions are looked at for.
@@ -95,6 +122,7 @@ struct Column<'c> {
     slot: Slot,
     ty: &'c FieldType,
     fixed: &'c dyn Fn(&Expr) -> bool,
+    eval: &'c EvalContext,
 }
 
 impl Column<'_> {
@@ -128,7 +156,40 @@ impl Column<'_> {
                     ..
                 },
                 [x, pattern],
-            ) if self.is(x) => self.like(x, pattern, *escape, *collation),
+            ) if self.is(x) => self.like(pattern, *escape, *collation),
+            (
+                Op::Between {
+                    negated: true,
+                    low,
+                    high,
+                },
+                [x, l, h],
+            ) if self.is(x) => self.outside(x, (l, low), (h, high)),
+            (
+                Op::Subquery {
+                    usage: SubqueryUse::In { negated: false },
+                    comparers,
+                    rows,
+                    ..
+                },
+                _,
+            ) => self.selected(condition, comparers, *rows),
+            (
+                Op::IsTruth {
+                    truth: true,
+                    negated: false,
+                },
+                [x],
+            ) => self.matched(x),
+            (Op::Column { .. }, _) if self.ty.is_integer() => self.beside_zero(CmpOp::Ne, condition),
+            (
+                Op::Not
+                | Op::IsTruth {
+                    truth: false,
+                    negated: false,
+                },
+                [x],
+            ) if self.ty.is_integer() => self.beside_zero(CmpOp::Eq, x),
             (Op::Or, branches) => self.any_of(branches),
             _ => None,
         }
@@ -166,19 +227,29 @@ impl Column<'_> {
             CmpOp::Eq | CmpOp::NullSafeEq => {
                 return Some(Matched {
                     union: vec![Interval::point(value, comparer, op == CmpOp::NullSafeEq)],
-                    exact: is_exact(comparer, column.field_type()),
+                    exact: is_exact(comparer, self.ty),
                 });
             }
             CmpOp::Lt => (None, edge(false)),
             CmpOp::Le => (None, edge(true)),
             CmpOp::Gt => (edge(false), None),
             CmpOp::Ge => (edge(true), None),
-            CmpOp::Ne => return None,
+            CmpOp::Ne => return self.outside(column, (value, comparer), (value, comparer)),
         };
         Some(Matched {
             union: vec![Interval::Between { low, high }],
-            exact: is_exact(comparer, column.field_type()),
+            exact: is_exact(comparer, self.ty),
         })
+    }
+
+    /// `WHERE active`, `WHERE NOT active`
+    fn beside_zero(&self, op: CmpOp, x: &Expr) -> Option<Matched> {
+        self.comparison(
+            op,
+            &Comparer::Int,
+            x,
+            &Expr::constant(Datum::Int(0), FieldType::new(TypeCode::LongLong)),
+        )
     }
 
     /// Either bound may be one that cannot be used.
@@ -199,6 +270,39 @@ impl Column<'_> {
         })
     }
 
+    /// `<>` and NOT BETWEEN; not for each row of another table, since they mostly leave nearly all.
+    fn outside(&self, column: &Expr, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<Matched> {
+        let mut union = Vec::new();
+        for (op, (value, comparer)) in [(CmpOp::Lt, low), (CmpOp::Gt, high)] {
+            if !is_fixed(value) || value.has_outer() {
+                return None;
+            }
+            union.extend(self.comparison(op, comparer, column, value)?.union);
+        }
+        Some(Matched { union, exact: false })
+    }
+
+    /// `IN (SELECT …)`, of a subquery of about so many rows.
+    fn selected(&self, condition: &Expr, comparers: &[Comparer], rows: usize) -> Option<Matched> {
+        let column = condition.args.iter().position(|arg| self.is(arg))?;
+        let subquery = Box::new(Expr::new(
+            condition.op.clone(),
+            Vec::new(),
+            condition.field_type().clone(),
+        ));
+        let comparer = comparers[column].clone();
+        let count = rows.clamp(2, u32::MAX as usize);
+        self.usable(&subquery, &comparer).then(|| Matched {
+            union: vec![Interval::Selected {
+                subquery,
+                column,
+                comparer,
+                count,
+            }],
+            exact: false,
+        })
+    }
+
     fn one_of(&self, items: &[Expr], comparers: &[Comparer]) -> Option<Matched> {
         let mut union = Vec::with_capacity(items.len());
         for (item, comparer) in items.iter().zip(comparers) {
@@ -210,25 +314,21 @@ impl Column<'_> {
         Some(Matched { union, exact: false })
     }
 
-    fn like(
-        &self,
-        column: &Expr,
-        pattern: &Expr,
-        escape: Option<char>,
-        collation: Collation,
-    ) -> Option<Matched> {
-        let Op::Const {
-            value: Datum::Bytes(pattern),
-            ..
-        } = &pattern.op
-        else {
-            return None;
-        };
-        let as_the_key = collation.has_text_as_key() && collation == self.ty.collation && self.ty.is_string();
-        if !as_the_key {
+    /// By the pattern of now. A plan that is kept is right for any other, and reads the whole index for one that begins with `%`.
+    fn like(&self, pattern: &Expr, escape: Option<char>, collation: Collation) -> Option<Matched> {
+        let as_the_key = collation == self.ty.collation && self.ty.is_string();
+        if !as_the_key || !is_fixed(pattern) || pattern.has_outer() || pattern.may_be_long() {
             return None;
         }
-        like_prefix(pattern, escape, collation, column)
+        let warnings = self.eval.warnings.mark();
+        let value = pattern.eval(&[], self.eval);
+        self.eval.warnings.back_to(&warnings);
+        let pattern = Box::new(pattern.clone());
+        let begins = !like_prefix(&value.ok()?, escape).is_empty();
+        begins.then(|| Matched {
+            union: vec![Interval::Prefix { pattern, escape }],
+            exact: false,
+        })
     }
 
     /// Of each branch any one part bounds it: a point rather than a range.
@@ -240,7 +340,7 @@ impl Column<'_> {
             let best = parts
                 .iter()
                 .filter_map(|part| self.matched(part))
-                .min_by_key(|m| m.union.iter().any(|i| matches!(i, Interval::Between { .. })))?;
+                .min_by_key(|m| pinned(&m.union).is_none())?;
             union.extend(best.union);
         }
         Some(Matched { union, exact: false })
@@ -251,7 +351,10 @@ impl Interval {
     /// What its values are computed by.
     pub(crate) fn exprs<'i>(&'i self, into: &mut Vec<&'i Expr>) {
         match self {
-            Interval::Point { value, .. } | Interval::Elements { of: value, .. } => into.push(value),
+            Interval::Point { value, .. }
+            | Interval::Elements { of: value, .. }
+            | Interval::Prefix { pattern: value, .. }
+            | Interval::Selected { subquery: value, .. } => into.push(value),
             Interval::Between { low, high } => {
                 into.extend(low.iter().chain(high.iter()).map(|edge| &edge.value));
             }
@@ -293,50 +396,22 @@ fn null_or_not(negated: bool) -> Matched {
     }
 }
 
-/// Strings that begin like the pattern.
-fn like_prefix(pattern: &[u8], escape: Option<char>, collation: Collation, column: &Expr) -> Option<Matched> {
-    let text = std::str::from_utf8(pattern).ok()?;
+/// What all strings begin with that are like the pattern, or the start of that.
+pub(crate) fn like_prefix(pattern: &Datum, escape: Option<char>) -> String {
     let mut prefix = String::new();
+    let Datum::Bytes(pattern) = pattern else {
+        return prefix;
+    };
+    let text = pattern.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let mut chars = text.chars();
-    let mut whole = true;
     while let Some(c) = chars.next() {
-        if Some(c) == escape {
-            prefix.push(chars.next().unwrap_or(c));
-        } else if c == '%' || c == '_' {
-            whole = false;
-            break;
-        } else {
-            prefix.push(c);
+        match c {
+            _ if Some(c) == escape => prefix.extend(chars.next()),
+            '%' | '_' => break,
+            _ => prefix.push(c),
         }
     }
-    let prefix = prefix.trim_end_matches(' ');
-    if prefix.is_empty() {
-        return None;
-    }
-    let constant = |bytes: Vec<u8>| Expr::constant(Datum::Bytes(bytes.into()), column.field_type().clone());
-    let comparer = Comparer::Bytes(collation);
-    let low = Edge {
-        value: constant(prefix.as_bytes().to_vec()),
-        comparer: comparer.clone(),
-        inclusive: true,
-    };
-    let mut next = prefix.as_bytes().to_vec();
-    while next.last() == Some(&0xff) {
-        next.pop();
-    }
-    *next.last_mut()? += 1;
-    let high = Edge {
-        value: constant(next),
-        comparer,
-        inclusive: whole,
-    };
-    Some(Matched {
-        union: vec![Interval::Between {
-            low: Some(Box::new(low)),
-            high: Some(Box::new(high)),
-        }],
-        exact: false,
-    })
+    prefix
 }
 
 /// Does comparing this way order values as the key does?
@@ -362,7 +437,7 @@ fn comparer_fits(comparer: &Comparer, ty: &FieldType, value: &Expr) -> bool {
 fn is_exact(comparer: &Comparer, ty: &FieldType) -> bool {
     match comparer {
         Comparer::Int => true,
-        Comparer::Bytes(_) => true,
+        Comparer::Bytes(_) => ty.tp != TypeCode::Enum || ty.member_number(b"").is_none(),
         Comparer::Decimal => ty.is_integer() || ty.tp == TypeCode::NewDecimal,
         _ => false,
     }

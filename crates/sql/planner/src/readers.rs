@@ -10,7 +10,7 @@ use crate::condition::Needs;
 use crate::keys::KeyBuilder;
 use crate::node::{Path, Slot};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::Expr;
+use ilmenite_expr::{Expr, SubqueryId};
 use ilmenite_table::{Extension, Partitioner};
 
 /// Of one [`TableScan`](crate::TableScan).
@@ -28,6 +28,8 @@ pub struct Readers {
     pub entries: Option<EntryReader>,
     /// Of the scan's filter.
     pub filter_needs: Needs,
+    /// Those that the path's bounds come from: run before the scan.
+    pub bound_subqueries: Vec<SubqueryId>,
 }
 
 /// For those of a scan's columns that an index's entries hold in full.
@@ -114,7 +116,10 @@ impl Readers {
         let extension = Extension::new(table, |column| {
             column.is_virtual() && columns.iter().any(|(at, _)| *at == column.offset)
         })?;
+        let mut bounds = Vec::new();
+        path.bounds().iter().for_each(|bound| bound.exprs(&mut bounds));
         Ok(Readers {
+            bound_subqueries: Needs::of(bounds).subqueries,
             keys,
             extension,
             rows: RowDecoder::new(&row_columns, &ilmenite_table::handle_layout(table)?)?,

@@ -38,7 +38,7 @@ impl Binder<'_> {
         self.ctes.truncate(before);
         self.leave();
         self.subqueries[id.0] = Some(SubqueryPlan {
-            types: plan.columns.iter().map(|c| c.field_type.clone()).collect(),
+            wanted: crate::Wanted::All,
             plan,
             outer: Vec::new(),
             keyed: None,

@@ -15,9 +15,11 @@ use sqlparser::ast::{Expr as Ast, Query};
 
 use super::binder::{Binder, Block, Clause, same_name};
 use super::condition::same_expr;
-use crate::SubqueryPlan;
 use crate::names::BlockScope;
+use crate::ops::few_wanted;
+use crate::query::Asked;
 use crate::select::is_one_select;
+use crate::{SubqueryPlan, Wanted};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
 use ilmenite_types::FieldType;
@@ -208,15 +210,33 @@ impl Binder<'_> {
     }
 
     /// Binds a subquery of block `level`.
-    pub(crate) fn subquery(&mut self, level: usize, query: &Query) -> Result<BoundSubquery> {
+    pub(crate) fn subquery(&mut self, level: usize, query: &Query, wanted: Wanted) -> Result<BoundSubquery> {
         self.enter()?;
         let id = self.subqueries.len();
         self.subqueries.push(None);
         let block = self.open_block(Some(level));
         self.blocks[block].carrier = true;
         let volatile_before = self.volatile_calls;
-        let plan = self.query_under(query, Some(block))?;
-        let joinable = self.last_joinable.take().filter(|_| is_one_select(query));
+        let enough = match wanted {
+            Wanted::First(rows) => Some(rows as u64),
+            _ => None,
+        };
+        let mut plan = self.query_for(
+            query,
+            Some(block),
+            Asked {
+                enough,
+                conditions: &[],
+            },
+        )?;
+        if enough.is_some() {
+            few_wanted(&mut plan.root);
+        }
+        let rows = plan.root.rows as usize;
+        let joinable = self
+            .last_joinable
+            .take()
+            .filter(|_| is_one_select(query) && self.keying.is_none());
         self.joinable.extend(joinable.map(|joinable| (id, joinable)));
         let carrier = self.close_block()?;
         let types: Vec<FieldType> = plan.columns.iter().map(|c| c.field_type.clone()).collect();
@@ -231,7 +251,7 @@ impl Binder<'_> {
             plan,
             outer: carrier.outer,
             keyed,
-            types: types.clone(),
+            wanted,
             volatile,
         };
         self.subqueries[id] = Some(subquery);
@@ -240,6 +260,7 @@ impl Binder<'_> {
             id: SubqueryId(id),
             columns: types.into_iter().zip(strengths).collect(),
             fixed,
+            rows,
         })
     }
 }

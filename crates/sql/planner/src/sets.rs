@@ -3,8 +3,9 @@
 use sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Values};
 
 use super::binder::{Binder, Clause, MAX_QUERY_DEPTH};
+use super::condition::keeps_groups;
 use super::ops::project;
-use super::query::{Tail, settled};
+use super::query::{Asked, Tail, settled};
 use crate::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, coerced, common_type};
@@ -134,13 +135,34 @@ impl Rows {
 }
 
 impl Binder<'_> {
-    pub(crate) fn set_operation(&mut self, body: &SetExpr, parent: Option<usize>) -> Result<QueryPlan> {
+    pub(crate) fn set_operation(
+        &mut self,
+        body: &SetExpr,
+        parent: Option<usize>,
+        asked: &[Expr],
+    ) -> Result<QueryPlan> {
+        let conditions: Vec<Expr> = asked
+            .iter()
+            .filter(|asked| keeps_groups(asked))
+            .cloned()
+            .collect();
+        let asked = Asked {
+            conditions: &conditions,
+            enough: None,
+        };
         let parts = parts(body)?;
         let mut branches = Vec::with_capacity(parts.len() / 2 + 1);
         self.enter()?;
         for part in &parts {
             if let Part::Branch(branch) = part {
-                let plan = self.body(branch, parent, Tail::default())?;
+                let plan = self.body(
+                    branch,
+                    parent,
+                    Tail {
+                        asked,
+                        ..Tail::default()
+                    },
+                )?;
                 branches.push(plan);
             }
         }

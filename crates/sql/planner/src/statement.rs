@@ -9,6 +9,7 @@ use crate::context::{PlanEnv, Star, UsedVariables};
 use crate::dml::{
     DeletePlan, InsertPlan, LoadPlan, UpdatePlan, bind_delete, bind_insert, bind_load, bind_update,
 };
+use crate::query::Asked;
 use crate::{InsertSource, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
 
 /// A statement planned.
@@ -105,7 +106,7 @@ fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedKind> {
     Ok(match statement {
         Statement::Query(query) => {
             let mut binder = Binder::new(env);
-            let plan = Box::new(binder.whole_query(query, None)?);
+            let plan = Box::new(binder.whole_query(query, None, Asked::default())?);
             PlannedKind::Query {
                 plan,
                 subqueries: binder.finish()?,

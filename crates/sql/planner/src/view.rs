@@ -13,7 +13,7 @@ use ilmenite_expr::{AggregateKind, ColumnName, Expr};
 use ilmenite_types::FieldType;
 
 use crate::binder::{
-    Binder, Block, Clause, IndexHints, OpenView, Source, SourceKind, ViewColumn, VisibleColumn,
+    Binder, Block, Clause, IndexHints, OpenView, Origin, Source, SourceKind, ViewColumn, VisibleColumn,
 };
 use crate::condition::split_and;
 use crate::context::TableUse;
@@ -60,7 +60,7 @@ impl Binder<'_> {
             }
             _ => self
                 .query_in_from(query, None)
-                .map(|plan| Expanded::Rows(Box::new(plan))),
+                .map(|(plan, origin)| Expanded::Rows(Box::new(plan), origin)),
         };
         if acts.is_some() {
             self.env.acting.borrow_mut().pop();
@@ -80,14 +80,14 @@ impl Binder<'_> {
             _ => error,
         })?;
         match expanded {
-            Expanded::Rows(plan) => {
+            Expanded::Rows(plan, origin) => {
                 let names: Vec<String> = view
                     .info
                     .columns
                     .iter()
                     .map(|c| c.name.original.clone())
                     .collect();
-                let source = derived(*plan, alias, &names).map_err(|_| Error::view_invalid(&name))?;
+                let source = derived(*plan, origin, alias, &names).map_err(|_| Error::view_invalid(&name))?;
                 self.add_source(
                     level,
                     Source {
@@ -273,7 +273,7 @@ impl Block {
 }
 
 enum Expanded {
-    Rows(Box<crate::QueryPlan>),
+    Rows(Box<crate::QueryPlan>, Option<Box<Origin>>),
     Tables(FromTree, Vec<(ViewColumn, FieldType)>),
 }
 

@@ -105,6 +105,12 @@ impl Session {
     ) -> Result<()> {
         self.ctx.engine.statements.fetch_add(1, Ordering::Relaxed);
         self.ctx.begin_statement(parsed);
+        let unhinted = match &parsed.statement {
+            Statement::Query(_) | Statement::QueryInto { .. } if !parsed.settings.is_empty() => {
+                Some(Box::pin(variables::set_by_hints(&mut self.ctx, &parsed.settings)).await)
+            }
+            _ => None,
+        };
         let kind = type_of(&parsed.statement);
         let statement = self.ctx.statement.clone();
         self.entry.begin(statement.clone(), &self.ctx.database);
@@ -133,6 +139,9 @@ impl Session {
             });
             work.await
         };
+        if let Some(vars) = unhinted {
+            self.ctx.vars = *vars;
+        }
         let result = result.unwrap_or_else(|panic| {
             let text = panic
                 .downcast_ref::<&str>()

@@ -11,6 +11,7 @@ use crate::dispatch::Work;
 use crate::engine::Engine;
 use crate::session::Session;
 use crate::statement::{self, PreparedPlan, describe};
+use crate::variables::set_by_hints;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Parsed, Statement, Statements};
@@ -195,7 +196,13 @@ impl Session {
         let result = match &parsed.statement {
             _ if params.len() != parsed.params => Err(Error::wrong_arguments("EXECUTE")),
             Statement::Query(query) => {
-                statement::run_prepared(&mut self.ctx, query, &mut prepared.plan, &params, sink).await
+                let unhinted = set_by_hints(&mut self.ctx, &parsed.settings).await;
+                let result =
+                    statement::run_prepared(&mut self.ctx, query, &mut prepared.plan, &params, sink).await;
+                if !parsed.settings.is_empty() {
+                    self.ctx.vars = *unhinted;
+                }
+                result
             }
             _ => Box::pin(self.dispatch(parsed, &params, sink)).await,
         };

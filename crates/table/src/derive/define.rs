@@ -113,7 +113,11 @@ impl Scope for Columns<'_> {
         Ok(Expr::column(column.offset, ty, &column.name.original))
     }
 
-    fn subquery(&mut self, _: &sqlparser::ast::Query) -> Result<BoundSubquery> {
+    fn subquery(
+        &mut self,
+        _: &sqlparser::ast::Query,
+        _: ilmenite_expr::SubqueryUse,
+    ) -> Result<BoundSubquery> {
         Err(match self.owner {
             Owner::Column(column) => Error::generated_function_not_allowed(column),
             Owner::Index(index) => Error::index_function_not_allowed(index),

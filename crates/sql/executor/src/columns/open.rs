@@ -33,7 +33,7 @@ fn pipeline<'f>(node: &'f Node, needed: Needed, rt: &'f Runtime<'_>) -> BoxFutur
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
         // Those of expressions that run in columns are the same for all rows.
-        let subqueries = Needs::of(suits::exprs_of(node)).subqueries;
+        let subqueries = Needs::of(node.exprs()).subqueries;
         rt.subqueries.prepare(rt, &subqueries, &[]).await?;
         let made = match &node.kind {
             NodeKind::Table(scan) => {

@@ -1,29 +1,31 @@
 //! `left IN (subquery)` over columns.
 
+use std::sync::Arc;
+
 use ilmenite_error::Result;
 use ilmenite_expr::columns::Batch;
-use ilmenite_expr::{Comparer, EvalContext, Expr};
+use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_planner::SemiJoin;
 use ilmenite_types::Datum;
 
 use super::scan::all;
-use crate::join::Members;
+use crate::members::Members;
 use crate::runtime::Runtime;
 
 pub(super) struct SemiStep {
     left: Vec<Expr>,
-    comparers: Vec<Comparer>,
+
     negated: bool,
-    members: Members,
+    members: Arc<Members>,
 }
 
 impl SemiStep {
     pub(super) async fn new(join: &SemiJoin, rt: &Runtime<'_>) -> Result<SemiStep> {
         Ok(SemiStep {
             left: join.left.clone(),
-            comparers: join.comparers.clone(),
+
             negated: join.negated,
-            members: Members::read(join, rt).await?,
+            members: rt.subqueries.members(rt, join.subquery).await?,
         })
     }
 
@@ -37,7 +39,7 @@ impl SemiStep {
             left.clear();
             left.extend(columns.iter().map(|column| column.datum(row as usize)));
             let left: &[Datum] = &left;
-            if self.members.has(&self.comparers, left, eval)? == Some(!self.negated) {
+            if self.members.has(left, eval)? == Some(!self.negated) {
                 kept.push(row);
             }
         }

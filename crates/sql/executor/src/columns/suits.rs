@@ -23,40 +23,8 @@ pub(super) fn runs_in_columns(node: &Node) -> bool {
     rows_of(node).is_some()
 }
 
-/// All that the operator itself evaluates.
-pub(super) fn exprs_of(node: &Node) -> Vec<&Expr> {
-    match &node.kind {
-        NodeKind::Table(scan) => exprs_of_scan(scan),
-        NodeKind::Filter { conditions, .. } => conditions.iter().collect(),
-        NodeKind::Project { exprs, .. } => exprs.iter().collect(),
-        NodeKind::Derived(derived) => derived.filter.iter().collect(),
-        NodeKind::SemiJoin(join) => join.left.iter().collect(),
-        NodeKind::Join(join) => {
-            let of_method = match (&join.method, &join.right.kind) {
-                (JoinMethod::Hash { keys }, _) => keys.iter().flat_map(|(l, r, _)| [l, r]).collect(),
-                (JoinMethod::Index, NodeKind::Table(scan)) => exprs_of_scan(scan),
-                _ => Vec::new(),
-            };
-            join.conditions.iter().chain(of_method).collect()
-        }
-        NodeKind::Aggregate(aggregate) => {
-            let of_calls = aggregate
-                .calls
-                .iter()
-                .flat_map(|call| call.args.iter().chain(call.order_by.iter().map(|(e, _)| e)));
-            of_calls.chain(&aggregate.keys).chain(&aggregate.firsts).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-fn exprs_of_scan(scan: &TableScan) -> Vec<&Expr> {
-    let filters = scan.filter.iter().chain(&scan.index_filter);
-    filters.chain(scan.bound_exprs()).collect()
-}
-
 fn rows_of(node: &Node) -> Option<f64> {
-    if !exprs_of(node).into_iter().all(Expr::suits_columns) {
+    if !node.exprs().into_iter().all(Expr::suits_columns) {
         return None;
     }
     match &node.kind {
@@ -116,6 +84,7 @@ fn is_read_plainly(scan: &TableScan) -> bool {
         && scan.key_slot.is_none()
         && scan.raw_slot.is_none()
         && !scan.reverse
+        && scan.skip.is_none()
         && scan.limit.is_none()
         && scan.readers.extension.is_nothing()
 }

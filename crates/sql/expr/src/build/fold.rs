@@ -9,6 +9,7 @@ use crate::kernel::cast::CastTarget;
 use crate::kernel::compare::Comparer;
 use crate::node::{Expr, Op, Purity, Written};
 use crate::types::{self, EvalType};
+use crate::value::{TimeConstant, time_of_constant};
 
 /// What takes or gives more is left for when it is asked for: there others go on meanwhile, and it can be stopped.
 const MAX_BYTES: usize = 4 << 10;
@@ -82,13 +83,12 @@ fn is_pure(expr: &Expr) -> bool {
             !(to_time && matches!(from, EvalType::Duration | EvalType::String))
         }
         Op::DateArith { .. } | Op::Extract(_) | Op::TimestampDiff(_) => {
-            expr.args
-                .iter()
-                .all(|a| types::eval_type(&a.ty) != EvalType::String)
-                && expr
-                    .args
-                    .iter()
-                    .all(|a| types::eval_type(&a.ty) != EvalType::Duration)
+            expr.args.iter().all(|arg| match types::eval_type(&arg.ty) {
+                EvalType::String => arg
+                    .const_value()
+                    .is_some_and(|text| !matches!(time_of_constant(text), TimeConstant::AtRunTime)),
+                kind => kind != EvalType::Duration,
+            })
         }
         Op::Param(_)
         | Op::Column { .. }

@@ -112,7 +112,12 @@ impl ExprBuilder<'_> {
 
     fn cast(&mut self, x: &Ast, data_type: &DataType) -> Result<Expr> {
         let x = self.operand(x)?;
-        let cast = cast::cast(x, data_type)?;
+        let of_bytes = x.is_bytes();
+        let mut cast = cast::cast(x, data_type)?;
+        // Bytes become a text of the connection's collation.
+        if of_bytes && cast.ty.is_string() && cast.ty.charset() == self.options.collation.charset() {
+            cast.ty.collation = self.options.collation;
+        }
         self.finish(cast)
     }
 
@@ -186,7 +191,7 @@ impl ExprBuilder<'_> {
         let x = self.operand(x)?;
         let unit = Unit::from_ast(field)?;
         let ty = types::int(unit.extract_width());
-        self.finish(Expr::new(Op::Extract(unit), vec![x], ty))
+        self.finish(Expr::new(Op::Extract(unit), vec![x.into_moment()], ty))
     }
 
     pub(super) fn date_arith(&mut self, date: &Ast, interval: &Interval, subtract: bool) -> Result<Expr> {

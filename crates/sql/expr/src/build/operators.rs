@@ -54,6 +54,11 @@ impl ExprBuilder<'_> {
                 Some(op) => Expr::new(Op::Compare(op, comparer.clone()), x.args, x.ty),
                 None => Expr::new(Op::Not, vec![x], types::boolean()),
             },
+            // De Morgan: the planner finds ranges in comparisons, not in their negations.
+            Op::And | Op::Or => {
+                let op = if matches!(x.op, Op::And) { Op::Or } else { Op::And };
+                Expr::new(op, x.args.into_iter().map(|arg| self.not(arg)).collect(), x.ty)
+            }
             Op::IsNull { negated } => Expr::new(Op::IsNull { negated: !negated }, x.args, x.ty),
             _ => Expr::new(Op::Not, vec![x], types::boolean()),
         };

@@ -30,7 +30,7 @@ impl ExprBuilder<'_> {
     }
 
     pub(super) fn subquery(&mut self, left: Option<Expr>, query: &Query, usage: SubqueryUse) -> Result<Expr> {
-        let bound = self.scope.subquery(query)?;
+        let bound = self.scope.subquery(query, usage)?;
         let lefts = match left {
             Some(row) if matches!(row.op, Op::Row) => row.args,
             Some(one) => vec![one],
@@ -43,13 +43,14 @@ impl ExprBuilder<'_> {
         }
         let mut args = Vec::with_capacity(lefts.len());
         let mut comparers = Vec::new();
-        let mut casts = Vec::new();
+        let mut rights = Vec::new();
         for (mut left, (ty, coercibility)) in lefts.into_iter().zip(&bound.columns) {
-            let mut right = Expr::column(0, ty.clone(), "").with_coercibility(*coercibility);
+            let mut right = Expr::column(rights.len(), ty.clone(), "").with_coercibility(*coercibility);
             comparers.push(compare::settle(&mut left, &mut right, "IN")?);
-            casts.push(ty.clone());
+            rights.push(right);
             args.push(left);
         }
+        self.scope.compared(bound.id, usage, rights, &comparers);
         let (ty, coercibility) = match usage {
             SubqueryUse::Scalar => match &bound.columns[..] {
                 [(one, coercibility)] => (types::without_key_flags(one), *coercibility),
@@ -61,7 +62,7 @@ impl ExprBuilder<'_> {
             id: bound.id,
             usage,
             comparers: comparers.into(),
-            types: casts.into(),
+            rows: bound.rows,
             fixed: bound.fixed,
         };
         Ok(Expr::new(op, args, ty).with_coercibility(coercibility))
@@ -86,9 +87,9 @@ impl ExprBuilder<'_> {
         let query = query_of(right).ok_or_else(|| Error::syntax("'ANY'"))?;
         let left = self.expr(left)?;
         let usage = match (any, op) {
+            (true, CmpOp::Eq) => SubqueryUse::In { negated: false },
+            (false, CmpOp::Ne) => SubqueryUse::In { negated: true },
             // Of rows there is no other order than being equal or not.
-            (true, CmpOp::Eq) if matches!(left.op, Op::Row) => SubqueryUse::In { negated: false },
-            (false, CmpOp::Ne) if matches!(left.op, Op::Row) => SubqueryUse::In { negated: true },
             _ if matches!(left.op, Op::Row) => return Err(Error::operand_columns(1)),
             (true, op) => SubqueryUse::Any(op),
             (false, op) => SubqueryUse::All(op),

@@ -127,12 +127,8 @@ impl Expr {
             Op::Collate => self.args[0].eval(row, ctx),
             Op::Row => Err(Error::operand_columns(1)),
             Op::Subquery {
-                id,
-                usage,
-                comparers,
-                types,
-                ..
-            } => subquery::eval(&self.args, row, ctx, *id, *usage, comparers, types),
+                id, usage, comparers, ..
+            } => subquery::eval(&self.args, row, ctx, *id, *usage, comparers),
             Op::DateArith { unit, subtract } => self.date_arith(*unit, *subtract, row, ctx),
             Op::Extract(unit) => time_arith::extract(&*self.named(0, row, ctx)?, *unit, ctx),
             Op::TimestampDiff(unit) => {

@@ -3,12 +3,11 @@
 use std::cmp::Ordering;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_types::Datum;
 
-use crate::context::{EvalContext, SubqueryId, SubqueryNeed};
+use crate::context::{EvalContext, SubqueryId};
 use crate::kernel::compare::{self, CmpOp, Comparer};
 use crate::node::{Expr, SubqueryUse};
-use crate::value;
 
 /// The value of a subquery used as `usage` says; `args` are the values it is compared with.
 pub(super) fn eval(
@@ -18,7 +17,6 @@ pub(super) fn eval(
     id: SubqueryId,
     usage: SubqueryUse,
     comparers: &[Comparer],
-    columns: &[FieldType],
 ) -> Result<Datum> {
     let runner = ctx
         .subqueries
@@ -27,7 +25,7 @@ pub(super) fn eval(
     let boolean = |value: Option<bool>| value.map_or(Datum::Null, |b| Datum::Int(b.into()));
     match usage {
         SubqueryUse::Scalar => {
-            let rows = runner.rows(id, SubqueryNeed::Two, row, ctx)?;
+            let rows = runner.rows(id)?;
             match &rows[..] {
                 [] => Ok(Datum::Null),
                 [only] => only
@@ -38,26 +36,28 @@ pub(super) fn eval(
             }
         }
         SubqueryUse::Exists { negated } => {
-            let rows = runner.rows(id, SubqueryNeed::One, row, ctx)?;
+            let rows = runner.rows(id)?;
             Ok(Datum::Int(i64::from(rows.is_empty() == negated)))
         }
         SubqueryUse::In { negated } => {
-            let rows = runner.rows(id, SubqueryNeed::All, row, ctx)?;
             let left = left_values(args, row, ctx)?;
-            let found = any(&left, &rows, CmpOp::Eq, comparers, columns, ctx)?;
+            let found = match runner.contains(id, &left, ctx) {
+                Some(found) => found?,
+                None => any(&left, &runner.rows(id)?, CmpOp::Eq, comparers, ctx)?,
+            };
             Ok(boolean(found.map(|b| b != negated)))
         }
         SubqueryUse::Any(op) => {
-            let rows = runner.rows(id, SubqueryNeed::All, row, ctx)?;
+            let rows = runner.rows(id)?;
             let left = left_values(args, row, ctx)?;
-            Ok(boolean(any(&left, &rows, op, comparers, columns, ctx)?))
+            Ok(boolean(any(&left, &rows, op, comparers, ctx)?))
         }
         SubqueryUse::All(op) => {
-            let rows = runner.rows(id, SubqueryNeed::All, row, ctx)?;
+            let rows = runner.rows(id)?;
             let left = left_values(args, row, ctx)?;
             let mut unknown = false;
             for row in rows.iter() {
-                match compare_row(&left, row, op, comparers, columns, ctx)? {
+                match compare_row(&left, row, op, comparers, ctx)? {
                     Some(false) => return Ok(Datum::Int(0)),
                     None => unknown = true,
                     Some(true) => {}
@@ -66,7 +66,7 @@ pub(super) fn eval(
             Ok(boolean(if unknown { None } else { Some(true) }))
         }
         SubqueryUse::Row(op) => {
-            let rows = runner.rows(id, SubqueryNeed::Two, row, ctx)?;
+            let rows = runner.rows(id)?;
             let left = left_values(args, row, ctx)?;
             let nothing = vec![Datum::Null; left.len()];
             let right = match &rows[..] {
@@ -74,7 +74,7 @@ pub(super) fn eval(
                 [only] => only,
                 _ => return Err(Error::subquery_more_than_one_row()),
             };
-            Ok(boolean(order_rows(&left, right, op, comparers, columns, ctx)?))
+            Ok(boolean(order_rows(&left, right, op, comparers, ctx)?))
         }
     }
 }
@@ -85,13 +85,12 @@ fn order_rows(
     right: &[Datum],
     op: CmpOp,
     comparers: &[Comparer],
-    columns: &[FieldType],
     ctx: &EvalContext,
 ) -> Result<Option<bool>> {
     match op {
-        CmpOp::Eq | CmpOp::NullSafeEq => return compare_row(left, right, op, comparers, columns, ctx),
+        CmpOp::Eq | CmpOp::NullSafeEq => return compare_row(left, right, op, comparers, ctx),
         CmpOp::Ne => {
-            let equal = compare_row(left, right, CmpOp::Eq, comparers, columns, ctx)?;
+            let equal = compare_row(left, right, CmpOp::Eq, comparers, ctx)?;
             return Ok(equal.map(|equal| !equal));
         }
         _ => {}
@@ -99,7 +98,7 @@ fn order_rows(
     for at in 0..left.len() {
         let column = |op| {
             let (left, right) = (&left[at..=at], &right[at..=at]);
-            compare_row(left, right, op, &comparers[at..=at], &columns[at..=at], ctx)
+            compare_row(left, right, op, &comparers[at..=at], ctx)
         };
         match column(CmpOp::Eq)? {
             Some(true) => {}
@@ -119,12 +118,11 @@ fn any(
     rows: &[Vec<Datum>],
     op: CmpOp,
     comparers: &[Comparer],
-    columns: &[FieldType],
     ctx: &EvalContext,
 ) -> Result<Option<bool>> {
     let mut unknown = false;
     for row in rows {
-        match compare_row(left, row, op, comparers, columns, ctx)? {
+        match compare_row(left, row, op, comparers, ctx)? {
             Some(true) => return Ok(Some(true)),
             None => unknown = true,
             Some(false) => {}
@@ -139,19 +137,11 @@ fn compare_row(
     row: &[Datum],
     op: CmpOp,
     comparers: &[Comparer],
-    columns: &[FieldType],
     ctx: &EvalContext,
 ) -> Result<Option<bool>> {
     let mut unknown = false;
-    for (((l, r), comparer), ty) in left.iter().zip(row).zip(comparers).zip(columns) {
-        // Members of ENUM and SET meet texts by name.
-        let by_name = matches!(r, Datum::Enum(_) | Datum::Set(_)) && matches!(comparer, Comparer::Bytes(_));
-        let converted = if by_name {
-            Some(Datum::Bytes(value::text_of(r, ty)))
-        } else {
-            None
-        };
-        match compare::compare(op, comparer, l, converted.as_ref().unwrap_or(r), ctx)? {
+    for ((l, r), comparer) in left.iter().zip(row).zip(comparers) {
+        match compare::compare(op, comparer, l, r, ctx)? {
             Some(false) => return Ok(Some(false)),
             None => unknown = true,
             Some(true) => {}

@@ -122,6 +122,10 @@ impl<'a> Args<'a> {
     pub(super) fn duration(&self, at: usize) -> Result<Option<Duration>> {
         match self.by_name(at)? {
             None => Ok(None),
+            // A date that was computed is midnight, not 20:24 of '2024-01-31'.
+            Some(Datum::Bytes(text)) if self.expr.args[at].is_moment_as_text() && !text.contains(&b':') => {
+                Ok(Some(Duration::from_micros(0, 0)?))
+            }
             Some(datum) => value::to_duration(&datum, self.ctx),
         }
     }

@@ -14,7 +14,7 @@ use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::types::EvalType;
 use crate::typing::arith::numeric_operand;
-use crate::typing::{cast, collation};
+use crate::typing::{cast, collation, compare};
 use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
@@ -106,6 +106,9 @@ fn t_pi(_: &mut [Expr], _: &BuildOptions) -> Typed {
 
 /// Bring all to what they are compared as.
 fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    for arg in args.iter_mut() {
+        *arg = compare::without_json(arg.clone(), false);
+    }
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, "greatest")?;
     if moments(args, &ty).is_none() {

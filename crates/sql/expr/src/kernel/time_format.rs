@@ -103,7 +103,7 @@ pub(crate) fn format(t: &Time, format: &[u8], _default_week_format: u8) -> Optio
             'j' => write!(out, "{:03}", t.day_of_year()),
             'W' => write!(out, "{}", weekday()?),
             'a' => write!(out, "{}", &weekday()?[..3]),
-            'w' if t.is_zero() => return None,
+            'w' if t.year() == 0 && t.month() == 0 => return None,
             'w' => write!(out, "{}", (t.weekday() + 1) % 7),
             'U' => write!(out, "{:02}", t.week(0, false).1),
             'u' => write!(out, "{:02}", t.week(1, false).1),

@@ -201,19 +201,8 @@ fn a_parameter_without_a_value_takes_any_collation() {
 struct Fixed(Vec<Vec<Datum>>);
 
 impl Subqueries for Fixed {
-    fn rows(
-        &self,
-        _: SubqueryId,
-        need: SubqueryNeed,
-        _: &[Datum],
-        _: &EvalContext,
-    ) -> Result<Arc<Vec<Vec<Datum>>>> {
-        let limit = match need {
-            SubqueryNeed::One => 1,
-            SubqueryNeed::Two => 2,
-            SubqueryNeed::All => usize::MAX,
-        };
-        Ok(Arc::new(self.0.iter().take(limit).cloned().collect()))
+    fn rows(&self, _: SubqueryId) -> Result<Arc<Vec<Vec<Datum>>>> {
+        Ok(Arc::new(self.0.clone()))
     }
 }
 
@@ -224,10 +213,11 @@ impl Scope for WithSubquery {
         Err(Error::unknown_column(name, "field list"))
     }
 
-    fn subquery(&mut self, _: &sqlparser::ast::Query) -> Result<BoundSubquery> {
+    fn subquery(&mut self, _: &sqlparser::ast::Query, _: crate::SubqueryUse) -> Result<BoundSubquery> {
         Ok(BoundSubquery {
             id: SubqueryId(0),
             fixed: false,
+            rows: 1,
             columns: vec![(ty(TypeCode::LongLong), Coercibility::Numeric)],
         })
     }

@@ -124,6 +124,7 @@ fn source(x: Expr, target: &CastTarget) -> Expr {
     use CastTarget::{Decimal, Double, Float, Signed, Unsigned, Year};
     match target {
         Signed | Unsigned | Double | Float | Decimal { .. } | Year => x.hex_as_number(),
+        CastTarget::Duration { .. } => x.into_moment(),
         _ => x,
     }
 }
@@ -254,6 +255,19 @@ impl Expr {
         match self.is_moment_as_text() {
             true => node(self, CastTarget::Moment, types::double(), true),
             false => self.hex_as_number(),
+        }
+    }
+
+    /// Where a time is wanted: a date that was computed of a text is no time of day, however short its text.
+    pub(crate) fn into_moment(self) -> Expr {
+        let is_date = match &self.op {
+            Op::Const { value, .. } => !crate::value::to_text(value).contains(&b':'),
+            op => matches!(op, Op::DateArith { .. }),
+        };
+        if is_date && self.is_moment_as_text() {
+            implicit(self, types::datetime(6))
+        } else {
+            self
         }
     }
 

@@ -14,10 +14,12 @@ struct Derived {
 }
 
 /// MySQL's rules: the stronger side wins; of equals, binary beats text, `_bin` beats the others, and else there is no telling.
-fn derive(args: &[&Expr], operation: &str) -> Result<Derived> {
+/// That is an error only where they are compared (`to_compare`).
+fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> {
     let describe = |derived: Derived| {
         let strength = match derived.coercibility {
             Coercibility::Explicit => "EXPLICIT",
+            Coercibility::None => "NONE",
             Coercibility::Implicit => "IMPLICIT",
             Coercibility::SystemConstant => "SYSCONST",
             Coercibility::Coercible => "COERCIBLE",
@@ -27,6 +29,7 @@ fn derive(args: &[&Expr], operation: &str) -> Result<Derived> {
         format!("({},{strength})", derived.collation)
     };
     let mut best: Option<Derived> = None;
+    let mut undecided = None;
     for arg in args {
         let text = types::eval_type(&arg.ty) == types::EvalType::String && !types::is_null_type(&arg.ty);
         let json = types::eval_type(&arg.ty) == types::EvalType::Json;
@@ -75,7 +78,16 @@ fn derive(args: &[&Expr], operation: &str) -> Result<Derived> {
             match (ours.is_bin(), theirs.is_bin()) {
                 (true, false) => false,
                 (false, true) => true,
-                _ => return Err(mix()),
+                _ => {
+                    let collation =
+                        Collation::by_name(&format!("{}_bin", ours.charset().name)).ok_or_else(mix)?;
+                    undecided.get_or_insert_with(mix);
+                    best = Some(Derived {
+                        collation,
+                        coercibility: Coercibility::None,
+                    });
+                    continue;
+                }
             }
         } else {
             let unicode = |collation: Collation| collation.charset().name.starts_with("utf");
@@ -94,6 +106,16 @@ fn derive(args: &[&Expr], operation: &str) -> Result<Derived> {
             best = Some(candidate);
         }
     }
+    if let Some(best) = best.filter(|best| to_compare && best.coercibility == Coercibility::None) {
+        let other = args.iter().find(|arg| arg.coercibility != Coercibility::None);
+        let other = other.map_or(best, |arg| Derived {
+            collation: arg.ty.collation,
+            coercibility: arg.coercibility,
+        });
+        return Err(
+            undecided.unwrap_or_else(|| Error::illegal_mix_2(describe(best), describe(other), operation))
+        );
+    }
     Ok(best.unwrap_or(Derived {
         collation: types::DEFAULT_COLLATION,
         coercibility: Coercibility::Ignorable,
@@ -102,12 +124,12 @@ fn derive(args: &[&Expr], operation: &str) -> Result<Derived> {
 
 /// The collation to compare `args` by.
 pub(crate) fn of_operands(args: &[&Expr], operation: &str) -> Result<Collation> {
-    derive(args, operation).map(|d| d.collation)
+    derive(args, operation, true).map(|d| d.collation)
 }
 
 /// A string type of `flen` characters with the collation of `args`, and its strength.
 pub(crate) fn string_type(args: &[&Expr], flen: i32, operation: &str) -> Result<(FieldType, Coercibility)> {
-    let derived = derive(args, operation)?;
+    let derived = derive(args, operation, false)?;
     Ok((types::string(flen, derived.collation), derived.coercibility))
 }
 
@@ -125,7 +147,7 @@ pub fn common_type(args: &[&Expr], operation: &str) -> Result<(FieldType, Coerci
                 .copied()
                 .filter(|a| !types::is_null_type(&a.ty))
                 .collect();
-            let derived = derive(&known, operation)?;
+            let derived = derive(&known, operation, matches!(operation, "UNION" | "greatest"))?;
             ty.collation = derived.collation;
             Ok((ty, derived.coercibility))
         }

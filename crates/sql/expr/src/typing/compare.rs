@@ -113,30 +113,36 @@ pub(crate) fn settle_moments(l: &mut Expr, r: &mut Expr) -> Comparer {
 /// How BETWEEN compares: all three are moments as soon as a date is among them and no number. Otherwise a column of numbers or
 /// times meets each of two constants by itself, and all three are numbers as soon as one is.
 pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> Result<(Comparer, Comparer)> {
+    let has_number = is_number(x) || is_number(low) || is_number(high);
+    let has_date = x.ty.is_time() || low.ty.is_time() || high.ty.is_time();
+    if has_number || !has_date {
+        [&mut *x, &mut *low, &mut *high]
+            .into_iter()
+            .for_each(|side| convert(side, |side| without_json(side, has_number)));
+    }
     let kinds: Vec<EvalType> = [&*x, &*low, &*high]
         .iter()
         .filter(|side| !types::is_null_type(&side.ty))
         .map(|side| types::eval_type(&side.ty))
         .collect();
-    let has = |kind: EvalType| kinds.contains(&kind);
+
     let by_itself = is_column(x)
         && types::eval_type(&x.ty) != EvalType::String
         && low.is_constant()
         && high.is_constant();
-    if !has(EvalType::Json) {
-        let numbers = kinds.iter().filter(|kind| kind.is_number()).count();
-        if numbers == 0 && has(EvalType::Time) {
-            [x, low, high]
-                .into_iter()
-                .for_each(|side| convert(side, to_moment));
-            return Ok((Comparer::Time, Comparer::Time));
-        }
-        if !by_itself && numbers > 0 && numbers < kinds.len() {
-            [x, low, high]
-                .into_iter()
-                .for_each(|side| convert(side, Expr::into_number));
-            return Ok((Comparer::Real, Comparer::Real));
-        }
+
+    let numbers = kinds.iter().filter(|kind| kind.is_number()).count();
+    if numbers == 0 && has_date {
+        [x, low, high]
+            .into_iter()
+            .for_each(|side| convert(side, to_moment));
+        return Ok((Comparer::Time, Comparer::Time));
+    }
+    if !by_itself && numbers > 0 && numbers < kinds.len() {
+        [x, low, high]
+            .into_iter()
+            .for_each(|side| convert(side, Expr::into_number));
+        return Ok((Comparer::Real, Comparer::Real));
     }
     let of_all = collation_among([&*x, &*low, &*high], "BETWEEN")?;
     Ok((
@@ -281,21 +287,22 @@ pub fn comparison(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
     Ok(compared)
 }
 
+/// For CASE, BETWEEN, GREATEST and LEAST, which know no JSON: a document is its text to them, or its number beside one.
+pub(crate) fn without_json(side: Expr, beside_number: bool) -> Expr {
+    let ty = match side.ty.tp {
+        TypeCode::Json if beside_number => types::double(),
+        TypeCode::Json => types::string(types::text_length(&side.ty), Collation::UTF8MB4_BIN),
+        _ => return side,
+    };
+    cast::implicit(side, ty)
+}
+
 /// `CASE x WHEN y`: here JSON is not compared as such but by its text, or as a number with one, and the other side
 /// becomes what a text or a TIME is that is looked for.
 pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Result<Expr> {
-    let is_json = |side: &Expr| types::eval_type(&side.ty) == EvalType::Json;
-    let as_other = |side: Expr, other_is_number: bool| match is_json(&side) {
-        true if other_is_number => cast::implicit(side, types::double()),
-        true => {
-            let ty = types::string(types::text_length(&side.ty), Collation::UTF8MB4_BIN);
-            cast::implicit(side, ty)
-        }
-        false => side,
-    };
     let (x_is_number, y_is_number) = (is_number(&x), is_number(&y));
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
-    let (x, y) = (as_other(x, y_is_number), as_other(y, x_is_number));
+    let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
     let y = match kinds {
         (EvalType::String, EvalType::Time) => cast::to_text(y),
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),

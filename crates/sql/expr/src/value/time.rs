@@ -1,7 +1,7 @@
 //! Values as dates and times.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{DateFlags, Datum, Duration, Time, TimeKind};
+use ilmenite_types::{DateFlags, Datum, Decimal, Duration, Time, TimeKind};
 use jiff::tz::{Offset, TimeZone};
 
 use super::json;
@@ -49,6 +49,9 @@ pub(crate) fn time_of_constant(value: &Datum) -> TimeConstant {
             Err(_) => return TimeConstant::Invalid,
         },
         Datum::Decimal(d) => Time::from_decimal(d, TimeKind::DateTime, 6, flags),
+        Datum::Double(d) => {
+            Decimal::from_f64(*d).and_then(|d| Time::from_decimal(&d, TimeKind::DateTime, 6, flags))
+        }
         Datum::Time(t) => Ok(*t),
         _ => return TimeConstant::Invalid,
     };

@@ -33,6 +33,8 @@ pub struct Parsed {
     pub warnings: Vec<Error>,
     /// `/*+ MAX_EXECUTION_TIME(n) */`
     pub max_execution_time_ms: Option<u64>,
+    /// System variables that hints set for this statement, with their values.
+    pub settings: Vec<(String, String)>,
     /// It asks for the warnings of the statement before it, which therefore stay.
     pub reads_diagnostics: bool,
 }

@@ -77,13 +77,17 @@ fn target_rows(
     if order.is_empty() && limit.is_some() {
         order = std::mem::take(&mut binder.blocks[level].view_order);
     }
+    // Without a LIMIT all rows are read, and are best sorted afterwards.
+    let wanted = binder.wanted_order(level, &order).filter(|_| limit.is_some());
+    binder.blocks[level].may_lose_rows = limit.as_ref().is_some_and(|limit| limit.varies);
     let pushed = limit
         .as_ref()
         .and_then(|limit| limit.known_rows)
-        .filter(|_| order.is_empty());
-    let joined = binder.plan_from(level, tree, conditions, &[], pushed)?;
+        .filter(|_| order.is_empty() || wanted.is_some());
+    let joined = binder.plan_from(level, tree, conditions, wanted.as_deref().unwrap_or(&[]), pushed)?;
     let mut node = joined.node;
-    if !order.is_empty() {
+    let is_in_order = order.is_empty() || (wanted.is_some() && joined.ordered);
+    if !is_in_order {
         let width = binder.blocks[level].width;
         let mut exprs = whole_row(width);
         let keys = order

@@ -86,6 +86,7 @@ impl SourceColumns {
             let mut name = name.iter().rev().map(|part| part.value.clone());
             let kind = SourceKind::Derived {
                 plan: None,
+                origin: None,
                 columns: vec![DerivedColumn {
                     name: name.next().unwrap_or_default(),
                     field_type: ty.clone(),

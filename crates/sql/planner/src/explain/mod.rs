@@ -10,8 +10,8 @@ use ilmenite_expr::{EvalContext, Expr};
 
 use crate::text::{expr_text, list_text};
 use crate::{
-    Aggregate, CteScan, InsertSource, Join, JoinKind, JoinMethod, Limit, Node, NodeId, NodeKind, Planned,
-    PlannedKind, SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, Union, VirtualScan,
+    Aggregate, CteScan, InsertSource, Join, JoinKind, JoinMethod, Limit, Needs, Node, NodeId, NodeKind,
+    Planned, PlannedKind, SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, Union, VirtualScan,
 };
 
 #[derive(Debug, Clone)]
@@ -43,6 +43,7 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
         eval,
         subqueries: planned.subqueries(),
         ctes: Vec::new(),
+        in_exprs: Vec::new(),
     };
     let mut place = Place::default();
     if let Some(statement) = statement {
@@ -51,7 +52,7 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
     if let Some(input) = input {
         writer.node(input, &place);
     }
-    writer.ctes();
+    writer.apart();
     writer.rows
 }
 
@@ -122,6 +123,8 @@ struct Writer<'a> {
     subqueries: &'a [SubqueryPlan],
     /// The CTEs met that are read in several places, in the order they were met: their plans stand after the statement's.
     ctes: Vec<usize>,
+    /// Likewise the subqueries in expressions.
+    in_exprs: Vec<usize>,
 }
 
 impl Writer<'_> {
@@ -157,6 +160,11 @@ impl Writer<'_> {
     }
 
     fn node(&mut self, node: &Node, place: &Place) {
+        for id in Needs::of(node.exprs()).subqueries {
+            if !self.in_exprs.contains(&id.0) {
+                self.in_exprs.push(id.0);
+            }
+        }
         let first = self.rows.len();
         self.operator(node, place);
         // Of one that is not shown its input's row says what it gives.
@@ -228,9 +236,31 @@ impl Writer<'_> {
             NodeKind::Limit { input, limit } => {
                 self.over(Operator::new("Limit", rows).info(limit_text(limit)), input, place);
             }
+            NodeKind::Leading {
+                input,
+                keys,
+                limit,
+                of_groups,
+            } => {
+                let name = if *of_groups {
+                    "LimitGroups"
+                } else {
+                    "LimitWithTies"
+                };
+                self.over(
+                    Operator::new(name, rows).info(sort_text(keys, Some(limit))),
+                    input,
+                    place,
+                );
+            }
             NodeKind::Cut { input, .. } => self.node(input, place),
             NodeKind::SetOp(set) => self.set_operation(set, rows, place),
             NodeKind::Union(union) => self.union(union, rows, place),
+            NodeKind::IndexMerge(merge) => self.over_all(
+                Operator::new("IndexMerge", rows).info("type: union"),
+                &merge.inputs,
+                place,
+            ),
         }
     }
 
@@ -267,27 +297,47 @@ impl Writer<'_> {
         self.leaf(place, operator);
     }
 
-    /// The plans of the CTEs met, and of those met in them.
-    fn ctes(&mut self) {
-        let mut number = 0;
-        while let Some(id) = self.ctes.get(number) {
-            if let Some(cte) = self.subqueries.get(*id) {
-                let root = &cte.plan.root;
-                self.rows.push(ExplainRow {
-                    node: None,
-                    id: format!("CTE_{number}"),
-                    rows: format!("{:.2}", root.rows),
-                    task: "root",
-                    access: String::new(),
-                    info: match root.kind {
-                        NodeKind::Recursive(_) => "Recursive CTE".to_owned(),
-                        _ => "Non-Recursive CTE".to_owned(),
-                    },
-                });
-                self.node(root, &Place::default().input(true));
+    /// The plans of the CTEs and subqueries met, and of those met in them.
+    fn apart(&mut self) {
+        let (mut ctes, mut subqueries) = (0, 0);
+        loop {
+            if let Some(&id) = self.ctes.get(ctes) {
+                let root = &self.subqueries[id].plan.root;
+                let info = match root.kind {
+                    NodeKind::Recursive(_) => "Recursive CTE",
+                    _ => "Non-Recursive CTE",
+                };
+                self.headed(format!("CTE_{ctes}"), info.to_owned(), root);
+                ctes += 1;
+            } else if let Some(&id) = self.in_exprs.get(subqueries) {
+                let subquery = &self.subqueries[id];
+                let info = match &subquery.outer[..] {
+                    [] if subquery.volatile => "for each row".to_owned(),
+                    [] => "once".to_owned(),
+                    outer => format!("for each [{}]", list_text(outer)),
+                };
+                self.headed(format!("Subquery#{id}"), info, &subquery.plan.root);
+                if let Some(keyed) = &subquery.keyed {
+                    let info = format!("for all at once, after {} runs", keyed.worth_after);
+                    self.headed(format!("Subquery#{id}"), info, &keyed.plan.root);
+                }
+                subqueries += 1;
+            } else {
+                return;
             }
-            number += 1;
         }
+    }
+
+    fn headed(&mut self, id: String, info: String, root: &Node) {
+        self.rows.push(ExplainRow {
+            node: None,
+            id,
+            rows: format!("{:.2}", root.rows),
+            task: "root",
+            access: String::new(),
+            info,
+        });
+        self.node(root, &Place::default().input(true));
     }
 
     fn aggregate(&mut self, aggregate: &Aggregate, rows: f64, place: &Place) {
@@ -318,9 +368,13 @@ impl Writer<'_> {
             first if first <= last => format!("distinct: the first {first}"),
             _ => "distinct".to_owned(),
         };
-        self.leaf(place, Operator::new("Union", rows).info(info));
-        for (at, input) in union.inputs.iter().enumerate() {
-            self.node(input, &place.input(at == last));
+        self.over_all(Operator::new("Union", rows).info(info), &union.inputs, place);
+    }
+
+    fn over_all(&mut self, operator: Operator<'_>, inputs: &[Node], place: &Place) {
+        self.leaf(place, operator);
+        for (at, input) in inputs.iter().enumerate() {
+            self.node(input, &place.input(at + 1 == inputs.len()));
         }
     }
 

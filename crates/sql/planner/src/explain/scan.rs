@@ -138,7 +138,9 @@ impl Writer<'_> {
 }
 
 fn kind_of(scan: &TableScan, full: &'static str, range: &'static str) -> &'static str {
-    if scan.path.bounds().is_empty() {
+    if scan.skip.is_some() {
+        "IndexSkipScan"
+    } else if scan.path.bounds().is_empty() {
         full
     } else {
         range

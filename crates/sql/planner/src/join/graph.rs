@@ -225,7 +225,7 @@ impl Binder<'_> {
         let source = &self.blocks[level].sources[at];
         let (rows, cost, whole) = match &source.kind {
             SourceKind::Table(table) => {
-                let choice = self.choose_path(&Request::alone(level, at, &unit.conditions))?;
+                let choice = self.choose_paths(&Request::alone(level, at, &unit.conditions))?;
                 (choice.rows, choice.cost, table.rows)
             }
             SourceKind::Lateral { subquery, .. } => {

@@ -1,13 +1,16 @@
 //! Conditions with subqueries: what they cost, and how rows are held against them.
 
 use super::method::has_subquery;
+use super::unit::Unit;
+use crate::access::Request;
 use crate::binder::Binder;
 use crate::condition::Needs;
 use crate::guard::work;
 use crate::ops::filter;
+use crate::tree::FromTree;
 use crate::{Node, NodeKind, SemiJoin, SubqueryPlan, cost};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, Op, SubqueryUse};
+use ilmenite_expr::{Expr, Op, SubqueryUse};
 
 impl Binder<'_> {
     /// Is the condition better left until rows are few? That a subquery reads nothing of the row, and gives a value, is as good
@@ -33,6 +36,25 @@ impl Binder<'_> {
                 .subqueries_in(condition)
                 .take(1)
                 .all(|subquery| subquery.outer.is_empty())
+    }
+
+    /// Is it such a one, by whose values the unit's table is best read?
+    pub(super) fn finds_rows(&self, level: usize, unit: &Unit, condition: &Expr) -> Result<bool> {
+        let FromTree::Source(source) = unit.tree else {
+            return Ok(false);
+        };
+        if !self.is_semi_join(condition) || self.blocks[level].sources[source].table().is_none() {
+            return Ok(false);
+        }
+        let conditions = [&unit.conditions[..], std::slice::from_ref(condition)].concat();
+        let choice = self.choose_path(&Request::alone(level, source, &conditions))?;
+        let mut bounds = Vec::new();
+        choice
+            .path
+            .bounds()
+            .iter()
+            .for_each(|bound| bound.exprs(&mut bounds));
+        Ok(bounds.iter().any(|bound| bound.op == condition.op))
     }
 
     fn subqueries_in(&self, condition: &Expr) -> impl Iterator<Item = &SubqueryPlan> {
@@ -71,19 +93,17 @@ fn semi_join(input: Node, condition: Expr) -> Result<Node> {
     let Op::Subquery {
         id,
         usage: SubqueryUse::In { negated },
-        comparers,
         ..
     } = condition.op
     else {
         return Err(Error::bug("a semi join of what is none"));
     };
     let rows = input.rows * cost::OTHER;
-    let comparers: Vec<Comparer> = comparers.to_vec();
+
     let join = SemiJoin {
         input,
         subquery: id.0,
         left: condition.args,
-        comparers,
         negated,
     };
     Ok(Node::new(rows, NodeKind::SemiJoin(Box::new(join))))

@@ -9,7 +9,7 @@ use super::unit::Unit;
 use crate::binder::{Binder, Source, SourceKind};
 use crate::condition::walk;
 use crate::from::{FromTree, derived};
-use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan};
+use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, Wanted};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 
@@ -22,7 +22,7 @@ impl Binder<'_> {
         alias: &str,
         names: &[String],
     ) -> Result<Option<Source>> {
-        let bound = self.subquery(level, query)?.id.0;
+        let bound = self.subquery(level, query, Wanted::All)?.id.0;
         let unbound = || Error::bug("a lateral table that was not bound");
         let subquery = self.subqueries[bound].as_ref().ok_or_else(unbound)?;
         if subquery.outer.is_empty() {
@@ -30,7 +30,7 @@ impl Binder<'_> {
         }
         let columns = subquery.plan.columns.to_vec();
         let rows = Node::new(subquery.plan.root.rows, NodeKind::Empty);
-        let mut source = derived(QueryPlan::of(rows, columns), alias.to_owned(), names)?;
+        let mut source = derived(QueryPlan::of(rows, columns), None, alias.to_owned(), names)?;
         if let SourceKind::Derived { columns, .. } = source.kind {
             source.kind = SourceKind::Lateral {
                 subquery: bound,

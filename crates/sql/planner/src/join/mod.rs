@@ -2,27 +2,31 @@
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
 //! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is; `late` are conditions with subqueries,
-//! `lateral` the tables that can only come after others.
+//! `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
+//! leaves out what no row depends on.
 
 mod graph;
 mod late;
 mod lateral;
+mod merge;
 mod method;
 mod order;
 mod source;
 mod subquery;
 mod unit;
+mod unused;
 
 use ilmenite_types::Datum;
 
 use crate::access::WantedOrder;
 use crate::binder::Binder;
-use crate::condition::rejects_null;
+use crate::condition::{equality, is_fixed, rejects_null};
 use crate::from::FromTree;
 use crate::ops::filter;
+use crate::switches::Optimization;
 use crate::{JoinKind, Node, NodeKind};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::Expr;
+use ilmenite_expr::{Expr, Op};
 use method::has_subquery;
 use unit::{Joined, Unit, flatten, mask};
 
@@ -36,7 +40,7 @@ impl Binder<'_> {
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<Joined> {
-        let tree = self.join_subqueries(level, tree, &mut conditions)?;
+        let mut tree = self.join_subqueries(level, tree, &mut conditions)?;
         self.read_indexed(level, &mut conditions)?;
         let implied = conditions
             .iter()
@@ -44,7 +48,16 @@ impl Binder<'_> {
         let implied: Vec<Expr> = implied.collect();
         conditions.extend(implied);
         self.count_values_around(level, &conditions);
-        let tree = self.inner_where_same(level, tree, &conditions);
+
+        if self.env.may(Optimization::OuterToInner) {
+            tree = self.inner_where_same(level, tree, &conditions);
+            if self.blocks[level].outer_joins
+                && !self.is_lateral(level, &tree)
+                && self.env.assigned.borrow().is_empty()
+            {
+                self.inner_first(level, &mut tree);
+            }
+        }
         self.plan_tree(level, tree, conditions, order, limit)
     }
 
@@ -89,6 +102,42 @@ impl Binder<'_> {
         }
     }
 
+    /// `(a LEFT JOIN b) JOIN c` is `(a JOIN c) LEFT JOIN b` where the inner join reads nothing of `b`: inner joins are ordered freely,
+    /// and an outer join is a whole to them.
+    fn inner_first(&self, level: usize, tree: &mut FromTree) {
+        if let FromTree::Join { left, right, .. } = tree {
+            self.inner_first(level, left);
+            self.inner_first(level, right);
+            self.sink(level, tree);
+        }
+    }
+
+    /// Moves an inner join below the outer joins that are its sides.
+    fn sink(&self, level: usize, tree: &mut FromTree) {
+        let FromTree::Join {
+            kind: JoinKind::Inner,
+            left,
+            right,
+            on,
+            straight: false,
+        } = tree
+        else {
+            return;
+        };
+        let read = on.iter().fold(0, |read, on| read | self.sources_of(level, on));
+        let may_rise = |side: &FromTree| matches!(side, FromTree::Join { kind: JoinKind::Left, right, .. } if mask(right) & read == 0);
+        let Some(side) = [left, right].into_iter().find(|side| may_rise(side)) else {
+            return;
+        };
+        let mut outer = std::mem::replace(&mut **side, FromTree::Source(0));
+        if let FromTree::Join { left: kept, .. } = &mut outer {
+            std::mem::swap(side, kept);
+            std::mem::swap(tree, kept);
+            self.sink(level, kept);
+        }
+        *tree = outer;
+    }
+
     fn plan_tree(
         &mut self,
         level: usize,
@@ -106,6 +155,8 @@ impl Binder<'_> {
         let all_waits = !alone || pending.iter().any(|condition| self.is_semi_join(condition));
         let mut constants = Vec::new();
         let (mut between, mut late) = (Vec::new(), Vec::new());
+        // Whether a subquery finds a table's rows depends on what else is asked of them.
+        pending.sort_by_key(|condition| self.is_semi_join(condition));
         for condition in pending {
             let set = self.sources_of(level, &condition);
             let is_late = all_waits && self.is_late(&condition);
@@ -116,6 +167,7 @@ impl Binder<'_> {
             match units.iter_mut().find(|unit| set & !unit.sources == 0) {
                 // An outer join may hold part of its rows against it.
                 Some(unit) if !is_late || (alone && unit.is_outer_join()) => unit.conditions.push(condition),
+                Some(unit) if self.finds_rows(level, unit, &condition)? => unit.conditions.push(condition),
                 _ if is_late || has_subquery(&condition) => late.push((condition, set)),
                 _ => between.push((condition, set)),
             }
@@ -152,6 +204,37 @@ impl Binder<'_> {
         Ok(joined)
     }
 
+    /// ON of an outer join with a query or a join, and what `of_left` asks of the integers that it equates: these have no index to be
+    /// looked up in, but can be planned for those.
+    fn with_carried(&self, level: usize, mut on: Vec<Expr>, of_left: &[Expr], right: &FromTree) -> Vec<Expr> {
+        if matches!(*right, FromTree::Source(source) if self.blocks[level].sources[source].table().is_some())
+        {
+            return on;
+        }
+        let right = mask(right);
+        let is_int = |expr: &Expr| matches!(expr.op, Op::Column { .. }) && expr.field_type().is_integer();
+        let sides = on
+            .iter()
+            .filter_map(|on| equality(on, !right, right, |expr| self.sources_of(level, expr)));
+        let mut carried = Vec::new();
+        for (left, right) in sides.filter(|(left, right)| is_int(left) && is_int(right)) {
+            for condition in of_left {
+                if matches!(
+                    condition.op,
+                    Op::CompareInt(_) | Op::Compare(..) | Op::Between { .. } | Op::In { .. }
+                ) && condition.args[0] == *left
+                    && condition.args[1..].iter().all(is_fixed)
+                {
+                    let mut condition = condition.clone();
+                    condition.args[0] = right.clone();
+                    carried.push(condition);
+                }
+            }
+        }
+        on.extend(carried);
+        on
+    }
+
     /// A source, or an outer join.
     fn plan_unit(
         &mut self,
@@ -181,7 +264,11 @@ impl Binder<'_> {
                     .partition(|c| self.sources_of(level, c) & !left_set == 0);
                 // Each row of the left side comes at least once.
                 let enough = limit.filter(|_| kind == JoinKind::Left && above.is_empty());
-                let outer = self.plan_tree(level, *left, below, order, enough)?;
+                let on = self.with_carried(level, on, &below, &right);
+                let mut outer = self.plan_tree(level, *left, below, order, enough)?;
+                if let Some(enough) = enough.filter(|_| outer.ordered) {
+                    outer.node.rows = outer.node.rows.min(enough as f64);
+                }
                 let (inner_only, on): (Vec<_>, Vec<_>) = on.into_iter().partition(|c| {
                     let set = self.sources_of(level, c);
                     set != 0 && set & !right_set == 0

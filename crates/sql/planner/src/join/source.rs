@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::unit::Joined;
-use crate::access::{Request, WantedOrder};
+use crate::access::{Choice, Request, WantedOrder};
 use crate::binder::{Binder, SourceKind};
 use crate::condition::is_fixed;
 use crate::context::VirtualTable;
-use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan, cost};
+use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, Union, VirtualScan, cost};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
 
@@ -56,7 +56,34 @@ impl Binder<'_> {
     }
 
     pub(super) fn plan_table(&self, request: &Request<'_>) -> Result<Joined> {
-        let choice = self.choose_path(request)?;
+        // Joins rely on the order of the table that leads them.
+        if request.about {
+            return self.plan_path(request, self.choose_path(request)?);
+        }
+        let mut paths = self.choose_paths(request)?;
+        if paths.choices.len() == 1 {
+            return self.plan_path(request, paths.choices.remove(0));
+        }
+        let branch = Request {
+            limit: None,
+            ..*request
+        };
+        let inputs = paths
+            .choices
+            .into_iter()
+            .map(|choice| Ok(self.plan_path(&branch, choice)?.node));
+        let union = Union {
+            inputs: inputs.collect::<Result<_>>()?,
+            distinct: 0,
+            keys: Vec::new(),
+        };
+        Ok(Joined {
+            node: Node::new(paths.rows, NodeKind::IndexMerge(Box::new(union))),
+            ordered: request.order.is_empty(),
+        })
+    }
+
+    fn plan_path(&self, request: &Request<'_>, choice: Choice) -> Result<Joined> {
         let (rows, ordered) = (choice.rows, choice.ordered);
         let mut scan = self.table_scan(request.level, request.source, choice)?;
         let selects = scan.readers.entries.as_ref().is_some_and(EntryReader::selects);
@@ -98,6 +125,7 @@ impl Binder<'_> {
     }
 
     fn plan_derived(&mut self, level: usize, source: usize, filter: Vec<Expr>) -> Result<Node> {
+        let narrowed = self.planned_for(level, source, &filter)?;
         let block = &mut self.blocks[level];
         let (width, columns) = (block.width, block.used_columns(source));
         let SourceKind::Derived { plan, .. } = &mut block.sources[source].kind else {
@@ -106,9 +134,16 @@ impl Binder<'_> {
         let mut query = *plan
             .take()
             .ok_or_else(|| Error::bug("a derived table planned twice"))?;
+        let mut rows = query.root.rows * cost::selectivity(&filter);
+        if let Some(narrowed) = narrowed {
+            if narrowed.root.rows < query.root.rows {
+                rows = narrowed.root.rows;
+            }
+            query = narrowed;
+        }
         let wanted = columns.iter().map(|(position, _)| *position).collect();
         forget_others(&mut query.root, wanted);
-        let rows = query.root.rows * cost::selectivity(&filter);
+
         let scan = DerivedScan {
             query,
             width,

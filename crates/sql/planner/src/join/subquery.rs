@@ -1,23 +1,32 @@
 //! Subqueries whose tables join those of the query around them: EXISTS as a semi join, NOT EXISTS as an anti join, and IN over a
-//! unique column as an inner join.
+//! unique column as an inner join; any other IN as EXISTS, where few rows ask.
 //!
 //! Such a subquery is a SELECT of tables and conditions and nothing more. It is kept as it was bound (`Joinable`), and where the
 //! query around it is planned its tables become sources there, which no name reaches.
 
+use crate::access::Request;
 use crate::binder::{Binder, Block, IndexHints, Joinable, Source, SourceKind};
 use crate::condition::{Needs, is_volatile};
 use crate::from::FromTree;
-use crate::{Extent, JoinKind, TableUse};
+use crate::guard::work;
+use crate::switches::Optimization;
+use crate::{Extent, JoinKind, TableUse, cost};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
+use ilmenite_types::FieldFlags;
 
 /// The tables in a query cannot be more.
-const MAX_SOURCES: usize = 61;
+pub(super) const MAX_SOURCES: usize = 61;
 
 impl Joinable {
     /// `None`: there is more to it than tables and conditions.
-    pub(crate) fn of(block: &Block, tree: &FromTree, conditions: &[Expr], selected: &Expr) -> Option<Self> {
-        let mut exprs: Vec<&Expr> = conditions.iter().chain([selected]).collect();
+    pub(crate) fn of(
+        block: &Block,
+        tree: &FromTree,
+        conditions: &[Expr],
+        selected: Vec<Expr>,
+    ) -> Option<Self> {
+        let mut exprs: Vec<&Expr> = conditions.iter().chain(selected.first()).collect();
         tree.conditions(&mut exprs);
         if exprs
             .iter()
@@ -43,7 +52,7 @@ impl Joinable {
         Some(Joinable {
             tree: tree.clone(),
             conditions: conditions.to_vec(),
-            selected: selected.clone(),
+            selected,
             tables: tables.collect::<Option<_>>()?,
             owners: (0..block.width)
                 .map(|slot| block.owner(slot))
@@ -53,7 +62,7 @@ impl Joinable {
 
     /// Is the first column different in each row?
     fn selects_key(&self, binder: &Binder<'_>, sources: &[Source]) -> bool {
-        let Op::Column { slot, .. } = &self.selected.op else {
+        let Op::Column { slot, .. } = &self.selected[0].op else {
             return false;
         };
         let column = self.owners[*slot].1;
@@ -73,9 +82,18 @@ impl Binder<'_> {
         mut tree: FromTree,
         conditions: &mut Vec<Expr>,
     ) -> Result<FromTree> {
-        if !self.blocks[level].groups {
+        if !self.blocks[level].groups || !self.env.may(Optimization::SemiJoin) {
             return Ok(tree);
         }
+        let is_subquery = |condition: &Expr| matches!(condition.op, Op::Subquery { .. });
+        if !conditions.iter().any(is_subquery) {
+            return Ok(tree);
+        }
+        let plain: Vec<Expr> = conditions
+            .iter()
+            .filter(|condition| !is_subquery(condition))
+            .cloned()
+            .collect();
         for condition in std::mem::take(conditions) {
             let Op::Subquery { id, usage, .. } = &condition.op else {
                 conditions.push(condition);
@@ -94,9 +112,15 @@ impl Binder<'_> {
                 (SubqueryUse::Exists { negated: false }, _) if !outer.is_empty() => JoinKind::Semi,
                 (SubqueryUse::Exists { negated: true }, _) if !outer.is_empty() => JoinKind::Anti,
                 (SubqueryUse::In { negated: false }, [x])
-                    if is_int(x) && is_int(&joinable.selected) && joinable.selects_key(self, &sources) =>
+                    if is_int(x) && is_int(&joinable.selected[0]) && joinable.selects_key(self, &sources) =>
                 {
                     JoinKind::Inner
+                }
+                (SubqueryUse::In { negated }, [x])
+                    if self.is_as_exists(level, x, &joinable.selected[0], *negated)
+                        && (!outer.is_empty() || self.is_asked_seldom(level, x, &plain, id.0)?) =>
+                {
+                    if *negated { JoinKind::Anti } else { JoinKind::Semi }
                 }
                 _ => {
                     conditions.push(condition);
@@ -110,7 +134,7 @@ impl Binder<'_> {
             let mut moving = Moving {
                 first: self.blocks[level].sources.len(),
                 owners: joinable.owners,
-                outer,
+                outer: Some(outer),
             };
             let block = &mut self.blocks[level];
             block.sources.extend(sources);
@@ -120,8 +144,8 @@ impl Binder<'_> {
                 .into_iter()
                 .map(|condition| moving.expr(block, condition))
                 .collect();
-            if let (JoinKind::Inner, [x]) = (kind, &condition.args[..]) {
-                let selected = moving.expr(block, joinable.selected);
+            if let [x] = &condition.args[..] {
+                let selected = moving.expr(block, joinable.selected[0].clone());
                 on.push(ilmenite_expr::comparison(CmpOp::Eq, x.clone(), selected)?);
             }
             tree = FromTree::Join {
@@ -134,9 +158,40 @@ impl Binder<'_> {
         }
         Ok(tree)
     }
+
+    /// Is `x [NOT] IN (SELECT selected …)` true just where `[NOT] EXISTS (… AND x = selected)` is?
+    fn is_as_exists(&self, level: usize, x: &Expr, selected: &Expr, negated: bool) -> bool {
+        let is_fit = |expr: &Expr| {
+            matches!(expr.op, Op::Column { .. })
+                && (!negated || expr.field_type().flags.has(FieldFlags::NOT_NULL))
+        };
+        let block = &self.blocks[level];
+        let source = self.sources_of(level, x);
+        is_fit(x)
+            && is_fit(selected)
+            && block.sources[source.trailing_zeros() as usize].table().is_some()
+            && (!negated || block.optional & source == 0)
+    }
+
+    /// Do `conditions` leave so few rows of the column's table that a search for each costs less than the whole subquery?
+    fn is_asked_seldom(&self, level: usize, x: &Expr, conditions: &[Expr], subquery: usize) -> Result<bool> {
+        let source = self.sources_of(level, x);
+        let own = conditions
+            .iter()
+            .filter(|condition| self.sources_of(level, condition) == source);
+        let own: Vec<Expr> = own.cloned().collect();
+        let rows = self
+            .choose_path(&Request::alone(level, source.trailing_zeros() as usize, &own))?
+            .rows;
+        Ok(self.subqueries[subquery]
+            .as_ref()
+            .is_some_and(|whole| rows * cost::RUN < work(&whole.plan.root)))
+    }
 }
 
-fn source_of((alias, database, table, hints): &(String, Option<String>, TableUse, IndexHints)) -> Source {
+pub(super) fn source_of(
+    (alias, database, table, hints): &(String, Option<String>, TableUse, IndexHints),
+) -> Source {
     Source {
         alias: alias.clone(),
         database: database.clone(),
@@ -153,18 +208,21 @@ fn source_of((alias, database, table, hints): &(String, Option<String>, TableUse
 }
 
 /// What a subquery reads, moved to the block around it.
-struct Moving {
+pub(super) struct Moving {
     /// Its first source there.
-    first: usize,
-    owners: Vec<(usize, usize)>,
-    /// What it reads of the rows around it.
-    outer: Vec<Expr>,
+    pub first: usize,
+    pub owners: Vec<(usize, usize)>,
+    /// What it reads of the rows around it; `None`: what that block reads of them.
+    pub outer: Option<Vec<Expr>>,
 }
 
 impl Moving {
-    fn expr(&mut self, block: &mut Block, mut expr: Expr) -> Expr {
+    pub(super) fn expr(&mut self, block: &mut Block, mut expr: Expr) -> Expr {
         match &expr.op {
-            Op::Outer { slot, .. } => self.outer[*slot].clone(),
+            Op::Outer { slot, .. } => match &self.outer {
+                Some(outer) => outer[*slot].clone(),
+                None => expr,
+            },
             Op::Column { slot, name } => {
                 let (source, column) = self.owners[*slot];
                 let slot = block.slot(self.first + source, column);
@@ -180,7 +238,7 @@ impl Moving {
         }
     }
 
-    fn tree(&mut self, block: &mut Block, tree: FromTree) -> FromTree {
+    pub(super) fn tree(&mut self, block: &mut Block, tree: FromTree) -> FromTree {
         match tree {
             FromTree::Source(at) => FromTree::Source(self.first + at),
             FromTree::Join {

@@ -31,6 +31,15 @@ pub(super) struct Clauses {
 }
 
 impl Clauses {
+    /// The values for each combination of which the result has one row.
+    pub(super) fn one_row_of(&self) -> Option<Vec<&Expr>> {
+        if self.grouped {
+            return (!self.keys.is_empty()).then(|| self.keys.iter().collect());
+        }
+        let is_distinct = self.distinct && self.having.is_empty() && self.windows.is_empty();
+        is_distinct.then(|| self.items.iter().map(|item| &item.expr).collect())
+    }
+
     /// Is each row of the result one that is read, whatever the others are?
     pub(super) fn one_by_one(&self) -> bool {
         !self.grouped && !self.distinct && self.windows.is_empty()

@@ -178,9 +178,11 @@ impl Binder<'_> {
             NodeKind::Cut { input, width } => {
                 moved(self.keys_of_rows(input), &|slot| (slot < *width).then_some(slot))
             }
-            NodeKind::Filter { input, .. } | NodeKind::Sort { input, .. } | NodeKind::Limit { input, .. } => {
-                self.keys_of_rows(input)
-            }
+            NodeKind::Filter { input, .. }
+            | NodeKind::Sort { input, .. }
+            | NodeKind::Limit { input, .. }
+            | NodeKind::Leading { input, .. } => self.keys_of_rows(input),
+            NodeKind::IndexMerge(merge) => self.keys_of_rows(&merge.inputs[0]),
             NodeKind::SemiJoin(join) => self.keys_of_rows(&join.input),
             NodeKind::Aggregate(aggregate) => vec![(0..aggregate.keys.len()).collect()],
             _ => Vec::new(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sqlparser::ast::{GroupByExpr, GroupByWithModifier};
 
 use super::clauses::Clauses;
-use super::dependence::Dependence;
+
 use super::items::Item;
 use super::rollup::{grouping_of, order_of_levels, rolled_up};
 use crate::binder::{Binder, Clause};
@@ -79,7 +79,7 @@ impl Binder<'_> {
         level: usize,
         mut input: Node,
         clauses: &mut Clauses,
-        dependence: &Dependence,
+        mut determined: Vec<bool>,
     ) -> Result<(Node, usize)> {
         let Clauses {
             keys,
@@ -92,7 +92,7 @@ impl Binder<'_> {
         let calls = std::mem::take(&mut self.blocks[level].aggregates);
         let full = self.mode(SqlMode::ONLY_FULL_GROUP_BY);
         let mut firsts: Vec<Expr> = Vec::new();
-        let mut determined = dependence.determined(&self.blocks[level], keys);
+
         let mut grouped_by = keys.clone();
         if self.blocks[level].rollup {
             // What goes with a key does not go with its being left out.
@@ -155,7 +155,8 @@ impl Binder<'_> {
         let rows = if key_count == 0 {
             1.0
         } else {
-            (input.rows * 0.8).max(1.0)
+            let groups = self.distinct(level, keys.iter()).unwrap_or(input.rows * 0.8);
+            groups.min(input.rows).max(1.0)
         };
         let aggregate = Aggregate {
             input,

@@ -9,6 +9,7 @@ use crate::binder::{Binder, FoundByKey, Keying};
 use crate::condition::walk;
 use crate::from::FromTree;
 use crate::guard::work;
+use crate::switches::Optimization;
 use crate::{KeyOfRows, KeyedPlan, Needs, QueryPlan, ResultColumn, cost};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
@@ -22,7 +23,12 @@ impl Binder<'_> {
         by_row: &QueryPlan,
         outer: &[Expr],
     ) -> Option<Box<KeyedPlan>> {
-        if outer.is_empty() || !is_one_select(query) || self.keying.is_some() || self.env.mode.describing {
+        if outer.is_empty()
+            || !self.env.may(Optimization::SubqueryByKey)
+            || !is_one_select(query)
+            || self.keying.is_some()
+            || self.env.mode.describing
+        {
             return None;
         }
         let before = self.subqueries.len();

@@ -1,6 +1,7 @@
 //! One SELECT: its clauses in the order they mean something, and the operators that do them.
 //!
-//! `clauses` binds them (`items` the select list); here FROM and WHERE are read in whatever order helps what comes after;
+//! `clauses` binds them (`items` the select list); `narrow` leaves out what is not needed;
+//! `read` reads FROM and WHERE in whatever order helps what comes after;
 //! `group` puts the grouping over that, `rollup` says how WITH ROLLUP is done, `windows` puts window functions over both (`dependence`: what may be selected besides the keys), and `shape` the select list, DISTINCT, ORDER BY and LIMIT;
 //! `keyed` is a correlated subquery as a query of its own.
 
@@ -9,24 +10,26 @@ mod dependence;
 mod group;
 mod items;
 mod keyed;
+mod narrow;
+mod read;
 mod rollup;
 mod shape;
 mod windows;
 
 pub(crate) use keyed::is_one_select;
 
-use ilmenite_types::{FieldType, TypeCode};
 use sqlparser::ast::{ObjectName, Select};
 
 use crate::binder::{Binder, Joinable, SourceKind};
 use crate::from::split_name;
-use crate::ops::{filter, limited};
+use crate::ops::filter;
 use crate::query::Tail;
-use crate::{Limit, LockMode, Node, NodeKind, Privilege, QueryPlan};
+
+use crate::{LockMode, Privilege, QueryPlan};
 use clauses::Clauses;
 use dependence::Dependence;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{AggregateKind, Expr, Op};
+
 use items::Item;
 
 impl Binder<'_> {
@@ -47,7 +50,9 @@ impl Binder<'_> {
     fn select_in(&mut self, level: usize, select: &Select, mut tail: Tail<'_>) -> Result<QueryPlan> {
         let mut clauses = self.clauses(level, select, &tail)?;
         self.take_keys(level, &mut clauses)?;
-        self.note_joinable(level, &clauses, &tail);
+        let joinable = self
+            .joinable(level, &clauses, &tail)
+            .filter(|_| select.optimizer_hints.is_empty());
         self.check_columns_read(level)?;
         if tail.lock.is_some() {
             self.carry_keys(level, &tail.lock_of)?;
@@ -55,19 +60,22 @@ impl Binder<'_> {
         if tail.may_lock {
             tail.lock = tail.lock.or(self.carry_keys_of_queries(level));
         }
-        self.blocks[level].may_lose_rows = tail.skips_locked();
-        let dependence = if clauses.grouped {
-            Dependence::of(self, level, clauses.tree.as_ref(), &clauses.conditions)
-        } else {
-            Dependence::default()
-        };
+        self.blocks[level].may_lose_rows =
+            tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
+        // By the query as it is written.
+        let determined = clauses.grouped.then(|| {
+            let dependence = Dependence::of(self, level, clauses.tree.as_ref(), &clauses.conditions);
+            dependence.determined(&self.blocks[level], &clauses.keys)
+        });
+        self.narrow(level, &mut clauses, tail.asked.conditions);
         if clauses.one_by_one() {
             self.sort_by_indexed(level, clauses.order.iter_mut().map(|(key, _)| key))?;
         }
-        let (mut node, ordered) = self.read(level, &mut clauses, tail.limit.as_ref())?;
+        let (mut node, ordered) = self.read(level, &mut clauses, &tail)?;
+        self.last_joinable = joinable;
         let mut width = self.blocks[level].width;
-        if clauses.grouped {
-            (node, width) = self.group(level, node, &mut clauses, &dependence)?;
+        if let Some(determined) = determined {
+            (node, width) = self.group(level, node, &mut clauses, determined)?;
         }
         node = filter(node, std::mem::take(&mut clauses.having));
         if !clauses.windows.is_empty() {
@@ -76,88 +84,12 @@ impl Binder<'_> {
         self.shape(level, node, clauses, tail, ordered)
     }
 
-    /// Keeps a subquery that is tables and conditions and nothing more, for the query around it to join them.
-    fn note_joinable(&mut self, level: usize, clauses: &Clauses, tail: &Tail<'_>) {
-        let block = &self.blocks[level];
-        let is_subquery = block.parent.is_some_and(|parent| self.blocks[parent].carrier);
-        if !is_subquery || self.keying.is_some() {
-            return;
-        }
-        let plain = clauses.one_by_one() && clauses.having.is_empty() && tail.limit.is_none();
-        self.last_joinable = match (&clauses.tree, &clauses.items[..]) {
-            (Some(tree), [first, ..]) if plain => Joinable::of(block, tree, &clauses.conditions, &first.expr),
-            _ => None,
-        };
-    }
-
-    /// FROM and WHERE; whether the rows come in the order of ORDER BY.
-    fn read(&mut self, level: usize, clauses: &mut Clauses, limit: Option<&Limit>) -> Result<(Node, bool)> {
-        let conditions = std::mem::take(&mut clauses.conditions);
-        let Some(tree) = clauses.tree.take() else {
-            let dual = Node::new(1.0, NodeKind::Dual { width: 0 });
-            return Ok((filter(dual, conditions), false));
-        };
-        let extreme = self.extreme(level, clauses);
-        if let Some((present, order)) = extreme {
-            // The first row that has a value, in the order of an index, is all that MIN or MAX needs.
-            let conditions = conditions.into_iter().chain([present]).collect();
-            let joined = self.plan_from(level, tree, conditions, &[order], Some(1))?;
-            let node = if joined.ordered {
-                limited(joined.node, Limit::one())
-            } else {
-                joined.node
-            };
-            return Ok((node, false));
-        }
-        let single = clauses.one_by_one();
-        let wanted = if single {
-            self.wanted_order(level, &clauses.order)
-        } else {
-            None
-        };
-        let in_order = clauses.order.is_empty() || wanted.is_some();
-        let may_stop = single && clauses.having.is_empty() && !clauses.calc_found_rows && in_order;
-        let enough = limit.and_then(|limit| limit.known_rows).filter(|_| may_stop);
-        let order = wanted.as_deref().unwrap_or(&[]);
-        let joined = self.plan_from(level, tree, conditions, order, enough)?;
-        Ok((joined.node, joined.ordered && wanted.is_some()))
-    }
-
-    /// Where MIN or MAX of a column of the one table is all that is read of it: that the column has a value, and the order
-    /// whose first row gives it.
-    fn extreme(&self, level: usize, clauses: &Clauses) -> Option<(Expr, (usize, bool))> {
-        let block = &self.blocks[level];
-        let [call] = &block.aggregates[..] else {
-            return None;
-        };
-        let items = clauses.items.iter().map(|item| &item.expr);
-        let order = clauses.order.iter().map(|(expr, _)| expr);
-        let mut after = items.chain(&clauses.having).chain(order);
-        if !clauses.keys.is_empty()
-            || !clauses.windows.is_empty()
-            || after.any(|expr| self.sources_of(level, expr) != 0)
-        {
-            return None;
-        }
-        let descending = match call.kind {
-            AggregateKind::Min => false,
-            AggregateKind::Max => true,
-            _ => return None,
-        };
-        let [arg] = &call.args[..] else { return None };
-        let Op::Column { slot, .. } = &arg.op else {
-            return None;
-        };
-        let (source, column) = block.owner(*slot)?;
-        if block.sources_read() != 1 || block.sources[source].table().is_none() {
-            return None;
-        }
-        let present = Expr::new(
-            Op::IsNull { negated: true },
-            vec![arg.clone()],
-            FieldType::new(TypeCode::LongLong),
-        );
-        Some((present, (column, descending)))
+    /// A query within another that is tables and conditions and nothing more: the other may join them.
+    fn joinable(&self, level: usize, clauses: &Clauses, tail: &Tail<'_>) -> Option<Joinable> {
+        let plain = level > 0 && clauses.one_by_one() && clauses.having.is_empty() && tail.limit.is_none();
+        let tree = clauses.tree.as_ref().filter(|_| plain)?;
+        let selected = clauses.items.iter().map(|item| item.expr.clone()).collect();
+        Joinable::of(&self.blocks[level], tree, &clauses.conditions, selected)
     }
 
     fn mode(&self, mode: u64) -> bool {
@@ -205,29 +137,6 @@ impl Binder<'_> {
             }
         }
         lock
-    }
-
-    /// ORDER BY as columns of one table, which is noted.
-    fn wanted_order(&mut self, level: usize, order: &[(Expr, bool)]) -> Option<Vec<(usize, bool)>> {
-        let block = &mut self.blocks[level];
-        if order.is_empty() {
-            return None;
-        }
-        let mut only = None;
-        let mut wanted = Vec::with_capacity(order.len());
-        for (expr, descending) in order {
-            let Op::Column { slot, .. } = &expr.op else {
-                return None;
-            };
-            let (source, column) = block.owner(*slot)?;
-            if only.is_some_and(|first| first != source) || block.sources[source].table().is_none() {
-                return None;
-            }
-            only = Some(source);
-            wanted.push((column, *descending));
-        }
-        block.ordered_by = only;
-        Some(wanted)
     }
 
     /// TABLE t

@@ -10,7 +10,7 @@ use crate::condition::{is_fixed, is_volatile, same_expr, walk};
 use crate::ops::{cut, limited, project, sort, sort_key, whole_row};
 use crate::query::Tail;
 use crate::text::expr_text;
-use crate::{Limit, Node, NodeKind, QueryPlan, ResultColumn, SortKey};
+use crate::{Limit, Needs, Node, NodeKind, QueryPlan, ResultColumn, SortKey};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SqlMode};
 
@@ -44,7 +44,13 @@ impl Binder<'_> {
             items.into_iter().map(|item| (item.expr, item.column)).unzip();
         let mut order = if ordered { Vec::new() } else { order };
         let mut node = node;
-        if !grouped && !distinct && sets_variables(&exprs, &order) {
+        // Subqueries are run for the rows that are shown.
+        let runs_late = limit.is_some()
+            && !Needs::of(&exprs).subqueries.is_empty()
+            && order
+                .iter()
+                .all(|(key, _)| !is_volatile(key) && Needs::of([key]).subqueries.is_empty());
+        if !grouped && !distinct && (runs_late || sets_variables(&exprs, &order)) {
             node = self.arranged(level, node, std::mem::take(&mut order), limit.take());
         }
         let is_selected =

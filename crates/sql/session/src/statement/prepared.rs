@@ -17,7 +17,7 @@ use crate::context::SessionContext;
 use ilmenite_error::Result;
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{PlanMode, Planned, PlannedKind, ResultColumn};
+use ilmenite_planner::{PlanMode, Planned, PlannedKind, ResultColumn, Switches};
 
 /// The plan of a statement that runs again and again, with what it depends on.
 pub(crate) struct PreparedPlan {
@@ -62,6 +62,7 @@ impl ParamType {
 struct Settings {
     database: Option<String>,
     sql_mode: u64,
+    switches: Switches,
     collation: Collation,
     utf8mb4_collation: Collation,
     /// Views are read with the rights of others.
@@ -74,6 +75,7 @@ impl Settings {
         Settings {
             database: ctx.database.clone(),
             sql_mode: ctx.vars.sql_mode.0,
+            switches: ctx.vars.switches,
             collation: ctx.vars.collation_connection,
             utf8mb4_collation: ctx.vars.utf8mb4_collation,
             accounts: ctx.engine.accounts_generation(),
@@ -84,6 +86,7 @@ impl Settings {
     fn hold(&self, ctx: &SessionContext) -> bool {
         self.database == ctx.database
             && self.sql_mode == ctx.vars.sql_mode.0
+            && self.switches == ctx.vars.switches
             && self.collation == ctx.vars.collation_connection
             && self.utf8mb4_collation == ctx.vars.utf8mb4_collation
             && self.accounts == ctx.engine.accounts_generation()

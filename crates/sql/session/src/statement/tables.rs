@@ -370,6 +370,10 @@ impl Rights for PlanView<'_> {
 }
 
 impl PlanContext for PlanView<'_> {
+    fn switches(&self) -> ilmenite_planner::Switches {
+        self.ctx.vars.switches
+    }
+
     fn database(&self) -> Option<&str> {
         self.database
     }

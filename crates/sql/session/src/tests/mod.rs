@@ -2,12 +2,15 @@
 
 mod alter;
 mod backup;
+mod cardinalities;
 mod defaults;
 mod estimates;
 mod foreign_keys;
 mod imports;
+mod large;
 mod nesting;
 mod objects;
+mod optimizer;
 mod partitions;
 mod prepared;
 mod previews;
@@ -64,4 +67,12 @@ async fn plan(ctx: &mut SessionContext, text: &str) -> Result<String> {
         .map(|row| format!("{} {} {}", row[0], row[3], row[4]))
         .collect::<Vec<_>>()
         .join("\n"))
+}
+
+/// A table `numbers` whose `n` are 0 to 9999.
+async fn numbers(ctx: &mut SessionContext) {
+    ok(ctx, "CREATE TABLE numbers (n INT PRIMARY KEY)").await;
+    let sql = "INSERT INTO numbers WITH RECURSIVE h (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM h WHERE n < 99) \
+               SELECT a.n * 100 + b.n FROM h a, h b";
+    ok(ctx, sql).await;
 }

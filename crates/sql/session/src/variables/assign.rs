@@ -224,7 +224,10 @@ async fn variable(
         ctx.warnings
             .warn(&Error::truncated_wrong_value(def.name, value.text()));
     }
-    let text = normalized.text;
+    let text = match def.name {
+        "optimizer_switch" => switched(ctx, def, global, &normalized.text)?,
+        _ => normalized.text,
+    };
     if !text.eq_ignore_ascii_case(def.default) {
         match def.effect {
             Effect::Done | Effect::Holds => {}
@@ -260,6 +263,80 @@ async fn variable(
         Change::Session { at, text }
     });
     Ok(())
+}
+
+/// All of `optimizer_switch`, with what `changes` names changed.
+fn switched(ctx: &mut SessionContext, def: &VarDef, global: bool, changes: &str) -> Result<String> {
+    let before = if global {
+        super::switches(&ctx.engine.globals.get(def.name))
+    } else {
+        ctx.vars.switches
+    };
+    let (after, unknown) = before
+        .changed(changes)
+        .ok_or_else(|| Error::wrong_value_for_variable(def.name, changes))?;
+    for name in unknown {
+        ctx.warnings
+            .warn(&Error::variable_without_effect(format!("{} {name}", def.name)));
+    }
+    Ok(after.to_string())
+}
+
+/// What a hint may set: nothing that lasts longer than its statement.
+const OF_HINTS: &[&str] = &[
+    "cte_max_recursion_depth",
+    "div_precision_increment",
+    "foreign_key_checks",
+    "group_concat_max_len",
+    "ilmenite_vectorized_min_rows",
+    "innodb_lock_wait_timeout",
+    "lock_wait_timeout",
+    "max_execution_time",
+    "max_join_size",
+    "optimizer_switch",
+    "sql_big_selects",
+    "sql_mode",
+    "sql_safe_updates",
+    "sql_select_limit",
+    "tidb_enable_vectorized_expression",
+    "tidb_executor_concurrency",
+    "tidb_mem_quota_query",
+    "time_zone",
+];
+
+/// Sets what a statement's hints say, and warns of what SET would refuse. The variables as they were, to be put back after it.
+pub(crate) async fn set_by_hints(
+    ctx: &mut SessionContext,
+    settings: &[(String, String)],
+) -> Box<super::SessionVars> {
+    let before = Box::new(ctx.vars.clone());
+    let mut changes = Vec::new();
+    for (name, value) in settings {
+        let set = match OF_HINTS.contains(&name.as_str()) {
+            true => {
+                variable(
+                    ctx,
+                    SetScope::Session,
+                    name,
+                    &SetExpr::Word(value.clone()),
+                    &[],
+                    &mut changes,
+                )
+                .await
+            }
+            false => Err(Error::hint_ignored(format!("SET_VAR({name})"))),
+        };
+        if let Err(error) = set {
+            ctx.warnings.warn(&error);
+        }
+    }
+    for change in changes {
+        if let Change::Session { at, text } = change {
+            ctx.vars.set(at, &text);
+        }
+    }
+    ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
+    before
 }
 
 /// The default of `max_join_size`.

@@ -15,11 +15,11 @@ use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use jiff::tz::TimeZone;
 
-pub(crate) use assign::run_set;
+pub(crate) use assign::{run_set, set_by_hints};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::Completion;
-use ilmenite_planner::Guards;
+use ilmenite_planner::{Guards, Switches};
 use ilmenite_types::{Charset, Collation, offset_seconds, time_zone};
 pub(crate) use kind::{Effect, Kind, Scopes, SetValue, VarDef, check_client_charset};
 
@@ -129,6 +129,8 @@ pub(crate) struct TypedVars {
     pub slow_statement_ms: u64,
     /// `sql_safe_updates`, `max_join_size`, `sql_big_selects`
     pub guards: Guards,
+    /// `optimizer_switch`
+    pub switches: Switches,
     /// `completion_type`
     pub completion: Completion,
     /// Between the parts of one packet.
@@ -183,6 +185,7 @@ impl TypedVars {
             utf8mb4_collation: Collation::by_name(&value("default_collation_for_utf8mb4"))
                 .unwrap_or(Collation::UTF8MB4_BIN),
             slow_statement_ms: number("ilmenite_slow_statement_ms"),
+            switches: switches(&value("optimizer_switch")),
             guards: Guards {
                 safe_updates: flag("sql_safe_updates"),
                 max_join_size: match flag("sql_big_selects") {
@@ -212,6 +215,10 @@ impl TypedVars {
             charset.default_collation()
         }
     }
+}
+
+fn switches(text: &str) -> Switches {
+    Switches::default().changed(text).unwrap_or_default().0
 }
 
 /// What `tidb_mem_quota_query` says; 0 and -1 set no bound of their own.

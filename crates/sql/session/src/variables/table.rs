@@ -243,9 +243,10 @@ pub(super) const VARIABLES: &[VarDef] = &[
     both(
         "optimizer_switch",
         Text,
-        "index_merge=off,block_nested_loop=on,materialization=on,semijoin=on",
-    )
-    .no_effect(),
+        "derived_condition_pushdown=on,derived_merge=on,hash_join=on,index_join=on,index_merge=on,\
+         outer_join_simplification=on,partial_order=on,semijoin=on,skip_scan=on,subquery_ranges=on,\
+         subquery_to_derived=on,table_elimination=on,use_index_extensions=on",
+    ),
     both("optimizer_trace", Text, "enabled=off,one_line=off").no_effect(),
     both(
         "parser_max_mem_size",

@@ -1,0 +1,114 @@
+//! The keys of a table, and the orders that they give.
+
+use ilmenite_catalog::{IndexInfo, TableInfo};
+
+use crate::keys::handle_behind;
+use crate::ranges::ColumnBound;
+
+/// A key that a table can be read by.
+pub(super) struct Key<'k> {
+    pub index: Option<&'k IndexInfo>,
+    pub columns: Vec<KeyColumn>,
+    pub unique: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct KeyColumn {
+    /// Position in `TableInfo::columns`.
+    pub at: usize,
+    /// No prefix of it.
+    pub whole: bool,
+    pub descending: bool,
+}
+
+impl KeyColumn {
+    pub(super) fn ascending(at: usize) -> Self {
+        KeyColumn {
+            at,
+            whole: true,
+            descending: false,
+        }
+    }
+}
+
+impl<'k> Key<'k> {
+    /// The rows themselves, by the clustered primary key if there is one.
+    pub(super) fn of_rows(info: &TableInfo) -> Self {
+        let columns = match (info.handle_column(), info.primary_index()) {
+            (Some(column), _) => vec![KeyColumn::ascending(column.offset)],
+            (None, Some(index)) if info.is_common_handle => parts(index),
+            _ => Vec::new(),
+        };
+        Key {
+            index: None,
+            unique: !columns.is_empty(),
+            columns,
+        }
+    }
+
+    /// `extended`: with the handle behind its columns.
+    pub(super) fn of_index(info: &TableInfo, index: &'k IndexInfo, extended: bool) -> Self {
+        let mut columns = parts(index);
+        columns.extend(
+            handle_behind(info, index)
+                .filter(|_| extended)
+                .map(KeyColumn::ascending),
+        );
+        Key {
+            index: Some(index),
+            columns,
+            unique: index.unique,
+        }
+    }
+
+    /// No column's prefix is among its columns.
+    pub(super) fn is_whole(&self) -> bool {
+        self.columns.iter().all(|column| column.whole)
+    }
+}
+
+pub(super) fn parts(index: &IndexInfo) -> Vec<KeyColumn> {
+    index
+        .columns
+        .iter()
+        .map(|part| KeyColumn {
+            at: part.offset,
+            whole: part.length < 0,
+            descending: part.descending,
+        })
+        .collect()
+}
+
+/// Do the key's rows come in the order wanted, and read backwards?
+pub(super) fn order_given(key: &Key<'_>, bounds: &[ColumnBound], wanted: &[(usize, bool)]) -> (bool, bool) {
+    let columns = &key.columns;
+    let single = |column: usize| {
+        bounds
+            .iter()
+            .any(|bound| bound.column == column && bound.points() == Some(1))
+    };
+    let mut at = 0;
+    let mut reverse = None;
+    for (column, descending) in wanted {
+        // A column that has one value only sorts nothing.
+        while columns.get(at).is_some_and(|c| c.at != *column && single(c.at)) {
+            at += 1;
+        }
+        match columns.get(at) {
+            _ if single(*column) => at += usize::from(columns.get(at).is_some_and(|c| c.at == *column)),
+            Some(c) if c.whole && c.at == *column => {
+                let against = c.descending != *descending;
+                if *reverse.get_or_insert(against) != against {
+                    return (false, false);
+                }
+                at += 1;
+            }
+            _ => return (false, false),
+        }
+        // All columns of a unique key without NULLs are given: nothing after them matters.
+        if at == key.columns.len() && key.unique && key.index.is_none() {
+            break;
+        }
+    }
+    (true, reverse.unwrap_or(false))
+}

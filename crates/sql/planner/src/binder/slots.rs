@@ -1,0 +1,146 @@
+//! The slots of a block's rows: given to columns as they are used, and found again.
+
+use ilmenite_expr::{ColumnName, Expr, Op};
+use ilmenite_types::FieldType;
+
+use super::{Block, SourceKind, ViewColumn, same_name};
+use crate::Slot;
+
+impl Block {
+    /// The slot of a column, given to it at its first use.
+    pub(crate) fn slot(&mut self, source: usize, column: usize) -> Slot {
+        if let Some(slot) = self.sources[source].slot_of(column) {
+            return slot;
+        }
+        let slot = self.new_slot(source);
+        let source = &mut self.sources[source];
+        match source.slots.get_mut(column) {
+            Some(given) => *given = Some(slot),
+            None => source.hidden.push((column, slot)),
+        }
+        slot
+    }
+
+    fn new_slot(&mut self, source: usize) -> Slot {
+        let slot = self.width;
+        self.width += 1;
+        self.owners.push(source);
+        slot
+    }
+
+    /// The slot of a table's row keys.
+    pub(crate) fn key_slot(&mut self, source: usize) -> Slot {
+        if let Some(slot) = self.sources[source].key_slot {
+            return slot;
+        }
+        let slot = self.new_slot(source);
+        self.sources[source].key_slot = Some(slot);
+        slot
+    }
+
+    /// The slot of a table's rows as stored.
+    pub(crate) fn raw_slot(&mut self, source: usize) -> Slot {
+        if let Some(slot) = self.sources[source].raw_slot {
+            return slot;
+        }
+        let slot = self.new_slot(source);
+        self.sources[source].raw_slot = Some(slot);
+        slot
+    }
+
+    /// The column as an expression.
+    pub(crate) fn column_expr(&mut self, source: usize, column: usize) -> Expr {
+        if let SourceKind::View { columns } = &self.sources[source].kind {
+            let stands_for = columns[column].0.clone();
+            // It has no slot of its own, but is read.
+            self.sources[source].slots[column] = Some(usize::MAX);
+            return match stands_for {
+                ViewColumn::Column(source, column) => self.column_expr(source, column),
+                ViewColumn::Computed(expr) => expr,
+            };
+        }
+        let slot = self.slot(source, column);
+        let source = &self.sources[source];
+        let (name, ty) = source.column(column);
+        let shown = match source.database.as_deref() {
+            Some(database) if !source.alias.is_empty() => format!("{database}.{}.{name}", source.alias),
+            _ if source.alias.is_empty() => name.to_owned(),
+            _ => format!("{}.{name}", source.alias),
+        };
+        let expr = Expr::column(slot, ty.clone(), &shown);
+        match &source.kind {
+            SourceKind::Derived { columns, .. } | SourceKind::Lateral { columns, .. } => {
+                expr.with_coercibility(columns[column].coercibility)
+            }
+            _ => expr,
+        }
+    }
+
+    /// What the query calls a column: that of a view, where the column's own table is there for it.
+    pub(crate) fn as_named(&self, source: usize, column: usize) -> (usize, usize) {
+        let view = self.sources[source].read_for;
+        let Some((view, SourceKind::View { columns })) = view.map(|view| (view, &self.sources[view].kind))
+        else {
+            return (source, column);
+        };
+        let is_it = |(of_view, _): &(ViewColumn, FieldType)| matches!(of_view, ViewColumn::Column(s, c) if (*s, *c) == (source, column));
+        match columns.iter().position(is_it) {
+            Some(column) => self.as_named(view, column),
+            None => (source, column),
+        }
+    }
+
+    /// The table's own column, where one of a view is nothing else.
+    pub(crate) fn behind(&self, source: usize, column: usize) -> (usize, usize) {
+        match &self.sources[source].kind {
+            SourceKind::View { columns } => match columns[column].0 {
+                ViewColumn::Column(source, column) => self.behind(source, column),
+                ViewColumn::Computed(_) => (source, column),
+            },
+            _ => (source, column),
+        }
+    }
+
+    /// Is the source what another stands for, or read for it?
+    pub(crate) fn belongs_to(&self, source: usize, other: usize) -> bool {
+        source == other
+            || self.sources[source]
+                .read_for
+                .is_some_and(|view| self.belongs_to(view, other))
+    }
+
+    /// Source and column that a slot was given to.
+    pub(crate) fn owner(&self, slot: Slot) -> Option<(usize, usize)> {
+        let source = *self.owners.get(slot)?;
+        Some((source, self.sources[source].column_at(slot)?))
+    }
+
+    /// Is it a column that the name may mean?
+    pub(crate) fn is_called(&self, expr: &Expr, name: &ColumnName<'_>) -> bool {
+        let Op::Column { slot, .. } = &expr.op else {
+            return false;
+        };
+        let Some((source, column)) = self.owner(*slot) else {
+            return false;
+        };
+        let (source, column) = self.as_named(source, column);
+        let source = &self.sources[source];
+        same_name(source.column(column).0, name.column) && source.is_called(name)
+    }
+
+    /// All slots of a source.
+    pub(crate) fn slots_of(&self, source: usize) -> Vec<Slot> {
+        (0..self.width)
+            .filter(|slot| self.owners[*slot] == source)
+            .collect()
+    }
+
+    /// (column, slot) of the columns of a source that are used.
+    pub(crate) fn used_columns(&self, source: usize) -> Vec<(usize, Slot)> {
+        let slots = self.sources[source].slots.iter().enumerate();
+        slots
+            .filter_map(|(column, slot)| Some((column, (*slot)?)))
+            .chain(self.sources[source].hidden.iter().copied())
+            .collect()
+    }
+}

@@ -1,0 +1,96 @@
+//! Queries in FROM. Each is planned where it stands, since names need its columns; and again once it is known what the query around it
+//! asks of its rows, so that those conditions reach its tables and their indexes.
+
+use ilmenite_error::Result;
+use ilmenite_expr::Expr;
+use sqlparser::ast::Query;
+
+use crate::QueryPlan;
+use crate::binder::{Binder, Origin, SourceKind};
+use crate::condition::over_columns;
+use crate::query::Asked;
+use crate::select::is_one_select;
+use crate::switches::Optimization;
+
+/// In one statement: planning one again plans all within it again, twice.
+const MAX_PLANNED_AGAIN: usize = 64;
+
+impl Binder<'_> {
+    pub(crate) fn query_in_from(
+        &mut self,
+        query: &Query,
+        around: Option<usize>,
+    ) -> Result<(QueryPlan, Option<Box<Origin>>)> {
+        self.enter()?;
+        let volatile_before = self.volatile_calls;
+        let plan = self.query_under(query, around)?;
+        self.leave();
+        let joinable = self
+            .last_joinable
+            .take()
+            .filter(|_| is_one_select(query) && query.order_by.is_none());
+        // What has an effect has it for all rows.
+        let is_pure = self.volatile_calls == volatile_before && plan.lock.is_none();
+        let origin = (is_pure && !self.env.mode.describing).then(|| Origin {
+            query: query.clone(),
+            around,
+            ctes: self.ctes.clone(),
+            views: self.views.clone(),
+            acting: self.env.acting.borrow().clone(),
+            joinable,
+        });
+        Ok((plan, origin.map(Box::new)))
+    }
+
+    /// A plan of the source's query that may leave out rows which do not fulfil `filter`.
+    pub(crate) fn planned_for(
+        &mut self,
+        level: usize,
+        source: usize,
+        filter: &[Expr],
+    ) -> Result<Option<QueryPlan>> {
+        let source = &mut self.blocks[level].sources[source];
+        let in_result = |slot, column: &Expr| {
+            Some(Expr::column(
+                source.column_at(slot)?,
+                column.field_type().clone(),
+                "",
+            ))
+        };
+        let steady = filter.iter().filter(|condition| !condition.is_volatile());
+        let conditions: Vec<Expr> = steady
+            .filter_map(|condition| over_columns(condition, &in_result))
+            .collect();
+        let is_wanted = !conditions.is_empty()
+            && self.planned_again < MAX_PLANNED_AGAIN
+            && self.env.may(Optimization::DerivedPushdown);
+        let SourceKind::Derived { origin, .. } = &mut source.kind else {
+            return Ok(None);
+        };
+        let Some(mut origin) = origin.take().filter(|_| is_wanted) else {
+            return Ok(None);
+        };
+        self.planned_again += 1;
+        let warnings = self.env.eval.warnings.mark();
+        self.enter()?;
+        self.change_places(&mut origin);
+        let plan = self.query_for(
+            &origin.query,
+            origin.around,
+            Asked {
+                conditions: &conditions,
+                enough: None,
+            },
+        );
+        self.change_places(&mut origin);
+        self.leave();
+        self.env.eval.warnings.back_to(&warnings);
+        plan.map(Some)
+    }
+
+    fn change_places(&mut self, origin: &mut Origin) {
+        std::mem::swap(&mut self.ctes, &mut origin.ctes);
+        std::mem::swap(&mut self.views, &mut origin.views);
+        std::mem::swap(&mut *self.env.acting.borrow_mut(), &mut origin.acting);
+    }
+}

@@ -1,0 +1,264 @@
+//! FROM and WHERE of a SELECT, read in the order that lets it stop soonest.
+
+use ilmenite_error::Result;
+use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op};
+use ilmenite_types::{FieldType, TypeCode};
+
+use super::clauses::Clauses;
+use crate::access::Request;
+use crate::binder::Binder;
+use crate::ops::{few_wanted, filter, limited, sort_key};
+use crate::query::Tail;
+use crate::switches::Optimization;
+use crate::tree::FromTree;
+use crate::{Limit, Needs, Node, NodeKind, SortKey, Union, cost};
+
+/// No key has more.
+const MAX_COLUMNS: usize = 17;
+
+/// The beginning of ORDER BY, which a key of one table gives.
+struct Beginning {
+    order: Vec<(usize, bool)>,
+    /// About so many rows are needed.
+    rows: u64,
+}
+
+impl Binder<'_> {
+    /// With whether the rows come in the order of ORDER BY.
+    pub(super) fn read(
+        &mut self,
+        level: usize,
+        clauses: &mut Clauses,
+        tail: &Tail<'_>,
+    ) -> Result<(Node, bool)> {
+        let conditions = std::mem::take(&mut clauses.conditions);
+        let Some(tree) = clauses.tree.take() else {
+            let dual = Node::new(1.0, NodeKind::Dual { width: 0 });
+            return Ok((filter(dual, conditions), false));
+        };
+        if let FromTree::Source(source) = tree
+            && self.blocks[level].sources[source].table().is_some()
+        {
+            let request = Request::alone(level, source, &conditions);
+            let node = match clauses.one_row_of() {
+                Some(keys) if self.env.may(Optimization::SkipScan) => self.skip_scan(&request, &keys)?,
+                Some(_) => None,
+                None => self.ends(&request, clauses)?,
+            };
+            if let Some(node) = node {
+                return Ok((node, false));
+            }
+        }
+        let may_stop = clauses.having.is_empty() && !clauses.calc_found_rows;
+        if let Some(limit) = tail.limit.as_ref().filter(|_| may_stop && !tail.skips_locked())
+            && let Some(beginning) = self.beginning(level, clauses, &conditions, limit)?
+        {
+            self.blocks[level].may_lose_rows = true;
+            let joined = self.plan_from(level, tree, conditions, &beginning.order, Some(beginning.rows))?;
+            return Ok((
+                if joined.ordered {
+                    leading(joined.node, clauses, &beginning, limit)
+                } else {
+                    joined.node
+                },
+                false,
+            ));
+        }
+        let single = clauses.one_by_one();
+        let wanted = if single {
+            self.wanted_order(level, &clauses.order)
+        } else {
+            None
+        };
+        let in_order = clauses.order.is_empty() || wanted.is_some();
+        let enough = tail
+            .limit
+            .as_ref()
+            .and_then(|limit| limit.known_rows)
+            .or(tail.asked.enough);
+        let enough = enough.filter(|_| single && may_stop && in_order);
+        let joined = self.plan_from(level, tree, conditions, wanted.as_deref().unwrap_or(&[]), enough)?;
+        Ok((joined.node, joined.ordered && wanted.is_some()))
+    }
+
+    /// Where no key gives the rows of the result in their order, but one gives the beginning of it.
+    fn beginning(
+        &mut self,
+        level: usize,
+        clauses: &Clauses,
+        conditions: &[Expr],
+        limit: &Limit,
+    ) -> Result<Option<Beginning>> {
+        let applies = self.env.may(Optimization::PartialOrder)
+            && clauses.windows.is_empty()
+            && !self.blocks[level].rollup;
+        let Some(count) = limit.known_rows.filter(|_| applies) else {
+            return Ok(None);
+        };
+        // Rows that differ in it are different rows of the result.
+        let tells_apart = |(expr, _): &&(Expr, bool)| {
+            (!clauses.grouped || clauses.keys.contains(expr))
+                && (!clauses.distinct || clauses.items.iter().any(|item| item.expr == *expr))
+        };
+        let longest = clauses
+            .order
+            .iter()
+            .take(MAX_COLUMNS)
+            .take_while(tells_apart)
+            .count();
+        for len in (1..=longest).rev() {
+            let is_all = clauses.one_by_one() && len == clauses.order.len();
+            if is_all && len == 1 {
+                break;
+            }
+            let (Some(order), Some(source)) = (
+                self.wanted_order(level, &clauses.order[..len]),
+                self.blocks[level].ordered_by,
+            ) else {
+                continue;
+            };
+            let values = self
+                .distinct(level, clauses.order[..len].iter().map(|(expr, _)| expr))
+                .unwrap_or(cost::VALUES);
+            let of_value = self.blocks[level].sources[source]
+                .table()
+                .map_or(1.0, |table| table.rows / values)
+                .max(1.0) as u64;
+            let rows = match clauses.one_by_one() {
+                _ if is_all => count,
+                true => count.saturating_add(of_value),
+                false => count.saturating_mul(of_value),
+            };
+            let own = conditions
+                .iter()
+                .filter(|condition| self.sources_of(level, condition) == 1 << source);
+            let own: Vec<Expr> = own.cloned().collect();
+            if self
+                .choose_path(&Request {
+                    order: &order,
+                    limit: Some(rows),
+                    ..Request::alone(level, source, &own)
+                })?
+                .ordered
+            {
+                return Ok((!is_all).then_some(Beginning { order, rows }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Where MIN and MAX are all that is read of a table: for each the first row that has a value, in the order of an index.
+    fn ends(&mut self, request: &Request<'_>, clauses: &Clauses) -> Result<Option<Node>> {
+        let Request {
+            level,
+            source,
+            conditions,
+            ..
+        } = *request;
+        let mut after = clauses.items.iter().map(|item| &item.expr).chain(&clauses.having);
+        if !clauses.grouped
+            || !clauses.windows.is_empty()
+            || after.any(|expr| self.sources_of(level, expr) != 0)
+        {
+            return Ok(None);
+        }
+        let block = &self.blocks[level];
+        let end = |call: &AggregateCall| {
+            let descending = match call.kind {
+                AggregateKind::Min => false,
+                AggregateKind::Max => true,
+                _ => return None,
+            };
+            let arg = call.args.first().filter(|arg| arg.is_ordered_as_key())?;
+            let Op::Column { slot, .. } = arg.op else {
+                return None;
+            };
+            let present = Expr::new(
+                Op::IsNull { negated: true },
+                vec![arg.clone()],
+                FieldType::new(TypeCode::LongLong),
+            );
+            Some((
+                [conditions, &[present]].concat(),
+                [(block.owner(slot)?.1, descending)],
+            ))
+        };
+        let Some(ends) = block.aggregates.iter().map(end).collect::<Option<Vec<_>>>() else {
+            return Ok(None);
+        };
+        // Subqueries may become joins, once.
+        if !Needs::of(conditions).subqueries.is_empty() || conditions.iter().any(Expr::is_volatile) {
+            return Ok(None);
+        }
+        let mut inputs = Vec::new();
+        for (conditions, order) in ends {
+            let joined = self.plan_from(level, FromTree::Source(source), conditions, &order, Some(1))?;
+            if !joined.ordered {
+                return Ok(None);
+            }
+            inputs.push(limited(joined.node, Limit::one()));
+        }
+        if inputs.len() < 2 {
+            return Ok(inputs.pop());
+        }
+        let rows = inputs.len() as f64;
+        Ok(Some(Node::new(
+            rows,
+            NodeKind::Union(Box::new(Union {
+                inputs,
+                distinct: 0,
+                keys: Vec::new(),
+            })),
+        )))
+    }
+
+    /// ORDER BY as columns of one table, which is noted.
+    pub(crate) fn wanted_order(
+        &mut self,
+        level: usize,
+        order: &[(Expr, bool)],
+    ) -> Option<Vec<(usize, bool)>> {
+        let block = &mut self.blocks[level];
+        if order.is_empty() {
+            return None;
+        }
+        let mut only = None;
+        let mut wanted = Vec::with_capacity(order.len());
+        for (expr, descending) in order {
+            let Op::Column { slot, .. } = &expr.op else {
+                return None;
+            };
+            let (source, column) = block.owner(*slot)?;
+            if only.is_some_and(|first| first != source) || block.sources[source].table().is_none() {
+                return None;
+            }
+            only = Some(source);
+            wanted.push((column, *descending));
+        }
+        block.ordered_by = only;
+        Some(wanted)
+    }
+}
+
+fn leading(mut input: Node, clauses: &Clauses, beginning: &Beginning, limit: &Limit) -> Node {
+    let keys = clauses.order[..beginning.order.len()]
+        .iter()
+        .filter_map(|(expr, descending)| match expr.op {
+            Op::Column { slot, .. } => Some(SortKey {
+                slot,
+                ..sort_key(&mut Vec::new(), expr.clone(), *descending)
+            }),
+            _ => None,
+        });
+    few_wanted(&mut input);
+    let rows = input.rows.min(beginning.rows as f64);
+    Node::new(
+        rows,
+        NodeKind::Leading {
+            input: Box::new(input),
+            keys: keys.collect(),
+            limit: limit.clone(),
+            of_groups: !clauses.one_by_one(),
+        },
+    )
+}

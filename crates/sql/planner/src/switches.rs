@@ -1,0 +1,81 @@
+//! `optimizer_switch`: optimisations that a session can do without. No answer depends on them, which the oracles try.
+
+use std::fmt;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Optimization {
+    DerivedMerge,
+    DerivedPushdown,
+    HashJoin,
+    IndexJoin,
+    IndexMerge,
+    OuterToInner,
+    PartialOrder,
+    SemiJoin,
+    SkipScan,
+    SubqueryByKey,
+    SubqueryRanges,
+    TableElimination,
+    IndexExtensions,
+}
+
+/// By MySQL's or MariaDB's names where they have the same.
+const NAMES: [(Optimization, &str); 13] = [
+    (Optimization::DerivedPushdown, "derived_condition_pushdown"),
+    (Optimization::DerivedMerge, "derived_merge"),
+    (Optimization::HashJoin, "hash_join"),
+    (Optimization::IndexJoin, "index_join"),
+    (Optimization::IndexMerge, "index_merge"),
+    (Optimization::OuterToInner, "outer_join_simplification"),
+    (Optimization::PartialOrder, "partial_order"),
+    (Optimization::SemiJoin, "semijoin"),
+    (Optimization::SkipScan, "skip_scan"),
+    (Optimization::SubqueryRanges, "subquery_ranges"),
+    (Optimization::SubqueryByKey, "subquery_to_derived"),
+    (Optimization::TableElimination, "table_elimination"),
+    (Optimization::IndexExtensions, "use_index_extensions"),
+];
+
+/// Which optimisations are on; by default all. Shown as the variable is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Switches {
+    off: u16,
+}
+
+impl Switches {
+    pub(crate) fn has(self, optimization: Optimization) -> bool {
+        self.off & (1 << optimization as u16) == 0
+    }
+
+    /// With what `name=on,name=off,…` changes, and the names in it that are none of ours. `None`: it is no such list.
+    pub fn changed(mut self, text: &str) -> Option<(Switches, Vec<&str>)> {
+        let mut unknown = Vec::new();
+        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+            if item.eq_ignore_ascii_case("default") {
+                self = Switches::default();
+                continue;
+            }
+            let (name, value) = item.split_once('=')?;
+            let known = NAMES
+                .iter()
+                .find(|(_, known)| known.eq_ignore_ascii_case(name.trim()));
+            let bit = known.map_or(0, |(optimization, _)| 1 << *optimization as u16);
+            unknown.extend(known.is_none().then_some(name));
+            match value.trim().to_ascii_lowercase().as_str() {
+                "on" | "default" => self.off &= !bit,
+                "off" => self.off |= bit,
+                _ => return None,
+            }
+        }
+        Some((self, unknown))
+    }
+}
+
+impl fmt::Display for Switches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let items = NAMES.map(|(optimization, name)| {
+            format!("{name}={}", if self.has(optimization) { "on" } else { "off" })
+        });
+        f.write_str(&items.join(","))
+    }
+}

@@ -1,0 +1,189 @@
+//! Optimisations: each reads few rows where it is meant to, and none changes an answer.
+
+use ilmenite_planner::Switches;
+
+use super::{fails, numbers, ok, rows};
+use crate::context::SessionContext;
+use crate::testing::Node;
+
+const TABLES: &str = "
+CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT NOT NULL, g INT, name VARCHAR(20) COLLATE utf8mb4_0900_ai_ci, \
+    KEY (a), KEY (b), KEY (g), KEY gb (g, b), KEY (name))
+INSERT INTO t SELECT n, NULLIF(n % 1000, 7), n DIV 10, NULLIF(n % 4, 3), CONCAT(ELT(n % 3 + 1, 'a', 'A', 'ä'), n DIV 3) FROM numbers
+CREATE TABLE few (id INT PRIMARY KEY, a INT)
+INSERT INTO few VALUES (1, 5), (2, 5), (3, 9), (4, NULL)
+CREATE VIEW sums AS SELECT a, SUM(b) AS s FROM t GROUP BY a
+ANALYZE TABLE t, few";
+
+/// Each with the number of its rows.
+const READ_FEW: &[(&str, usize)] = &[
+    ("SELECT id FROM t WHERE name LIKE 'a123%'", 33),
+    ("SELECT id FROM t WHERE a = 1 OR b = 0", 19),
+    ("SELECT id FROM t WHERE a = 1 OR (b = 0 AND g = 0)", 13),
+    ("SELECT id FROM t WHERE a NOT BETWEEN 1 AND 998", 20),
+    (
+        "SELECT id FROM t FORCE INDEX (g) WHERE g = 1 AND id > 9000 ORDER BY id LIMIT 5",
+        5,
+    ),
+    ("SELECT name FROM t WHERE a IN (SELECT a FROM few)", 20),
+    (
+        "SELECT name FROM t WHERE a = ANY (SELECT a FROM few GROUP BY a)",
+        20,
+    ),
+    ("SELECT name FROM t WHERE id = (SELECT MAX(id) FROM t)", 1),
+    ("SELECT EXISTS (SELECT * FROM t)", 1),
+    ("SELECT * FROM sums WHERE a = 5", 1),
+    (
+        "SELECT s FROM t LEFT JOIN sums ON sums.a = t.id WHERE t.id = 5",
+        1,
+    ),
+    (
+        "SELECT * FROM (SELECT a FROM t UNION ALL SELECT b FROM t) u WHERE a = 5",
+        20,
+    ),
+    (
+        "SELECT * FROM (SELECT a, RANK() OVER (PARTITION BY a ORDER BY id) r FROM t) w WHERE a = 5 AND r < 3",
+        2,
+    ),
+    (
+        "WITH c AS (SELECT * FROM t WHERE g = 1) SELECT c.name FROM few LEFT JOIN c ON c.id = few.id",
+        4,
+    ),
+    ("SELECT * FROM (SELECT * FROM t) d ORDER BY id DESC LIMIT 3", 3),
+    (
+        "SELECT few.id FROM few LEFT JOIN t USE INDEX (a) ON t.id = few.a",
+        4,
+    ),
+    ("SELECT DISTINCT g FROM t", 4),
+    ("SELECT MIN(a), MAX(a), MAX(id) FROM t", 1),
+    ("SELECT id FROM t WHERE NOT a", 10),
+    ("SELECT id FROM t WHERE NOT (a > 1 OR g = 1)", 10),
+    ("SELECT a, SUM(b) FROM t GROUP BY a HAVING a = 5", 1),
+    ("SELECT id FROM few WHERE a IN (SELECT b FROM t)", 3),
+    (
+        "SELECT id FROM few WHERE id NOT IN (SELECT b FROM t WHERE g = 9)",
+        4,
+    ),
+    (
+        "SELECT x.name FROM t LEFT JOIN t x ON x.a = t.b JOIN few ON few.id = t.id",
+        40,
+    ),
+    ("SELECT g, MAX(b) FROM t GROUP BY g", 4),
+    ("SELECT g, MIN(b) FROM t WHERE g > 0 GROUP BY g", 2),
+];
+
+/// These end after the first batch of an index.
+const STOP_EARLY: &[(&str, usize)] = &[
+    ("SELECT id FROM t ORDER BY a DESC, name, id LIMIT 3, 12", 12),
+    ("SELECT a, SUM(b) FROM t GROUP BY a ORDER BY a LIMIT 1, 3", 3),
+    ("SELECT DISTINCT b, g FROM t ORDER BY b, g LIMIT 6", 6),
+];
+
+/// What looks like those, and would be wrong if done so.
+const LOOK_ALIKE: &[(&str, usize)] = &[
+    (
+        "SELECT * FROM (SELECT id FROM t ORDER BY id LIMIT 3) d WHERE id > 1",
+        1,
+    ),
+    (
+        "SELECT * FROM (SELECT id, ROW_NUMBER() OVER (ORDER BY id) r FROM t) w WHERE id = 5 AND r = 6",
+        1,
+    ),
+    (
+        "SELECT c FROM (SELECT name, COUNT(*) c FROM t GROUP BY name) d WHERE HEX(name) IN ('6131', '4131') AND c < 3",
+        0,
+    ),
+    (
+        "SELECT * FROM (SELECT g, COUNT(*) c FROM t GROUP BY g WITH ROLLUP) d WHERE g IS NULL AND c = 10000",
+        1,
+    ),
+    (
+        "WITH c AS (SELECT id FROM few) SELECT 1 FROM c x, c y WHERE x.id = 1 AND y.id = 2",
+        1,
+    ),
+    ("SELECT few.id FROM few LEFT JOIN t ON t.a = few.a", 31),
+    ("SELECT g, MAX(b) FROM t WHERE b % 100 = 5 GROUP BY g", 4),
+    ("SELECT id FROM t WHERE id = 1 OR a NOT IN (SELECT a FROM few)", 1),
+    (
+        "SELECT id FROM few WHERE (SELECT COUNT(*) FROM t WHERE t.a + 0 = few.a) = 0",
+        1,
+    ),
+];
+
+async fn with_tables(node: &Node) -> SessionContext {
+    let mut ctx = node.session();
+    numbers(&mut ctx).await;
+    for sql in TABLES.trim().lines() {
+        ok(&mut ctx, sql).await;
+    }
+    ctx
+}
+
+/// No table is read whole or in a large range.
+async fn assert_reads_few(ctx: &mut SessionContext, sql: &str) {
+    let plan = ok(ctx, &format!("EXPLAIN ANALYZE {sql}")).await.text();
+    let large = |text: &str| text.parse::<f64>().is_ok_and(|rows| rows > 400.0);
+    let is_limited = |row: &[String]| row[6].contains("keep order:true");
+    let reads_much =
+        |row: &Vec<String>| large(&row[2]) || (row[0].contains("Scan") && large(&row[1]) && !is_limited(row));
+    assert!(!plan.iter().any(reads_much), "{sql}: {plan:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn few_rows_are_read_for_few() {
+    let node = Node::open().await;
+    let ctx = &mut with_tables(&node).await;
+    for (sql, _) in READ_FEW {
+        assert_reads_few(ctx, sql).await;
+    }
+    for (sql, _) in STOP_EARLY {
+        let plan = super::plan(ctx, sql).await.unwrap();
+        assert!(
+            plan.contains("LimitGroups") || plan.contains("LimitWithTies"),
+            "{plan}"
+        );
+    }
+    assert_reads_few(ctx, "UPDATE t SET b = b + 1 WHERE a IN (SELECT a FROM few)").await;
+    assert_reads_few(ctx, "DELETE FROM t WHERE a = 1 OR b = 0").await;
+    assert_reads_few(ctx, "DELETE FROM t ORDER BY id DESC LIMIT 5").await;
+    assert_eq!(rows(ctx, "SELECT COUNT(*), MAX(id) FROM t").await, ["9978|9994"]);
+    node.stop().await;
+}
+
+/// F262, F270, F271, F272, F290, F294.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_optimisation_changes_an_answer() {
+    let node = Node::open().await;
+    let on = &mut with_tables(&node).await;
+    let off = &mut node.session();
+    ok(
+        off,
+        &format!(
+            "SET optimizer_switch = '{}'",
+            Switches::default().to_string().replace("=on", "=off")
+        ),
+    )
+    .await;
+    for (sql, count) in READ_FEW.iter().chain(STOP_EARLY).chain(LOOK_ALIKE) {
+        let mut answers = [rows(on, sql).await, rows(off, sql).await];
+        answers.iter_mut().for_each(|rows| rows.sort());
+        assert_eq!(answers[0], answers[1], "{sql}");
+        assert_eq!(answers[0].len(), *count, "{sql}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn switches_are_set_one_by_one() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    let all = Switches::default().to_string();
+    assert_eq!(rows(ctx, "SELECT @@optimizer_switch").await, [&all[..]]);
+    ok(ctx, "SET optimizer_switch = 'semijoin=off'").await;
+    ok(ctx, "SET optimizer_switch = 'skip_scan=off,mrr=off'").await;
+    assert_eq!(ctx.warnings.count(), 1, "of mrr");
+    let expected = all.replace("semijoin=on,skip_scan=on", "semijoin=off,skip_scan=off");
+    assert_eq!(rows(ctx, "SELECT @@optimizer_switch").await, [expected]);
+    assert_eq!(fails(ctx, "SET optimizer_switch = 'semijoin'").await, 1231);
+    node.stop().await;
+}
