@@ -93,6 +93,7 @@ async fn run(engine: &Arc<Engine>, account: Account, question: Question) -> Resu
         changes_expired_password: false,
     };
     let mut session = Session::open(engine, info).await?;
+    session.leave_uncounted();
     let result = ask_all(engine, &mut session, question.statements).await;
     session.close().await;
     result

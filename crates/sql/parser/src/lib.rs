@@ -17,6 +17,7 @@
 //! - `programs`: what may be said of stored ones, though there are none;
 //! - `ast`: what comes of it; `canonical`: expressions that a table keeps, as text;
 //! - `features`: what of MySQL's grammar is done, refused, or read and ignored with a warning;
+//! - `digest`: what statements that differ only in their values have in common;
 //! - `secrets`: what a statement's text must not show; `literal`: an expression that is a value as it stands.
 //!
 //! What makes no sense is 1064 with the text from where it stops making sense (`cursor::Stop`).
@@ -37,6 +38,7 @@ mod create;
 mod cursor;
 mod depth;
 mod dialect;
+mod digest;
 mod features;
 mod foreign_key;
 mod forms;
@@ -78,6 +80,7 @@ pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
 pub use changes::{is_delete_ignore, with_before};
 use cursor::{Cursor, Stop};
+pub use digest::Digest;
 pub use features::{FEATURES, Feature, FeatureKind, Support};
 use heads::Heads;
 pub use hint::{Hint, hints};
@@ -165,6 +168,7 @@ fn bare(text: Arc<str>, statement: Statement) -> Parsed {
     Parsed {
         text,
         statement,
+        digest: Digest::default(),
         params: 0,
         warnings: Vec::new(),
         max_execution_time_ms: None,
@@ -241,22 +245,14 @@ fn parse_one(
     };
     let from = (first.span.start.column as usize - 1).max(start);
     let to = (last.span.end.column as usize - 1).min(end);
-    // Each `?` carries its number from here on: what reads the tree does not see them in the order they are written.
-    let placeholders = tokens.iter_mut().filter_map(|t| match &mut t.token {
-        Token::Placeholder(name) => Some(name),
-        _ => None,
-    });
-    let mut params = 0;
-    for name in placeholders {
-        *name = format!("?{params}");
-        params += 1;
-    }
+    let params = number_placeholders(&mut tokens);
     let strings: Vec<(usize, usize)> = tokens
         .iter()
         .filter(|t| matches!(t.token, Token::SingleQuotedString(_) | Token::HexStringLiteral(_)))
         .map(|t| (t.span.start.column as usize - 1, t.span.end.column as usize - 1))
         .collect();
     let rows = values::take_rows(&mut tokens);
+    let digest = Digest::of(text, &tokens);
     let head = rows
         .end_of_head
         .zip(heads)
@@ -264,7 +260,7 @@ fn parse_one(
     if let Some((heads, head)) = head
         && let Some(insert) = heads.get(head, mode)
     {
-        return with_rows(insert, rows, &text[from..to]).map(Some);
+        return with_rows(insert, rows, &text[from..to]).map(|parsed| Some(Parsed { digest, ..parsed }));
     }
     let aside = modifiers::take(&mut tokens);
     let mut tokens = table_lists::to_joins(rewrite::open_first_blocks(rewrite::before_parsing(tokens)));
@@ -319,12 +315,27 @@ fn parse_one(
     warnings.append(&mut cursor.warnings);
     Ok(Some(Parsed {
         text,
+        digest,
         params,
         warnings,
         max_execution_time_ms: aside.max_execution_time_ms,
         reads_diagnostics: aside.asks_for_counts || is_diagnostic(&statement),
         statement,
     }))
+}
+
+/// Each `?` carries its number from here on: what reads the tree does not see them in the order they are written. Tells how many.
+fn number_placeholders(tokens: &mut [TokenWithSpan]) -> usize {
+    let placeholders = tokens.iter_mut().filter_map(|t| match &mut t.token {
+        Token::Placeholder(name) => Some(name),
+        _ => None,
+    });
+    let mut params = 0;
+    for name in placeholders {
+        *name = format!("?{params}");
+        params += 1;
+    }
+    params
 }
 
 /// An INSERT whose head was known, with the rows of this text.

@@ -66,7 +66,7 @@ pub(crate) fn work(node: &Node) -> f64 {
     rows
 }
 
-fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
+pub(crate) fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
     look(node);
     match &node.kind {
         NodeKind::Dual { .. }

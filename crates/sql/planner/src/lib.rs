@@ -16,6 +16,7 @@
 //!   bounds come to; `bounds`: a bound as a value of the column;
 //! - `partitions`: which partitions of a table a scan reads;
 //! - `guard`: which plans a session wants refused; `hints`: what comments ask of joins and indexes;
+//! - `digest`: the outline of a plan, by which two plans of a statement are told apart;
 //! - `privilege`: the rights there are, since binding asks for them.
 //!
 //! A plan's rows are vectors of datums, one *slot* for each column the statement really uses: slots are given out as names
@@ -33,6 +34,7 @@ mod condition;
 mod context;
 mod cost;
 mod defaults;
+mod digest;
 mod dml;
 mod estimate;
 mod explain;
@@ -68,6 +70,7 @@ pub use context::{
     PlanContext, PlanEnv, PlanMode, Rights, Star, TableUse, UsedVariables, ViewUse, VirtualColumn,
     VirtualTable, virtual_schema,
 };
+pub use digest::PlanStep;
 pub use dml::plan::{
     AssignmentPlan, DeletePlan, InsertPlan, InsertSource, LoadItem, LoadPlan, OnDuplicatePlan, RowCheck,
     TargetTable, UpdatePlan,

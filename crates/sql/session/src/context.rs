@@ -17,6 +17,7 @@ use crate::own_tables::OwnTables;
 use crate::privilege::UserPrivileges;
 use crate::quote::authorization;
 use crate::sequences::SessionSequences;
+use crate::summary::DigestedPlan;
 use crate::table_locks::TableLocks;
 use crate::tls::TlsClient;
 use crate::txn::SessionTxn;
@@ -53,6 +54,8 @@ pub(crate) struct SessionContext {
     /// None: the connection is in clear.
     pub tls: Option<TlsClient>,
     pub statement: Arc<StatementContext>,
+    /// By which the statement ran, until it has been counted.
+    pub plan: Option<Arc<DigestedPlan>>,
     /// What the client holds: from one statement to the next (variables, prepared statements), and while one runs.
     pub memory: Arc<Tracker>,
 }
@@ -96,6 +99,7 @@ impl SessionContext {
             own_tables: OwnTables::default(),
             client_found_rows: false,
             tls: None,
+            plan: None,
             statement: Arc::new(StatementContext::new(Arc::from(""), memory.clone())),
             memory,
             engine,

@@ -14,6 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::context::SessionContext;
 use crate::session::Session;
 use crate::statement::{self, PreparedPlan, evaluate};
+use crate::summary::{Execution, Totals};
 use crate::txn::Characteristics;
 use crate::{admin, analyze, backup, ddl_translate, import, logged, privilege, show, table_locks, variables};
 use ilmenite_error::WarningLevel;
@@ -160,18 +161,60 @@ impl Session {
         STATEMENT_SECONDS
             .with_label_values(&[kind])
             .observe(took.as_secs_f64());
+        self.count(parsed, kind, took, &result);
+        self.conclude(result, more_results, sink).await
+    }
+
+    /// A statement has ended: for pacing, the summary and the slow log.
+    fn count(
+        &mut self,
+        parsed: &Parsed,
+        kind: &'static str,
+        took: Duration,
+        result: &Result<StatementOutcome>,
+    ) {
+        let plan = self.ctx.plan.take();
+        let (Some(recorder), ctx) = (&mut self.recorder, &self.ctx) else {
+            return;
+        };
+        let executed = match &parsed.statement {
+            Statement::Execute { name, .. } => self.prepared.named(name),
+            _ => None,
+        };
+        let (parsed, kind) = executed.map_or((parsed, kind), |parsed| (parsed, type_of(&parsed.statement)));
+        let is_query = matches!(
+            parsed.statement,
+            Statement::Query(_) | Statement::QueryInto { .. }
+        );
         // What an application waits for; a build is not to hold back itself.
-        if matches!(kind, "select" | "insert" | "update" | "delete" | "transaction") {
+        if is_query || matches!(parsed.statement, Statement::Transaction(_)) {
             pacing::note_took(took);
         }
-        let slow_ms = self.ctx.vars.slow_statement_ms;
-        if slow_ms > 0
-            && took >= Duration::from_millis(slow_ms)
-            && self.ctx.engine.globals.flag("slow_query_log")
-        {
-            logged::slow(&self.ctx, took);
+        let (nanos, outcome) = (took.as_nanos() as u64, result.as_ref().ok());
+        let execution = Execution {
+            parsed,
+            kind,
+            plan: plan.as_deref().filter(|_| is_query),
+            database: &ctx.database,
+            user: &ctx.user,
+            catalog: &ctx.engine.catalog,
+            totals: Totals {
+                count: 1,
+                errors: outcome.is_none().into(),
+                warnings: ctx.warnings.count_u16().into(),
+                nanos,
+                min_nanos: nanos,
+                max_nanos: nanos,
+                affected_rows: outcome.map_or(0, |outcome| outcome.affected),
+                result_rows: outcome.and_then(|outcome| outcome.rows_sent).unwrap_or(0),
+                last_ms: ctx.statement.now.as_millisecond() as u64 + nanos / 1_000_000,
+            },
+        };
+        recorder.record(&ctx.engine.summary, &execution);
+        let slow_ms = ctx.vars.slow_statement_ms;
+        if slow_ms > 0 && nanos / 1_000_000 >= slow_ms && ctx.engine.globals.flag("slow_query_log") {
+            logged::slow(ctx, &execution);
         }
-        self.conclude(result, more_results, sink).await
     }
 
     async fn work(&mut self, work: Work<'_>, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {

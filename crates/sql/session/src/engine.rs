@@ -29,6 +29,7 @@ use crate::guesses::Guesses;
 use crate::known_tables::KnownTables;
 use crate::own_tables::{TablesInUse, remove_abandoned};
 use crate::registry::{Registry, SessionEntry};
+use crate::summary::Summary;
 use crate::table_locks::release_abandoned;
 use crate::user_locks::UserLockTable;
 use crate::variables::Globals;
@@ -98,6 +99,7 @@ pub struct Engine {
     pub(crate) known_tables: KnownTables,
     pub(crate) written_rows: Arc<WrittenRows>,
     pub(crate) registry: Registry,
+    pub(crate) summary: Summary,
     /// Run since the start.
     pub(crate) statements: AtomicU64,
     /// By all connections, as long as they are kept.
@@ -165,6 +167,7 @@ impl Engine {
                 known_tables: KnownTables::default(),
                 written_rows: Arc::default(),
                 registry: Registry::default(),
+                summary: Summary::default(),
                 statements: AtomicU64::new(0),
                 prepared_statements: AtomicU64::new(0),
                 user_locks: Arc::default(),
@@ -260,6 +263,11 @@ impl Engine {
         self.node.memory.set_limit(wanted.min(most));
         self.ddl
             .set_target_p99_ms(self.globals.number("ilmenite_ddl_target_p99_ms"));
+        self.summary.configure(
+            self.globals.flag("tidb_enable_stmt_summary"),
+            self.globals.number("tidb_stmt_summary_max_stmt_count") as usize,
+            &self.catalog.view(),
+        );
     }
 
     async fn keep_settings(this: std::sync::Weak<Self>, stop: CancellationToken) {

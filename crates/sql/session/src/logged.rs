@@ -1,12 +1,12 @@
 //! What the log says of statements: which were slow, and who changed the schema, accounts, settings, or what others do.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use ilmenite_error::Result;
 use ilmenite_parser::{Admin, SetItem, SetScope, Statement};
 
 use crate::context::SessionContext;
+use crate::summary::{Execution, digest_hex};
 
 /// Of a longer statement, the log has so much, and how long it is.
 const LOGGED_BYTES: usize = 4 << 10;
@@ -19,12 +19,16 @@ pub(crate) fn shortened(text: &str) -> Cow<'_, str> {
     format!("{begin}… ({} bytes in all)", text.len()).into()
 }
 
-pub(crate) fn slow(ctx: &SessionContext, took: Duration) {
+pub(crate) fn slow(ctx: &SessionContext, execution: &Execution<'_>) {
+    let previous_plan = ctx.engine.summary.note_slow(execution);
     tracing::warn!(
         connection = ctx.connection_id,
         user = ctx.user,
-        took_ms = took.as_millis() as u64,
-        statement = &*shortened(&ctx.statement.text),
+        took_ms = execution.totals.nanos / 1_000_000,
+        statement = &*shortened(&execution.parsed.text),
+        digest = digest_hex(execution.parsed.digest.hash),
+        plan_digest = execution.plan.map(|plan| digest_hex(plan.digest)),
+        prev_plan_digest = previous_plan.map(digest_hex),
         "slow statement"
     );
 }

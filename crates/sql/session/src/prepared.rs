@@ -76,6 +76,11 @@ pub(crate) struct PreparedStatements {
 }
 
 impl PreparedStatements {
+    /// What EXECUTE of that name runs.
+    pub(crate) fn named(&self, name: &str) -> Option<&Parsed> {
+        self.by_name.get(name).map(Prepared::parsed)
+    }
+
     pub(crate) fn clear(&mut self) {
         self.by_id.clear();
         self.by_name.clear();

@@ -14,6 +14,7 @@ use crate::prepared::PreparedStatements;
 use crate::privilege::{UserPrivileges, first_roles, reset_roles};
 use crate::registry::SessionEntry;
 use crate::statement::Discard;
+use crate::summary::Recorder;
 use crate::table_locks::{abandon, unlock};
 use crate::tls::TlsClient;
 use crate::variables::check_client_charset;
@@ -48,6 +49,8 @@ pub struct Session {
     pub(crate) ctx: SessionContext,
     pub(crate) entry: Arc<SessionEntry>,
     pub(crate) prepared: PreparedStatements,
+    /// `None`: its statements are no application's, and are not counted as such.
+    pub(crate) recorder: Option<Recorder>,
     /// Of the accounts, when its own was looked up. `None`: it works for the server, and no account limits it.
     accounts_generation: Option<u64>,
     /// The password it logged in with has expired: when that was set. Until there is another one, nothing else is done.
@@ -87,6 +90,7 @@ impl Session {
             ctx,
             entry: entry.clone(),
             prepared: Default::default(),
+            recorder: Some(Recorder::default()),
             accounts_generation,
             expired_password: None,
             collation: info.collation,
@@ -139,6 +143,7 @@ impl Session {
             ctx,
             entry: Arc::new(entry),
             prepared: Default::default(),
+            recorder: None,
             accounts_generation: None,
             expired_password: None,
             collation: 0,
@@ -179,6 +184,11 @@ impl Session {
     /// Whether the last connection is kept for the likes of it.
     fn is_administrator(&self) -> bool {
         self.ctx.is_administrator()
+    }
+
+    /// For who only watches: its statements stay out of the summary, and no build is held back for them.
+    pub fn leave_uncounted(&mut self) {
+        self.recorder = None;
     }
 
     pub fn id(&self) -> u64 {

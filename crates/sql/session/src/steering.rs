@@ -1,4 +1,4 @@
-//! Connections of all nodes: KILL from anywhere, and the process lists of the others.
+//! Connections of all nodes: KILL from anywhere, and the process lists and summaries of the others.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -9,6 +9,7 @@ use ilmenite_catalog::NodeInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StopReason;
 use ilmenite_planner::Privilege;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::connection_ids::ConnectionIds;
@@ -16,18 +17,22 @@ use crate::context::SessionContext;
 use crate::engine::Engine;
 use crate::registry::Process;
 
-/// Room for the statements of one node's process list in an answer.
+/// Room for the statements of one node's list in an answer.
 const STATEMENTS_BYTES: usize = 2 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Question {
+pub(crate) enum Question {
     Kill(Kill),
     /// The connections of a user; `None`: of all.
     Processes(Option<String>),
+    /// Likewise.
+    Statements(Option<String>),
+    SlowStatements(Option<String>),
+    IndexUses,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Kill {
+pub(crate) struct Kill {
     id: u64,
     query_only: bool,
     /// Only if it is this user's connection; `None`: whoever's.
@@ -55,6 +60,13 @@ impl Engine {
         match serde_json::from_str(question).ok()? {
             Question::Kill(kill) => serde_json::to_string(&self.kill(&kill)),
             Question::Processes(user) => serde_json::to_string(&self.processes(user.as_deref())),
+            Question::Statements(user) => {
+                serde_json::to_string(&self.summary.statements(user.as_deref()).within(STATEMENTS_BYTES))
+            }
+            Question::SlowStatements(user) => {
+                serde_json::to_string(&self.summary.slow_statements(user.as_deref()))
+            }
+            Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
         }
         .ok()
     }
@@ -140,28 +152,38 @@ impl SessionContext {
         &self,
         user: Option<&str>,
     ) -> Result<Vec<(String, Option<Process>)>> {
+        let question = Question::Processes(user.map(str::to_string));
+        let mut all = Vec::new();
+        for (address, processes) in self.ask_all(self.engine.processes(user), question).await? {
+            match processes {
+                Some(found) => all.extend(found.into_iter().map(|p| (address.clone(), Some(p)))),
+                None => all.push((address, None)),
+            }
+        }
+        Ok(all)
+    }
+
+    /// This node's `own` answer and those of all others, by their addresses. `None`: the node did not answer.
+    pub(crate) async fn ask_all<T: DeserializeOwned>(
+        &self,
+        own: T,
+        question: Question,
+    ) -> Result<Vec<(String, Option<T>)>> {
         let catalog = &self.engine.catalog;
-        let own = self.engine.processes(user);
-        let address = catalog.node_info().address;
-        let mut all: Vec<_> = own.into_iter().map(|p| (address.clone(), Some(p))).collect();
+        let mut all = vec![(catalog.node_info().address, Some(own))];
         if self.engine.store.exclusive() {
             return Ok(all);
         }
         let others = async {
             let mut nodes = catalog.live_nodes().await?;
             nodes.retain(|node| node.id != catalog.node_id());
-            let question = Question::Processes(user.map(str::to_string));
             let answers = self.engine.ask(&nodes, &question).await?;
             Ok::<_, Error>((nodes, answers))
         };
-        let (nodes, mut answers) = self.interruptible(others).await?;
+        let (nodes, answers) = self.interruptible(others).await?;
         for node in nodes {
-            let answer = answers.remove(&node.id);
-            let processes = answer.and_then(|a| serde_json::from_str::<Vec<Process>>(&a).ok());
-            match processes {
-                Some(found) => all.extend(found.into_iter().map(|p| (node.address.clone(), Some(p)))),
-                None => all.push((node.address, None)),
-            }
+            let answer = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
+            all.push((node.address, answer));
         }
         Ok(all)
     }

@@ -26,6 +26,7 @@ pub(crate) use {account::*, backup::*, ddl::*, load::*, name::*, sequence::*, se
 pub struct Parsed {
     /// As written, without the semicolon.
     pub text: Arc<str>,
+    pub digest: crate::digest::Digest,
     pub statement: Statement,
     /// How many `?` it has.
     pub params: usize,

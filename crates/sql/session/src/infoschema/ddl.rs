@@ -120,7 +120,7 @@ fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
 }
 
 /// Milliseconds since 1970 as DATETIME(6) in the session's time zone.
-fn datetime(ctx: &SessionContext, millis: u64) -> Datum {
+pub(super) fn datetime(ctx: &SessionContext, millis: u64) -> Datum {
     let micros = i64::try_from(millis.saturating_mul(1000)).unwrap_or(i64::MAX);
     Time::from_unix_micros(micros, &ctx.vars.time_zone, TimeKind::DateTime, 6)
         .map_or(Datum::Null, Datum::Time)

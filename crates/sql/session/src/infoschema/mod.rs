@@ -16,6 +16,7 @@ mod partitions;
 mod registry;
 mod rights;
 mod server;
+mod statements;
 mod tables;
 #[cfg(test)]
 mod tests;

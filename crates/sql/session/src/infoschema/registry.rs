@@ -10,7 +10,8 @@ use ilmenite_planner::{VirtualTable, virtual_schema};
 
 use super::define::Table;
 use super::{
-    cluster, columns, constraints, ddl, empty, mysql, objects, rights, server, transactions, variables, views,
+    cluster, columns, constraints, ddl, empty, mysql, objects, rights, server, statements, transactions,
+    variables, views,
 };
 use crate::context::SessionContext;
 
@@ -32,6 +33,9 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         mysql::TABLES,
         ddl::TABLES,
         cluster::TABLES,
+        statements::SUMMARY,
+        statements::SLOW,
+        statements::INDEX_USAGE,
         views::TABLES,
         transactions::TABLES,
         empty::TABLES,

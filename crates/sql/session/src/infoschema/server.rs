@@ -229,7 +229,7 @@ fn plugins(_: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 /// Whose connections the session's user sees: all for who has PROCESS, else the user's own.
-fn only_of(ctx: &SessionContext) -> Option<&str> {
+pub(super) fn only_of(ctx: &SessionContext) -> Option<&str> {
     let sees_all = ctx.privileges.grants.has(Privilege::Process, "", "");
     (!sees_all).then_some(&ctx.user)
 }

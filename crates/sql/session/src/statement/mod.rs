@@ -27,6 +27,7 @@ use ilmenite_types::Datum;
 use sqlparser::ast::Statement;
 
 use crate::context::SessionContext;
+use crate::summary::DigestedPlan;
 use eval_context::eval_context;
 pub(crate) use kept::Kept;
 use plan::{access, is_dml, plan};
@@ -68,7 +69,10 @@ async fn run_fresh(
     let work = ctx.txn.statement(&ctx.vars, access(ctx, statement)).await?;
     let eval = eval_context(ctx, is_dml(statement), params);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
-    run_planned(ctx, &planned, &eval, work, sink).await
+    let plan = DigestedPlan::new(planned);
+    let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
+    ctx.plan = Some(plan);
+    result
 }
 
 /// SELECT … INTO @a, @b: the one row's values become the variables'.

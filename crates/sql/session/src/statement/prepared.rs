@@ -14,6 +14,7 @@ use super::plan::{access, is_dml, plan};
 use super::run::run_planned;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
+use crate::summary::DigestedPlan;
 use ilmenite_error::Result;
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::EvalContext;
@@ -21,7 +22,7 @@ use ilmenite_planner::{PlanMode, Planned, PlannedKind, ResultColumn};
 
 /// The plan of a statement that runs again and again, with what it depends on.
 pub(crate) struct PreparedPlan {
-    planned: Arc<Planned>,
+    planned: Arc<DigestedPlan>,
     /// Those it was made for.
     tables: StatementTables,
     params: Vec<ParamType>,
@@ -164,8 +165,10 @@ async fn run_inner(
         ctx.check_writable()?;
     }
     let work = ctx.txn.statement(&ctx.vars, access(ctx, statement)).await?;
-    let planned = plan_again(ctx, statement, kept, tables, &eval, work.read_ts).await?;
-    run_planned(ctx, &planned, &eval, work, sink).await
+    let plan = plan_again(ctx, statement, kept, tables, &eval, work.read_ts).await?;
+    let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
+    ctx.plan = Some(plan);
+    result
 }
 
 impl PreparedPlan {
@@ -187,7 +190,7 @@ async fn plan_again(
     tables: Option<StatementTables>,
     eval: &EvalContext,
     read_ts: Timestamp,
-) -> Result<Arc<Planned>> {
+) -> Result<Arc<DigestedPlan>> {
     let tables = match (kept.as_ref(), tables) {
         (Some(cached), None) if cached.readable_since <= read_ts.0 => return Ok(cached.planned.clone()),
         (_, Some(tables)) => tables,
@@ -204,17 +207,17 @@ async fn plan_again(
         describing: false,
         keep: true,
     };
-    let planned = Arc::new(plan(ctx, statement, &tables, eval, read_ts, mode).await?);
+    let made = DigestedPlan::new(plan(ctx, statement, &tables, eval, read_ts, mode).await?);
     // Types of user variables may change with every use.
-    *kept = (!planned.variables.any()).then(|| PreparedPlan {
-        planned: planned.clone(),
+    *kept = (!made.planned.variables.any()).then(|| PreparedPlan {
+        planned: made.clone(),
         tables,
         params: params.iter().map(ParamType::of).collect(),
         settings: Settings::of(ctx),
         made: Instant::now(),
         readable_since,
     });
-    Ok(planned)
+    Ok(made)
 }
 
 /// Are all tables, by name and as this transaction goes by them, those the plan was made for?

@@ -1,0 +1,178 @@
+//! Statements by their digests: sums, plans and their changes, the slow log, and who sees what.
+
+use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
+
+use crate::support::{Server, error, rows, run, value};
+
+async fn with_table() -> (Server, Conn) {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c INT)").await;
+    run(
+        &mut conn,
+        "INSERT INTO t VALUES (1, 1, 1), (2, 2, NULL), (3, -3, 3)",
+    )
+    .await;
+    (server, conn)
+}
+
+async fn summary(conn: &mut Conn, columns: &str, like: &str) -> Vec<Vec<String>> {
+    let sql = format!(
+        "SELECT {columns} FROM information_schema.statements_summary WHERE DIGEST_TEXT LIKE '{like}' ORDER BY 1"
+    );
+    rows(conn, &sql).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_that_differ_in_values_are_counted_as_one() {
+    let (_server, mut conn) = with_table().await;
+    for sql in [
+        "SELECT b FROM t WHERE a = 1",
+        "select /* why */ `b`\nfrom t where A=-7",
+        "PREPARE p FROM 'SELECT b FROM t WHERE a = ?'",
+        "SET @a = 2",
+        "EXECUTE p USING @a",
+        "SELECT b - 1 FROM t WHERE c IN (1)",
+        "SELECT b -2 FROM t WHERE c IN (1, -2, '3', NULL)",
+        "SELECT b - 1 FROM t WHERE c IN (1, a)",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    for a in 0..3 {
+        conn.exec_drop("SELECT b FROM t WHERE a = ?", (a,))
+            .await
+            .expect("it runs");
+    }
+    assert_eq!(
+        summary(&mut conn, "DIGEST_TEXT, EXEC_COUNT, PLAN", "select b %").await,
+        [
+            ["select b - ? from t where c in ( ... )", "2", "TableFullScan t"],
+            ["select b - ? from t where c in ( ? , a )", "1", "TableFullScan t"],
+            ["select b from t where a = ?", "6", "Point_Get t"],
+        ]
+    );
+    conn.exec_drop("INSERT INTO t VALUES (?, 0, 0), (?, 0, 0), (?, 0, 0)", (4, 5, 6))
+        .await
+        .expect("it runs");
+    error(&mut conn, "INSERT INTO t VALUES (1, 1, 1)").await;
+    let columns = "STMT_TYPE, TABLE_NAMES, EXEC_COUNT, SUM_ERRORS, AVG_AFFECTED_ROWS, \
+                   0 < MIN_LATENCY AND MIN_LATENCY < AVG_LATENCY AND AVG_LATENCY < MAX_LATENCY AND MAX_LATENCY < SUM_LATENCY";
+    assert_eq!(
+        summary(&mut conn, columns, "insert %").await,
+        [["Insert", "test.t", "3", "1", "2", "1"]]
+    );
+
+    // Those that differ only behind what is kept of their texts are two.
+    for column in ["b", "c"] {
+        run(&mut conn, &format!("SELECT {}{column} FROM t", "a, ".repeat(900))).await;
+    }
+    let lengths = "LENGTH(DIGEST_TEXT), LENGTH(QUERY_SAMPLE_TEXT)";
+    assert_eq!(
+        summary(&mut conn, lengths, "select a , a%").await,
+        [["2048"; 2]; 2]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_plan_shows_in_the_summary_and_the_slow_log() {
+    let (server, mut conn) = with_table().await;
+    run(&mut conn, "SET ilmenite_slow_statement_ms = 10").await;
+    let slow = "SELECT SLEEP(0.02) FROM t WHERE b = ?";
+    conn.exec_drop(slow, (1,)).await.expect("it runs");
+    run(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX i (b)").await;
+    conn.exec_drop(slow, (1,)).await.expect("it runs");
+    let plans = summary(
+        &mut conn,
+        "PLAN, DIGEST, PLAN_DIGEST, PREV_PLAN_DIGEST",
+        "select sleep%",
+    )
+    .await;
+    let [new, old] = &plans[..] else {
+        panic!("{plans:?}")
+    };
+    assert_eq!([&old[0], &new[0]], ["TableFullScan t", "Point_Get t:i"]);
+    assert_eq!([&new[1], &new[3]], [&old[1], &old[2]]);
+    assert_ne!(new[2], old[2]);
+    let logged = "SELECT Plan, Digest, Plan_digest, Prev_plan_digest FROM information_schema.slow_query \
+                  WHERE Query LIKE 'SELECT SLEEP%' AND Query_time >= 0.02 ORDER BY 1";
+    assert_eq!(rows(&mut conn, logged).await, plans);
+    let line = format!(
+        "[digest={}] [plan_digest={}] [prev_plan_digest={}]",
+        new[1], new[2], new[3]
+    );
+    assert!(server.log().contains(&line), "{line}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_is_shown_a_secret_or_the_values_of_others() {
+    let (server, mut conn) = with_table().await;
+    run(&mut conn, "SET ilmenite_slow_statement_ms = 1").await;
+    run(&mut conn, "CREATE USER ann IDENTIFIED BY 'hunter2'").await;
+    run(
+        &mut conn,
+        "PREPARE p FROM \"CREATE USER bob IDENTIFIED BY 'hunter2'\"",
+    )
+    .await;
+    run(&mut conn, "EXECUTE p").await;
+    run(&mut conn, "SELECT 's3://b?secret-access-key=hunter2'").await;
+    conn.exec_drop("SELECT LENGTH(?)", ("hunter2",))
+        .await
+        .expect("it runs");
+    run(&mut conn, "GRANT SELECT ON test.* TO ann").await;
+    run(&mut conn, "SELECT SLEEP(0.01), 'of root'").await;
+    let mut ann = server
+        .connect_with(server.opts().user(Some("ann")).pass(Some("hunter2")))
+        .await;
+    run(&mut ann, "SET ilmenite_slow_statement_ms = 1").await;
+    run(&mut ann, "SELECT SLEEP(0.01), 'of ann'").await;
+    for table in [
+        "statements_summary",
+        "slow_query",
+        "cluster_statements_summary",
+        "cluster_slow_query",
+    ] {
+        let sql = format!("SELECT * FROM information_schema.{table}");
+        for (who, expected) in [(&mut conn, [true, true, false]), (&mut ann, [true, false, false])] {
+            let seen = rows(who, &sql).await.concat().join(" ");
+            assert_eq!(
+                ["of ann", "of root", "hunter2"].map(|text| seen.contains(text)),
+                expected,
+                "{seen}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_summary_is_bounded_and_loses_no_count() {
+    let (_server, mut conn) = with_table().await;
+    run(
+        &mut conn,
+        "ALTER TABLE t ADD INDEX used (b), ADD INDEX unused (c)",
+    )
+    .await;
+    let sums = "SELECT COUNT(DIGEST), IFNULL(SUM(EXEC_COUNT), 0) FROM information_schema.statements_summary";
+    let uses =
+        "SELECT INDEX_NAME, IFNULL(QUERY_TOTAL, '?') FROM information_schema.tidb_index_usage ORDER BY 1";
+    run(&mut conn, "SET GLOBAL tidb_enable_stmt_summary = OFF").await;
+    assert_eq!(rows(&mut conn, sums).await, [["0", "0"]]);
+    assert_eq!(rows(&mut conn, uses).await, [["unused", "?"], ["used", "?"]]);
+    run(
+        &mut conn,
+        "SET GLOBAL tidb_enable_stmt_summary = ON, GLOBAL tidb_stmt_summary_max_stmt_count = 5",
+    )
+    .await;
+    for _ in 0..2 {
+        assert_eq!(
+            value(&mut conn, "SELECT a FROM t FORCE INDEX (used) WHERE b = 1").await,
+            "1"
+        );
+        for n in 0..20 {
+            run(&mut conn, &format!("SELECT SLEEP(0.002) AS c{n}")).await;
+        }
+    }
+    // With the SET that switched it on.
+    assert_eq!(rows(&mut conn, sums).await, [["5", "43"]]);
+    assert_eq!(rows(&mut conn, uses).await, [["unused", "0"], ["used", "2"]]);
+}

@@ -1,0 +1,103 @@
+//! The outline of a plan: its operators, tables and indexes, without values and estimates. Plans of one outline have one digest.
+//!
+//! Not made of EXPLAIN's rows: those show values, evaluate them for it, and cost more than a short statement does.
+
+use ilmenite_catalog::{IndexInfo, TableInfo};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::guard::visit;
+use crate::{InsertSource, JoinMethod, Node, NodeKind, Path, Planned, PlannedKind, TableScan};
+
+/// An operator, and what it reads or writes.
+pub struct PlanStep<'p> {
+    pub operator: &'static str,
+    pub table: Option<&'p TableInfo>,
+    pub index: Option<&'p IndexInfo>,
+}
+
+impl Planned {
+    /// Shows each step to `look`, an operator before its inputs, and subqueries last.
+    pub fn outline<'p>(&'p self, look: &mut dyn FnMut(PlanStep<'p>)) {
+        let root = match &self.kind {
+            PlannedKind::Query { plan, .. } => Some(&plan.root),
+            PlannedKind::Update(plan) => Some(&plan.rows),
+            PlannedKind::Delete(plan) => Some(&plan.rows),
+            PlannedKind::Insert(plan) => {
+                look(PlanStep {
+                    operator: "Insert",
+                    table: Some(&plan.table.info),
+                    index: None,
+                });
+                match &plan.source {
+                    InsertSource::Query(query) => Some(&query.root),
+                    InsertSource::Values(_) => None,
+                }
+            }
+        };
+        let mut tree = |root: &'p Node| visit(root, &mut |node| step(node).into_iter().for_each(&mut *look));
+        root.into_iter().for_each(&mut tree);
+        for subquery in self.subqueries() {
+            tree(&subquery.plan.root);
+            subquery.keyed.iter().for_each(|keyed| tree(&keyed.plan.root));
+        }
+    }
+
+    /// By names, so that it is the same on every node, and after TRUNCATE.
+    pub fn digest(&self) -> u64 {
+        let mut digest = 0;
+        let mut add = |name: &str| digest = xxh3_64_with_seed(name.as_bytes(), digest);
+        self.outline(&mut |step| {
+            add(step.operator);
+            step.table.iter().for_each(|table| add(&table.name.original));
+            step.index.iter().for_each(|index| add(&index.name.original));
+        });
+        digest
+    }
+}
+
+fn step(node: &Node) -> Option<PlanStep<'_>> {
+    let operator = match &node.kind {
+        NodeKind::Table(scan) => return Some(read(scan)),
+        NodeKind::Dual { .. } | NodeKind::Empty | NodeKind::Values { .. } => "TableDual",
+        NodeKind::Virtual(_) => "MemTableScan",
+        NodeKind::Cte(_) => "CTEFullScan",
+        NodeKind::Join(join) => match join.method {
+            JoinMethod::Hash { .. } => "HashJoin",
+            JoinMethod::Index => "IndexJoin",
+            JoinMethod::Loop => "LoopJoin",
+            JoinMethod::Apply { .. } => "Apply",
+        },
+        NodeKind::SemiJoin(_) => "SemiJoin",
+        NodeKind::Aggregate(_) | NodeKind::Distinct { .. } => "Aggregate",
+        NodeKind::Sort { limit: None, .. } => "Sort",
+        NodeKind::Sort { .. } => "TopN",
+        // The others follow from the statement's text: the planner has no choice in them.
+        _ => return None,
+    };
+    Some(PlanStep {
+        operator,
+        table: None,
+        index: None,
+    })
+}
+
+fn read(scan: &TableScan) -> PlanStep<'_> {
+    let is_whole = scan.path.bounds().is_empty();
+    let operator = match scan.path {
+        Path::Table { point: true, .. } | Path::Index { point: true, .. } => "Point_Get",
+        Path::Table { .. } if is_whole => "TableFullScan",
+        Path::Table { .. } => "TableRangeScan",
+        Path::Index { .. } if is_whole => "IndexFullScan",
+        Path::Index { covering: true, .. } => "IndexRangeScan",
+        Path::Index { .. } => "IndexLookUp",
+    };
+    let index = match scan.path {
+        Path::Index { index, .. } => scan.table.index_by_id(index),
+        Path::Table { .. } => None,
+    };
+    PlanStep {
+        operator,
+        table: Some(&scan.table),
+        index,
+    }
+}
