@@ -7,6 +7,7 @@
 //! - `import`: a table filled from files;
 //! - `validate`: looking at all rows, where a rule is new to a table;
 //! - `window`, `pacer`: when builds may be at work, and how much;
+//! - `events`: what a webhook is told;
 //! - `ddl`, `view`: the face.
 //!
 //! Knows nothing of sessions or of the protocol.
@@ -17,6 +18,7 @@
 mod backfill;
 mod ddl;
 mod error;
+mod events;
 mod ids;
 mod import;
 mod job;
@@ -33,9 +35,12 @@ mod worker;
 pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageAt, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
 pub use error::{CommentedObject, DdlError, Result};
+pub use events::Delays;
 pub use ids::JobId;
 pub use import::{FileText, ImportInto, MakeRows, SourceFile, TakeRows, directory_of_files, find_files};
-pub use job::{BuildCost, Conflict, DeleteRange, Involved, Job, JobState, JobType, ReorgMeta, Stage};
+pub use job::{
+    BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta, Stage,
+};
 pub use statement::*;
 pub use view::{BlockerRow, ConflictRow, JobProgress, JobRow, SubtaskRow};
 pub use window::Window;

@@ -489,6 +489,8 @@ pub struct JobSettings {
     pub time_zone: String,
     /// `ilmenite_ddl_postpone_publish`: indexes are built, and become visible with `ADMIN COMPLETE DDL JOBS`.
     pub postpones: bool,
+    /// `ilmenite_ddl_webhook_url` is set: what becomes of the job is kept for it.
+    pub announces: bool,
     /// `ilmenite_ddl_window`: when it may build, see `Window`; empty: always.
     pub window: String,
     /// `ilmenite_ddl_undo_hours`, in seconds: how long it can be undone, and dropped indexes are kept for that; 0: not at all.
@@ -510,6 +512,7 @@ impl Default for JobSettings {
             foreign_key_checks: true,
             time_zone: "+00:00".into(),
             postpones: false,
+            announces: false,
             window: String::new(),
             undo_seconds: 0,
         }

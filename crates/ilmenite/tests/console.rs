@@ -3,6 +3,8 @@
 #[path = "console/statements.rs"]
 mod statements;
 mod support;
+#[path = "console/webhooks.rs"]
+mod webhooks;
 
 use std::net::SocketAddr;
 

@@ -3,7 +3,7 @@
 //! - `server`: binds, accepts, stops; `admission`: who may come in; `clients`: who has left meanwhile;
 //! - `handshake`, `keys`: from a socket to a known client; `tls`, `certificate`: with TLS; `stream`, `compress`, `packet`: bytes to packets;
 //! - `connection`: commands in, answers out: `reply`, `sink`, `values`;
-//! - `door`, `status`: the status port; `wake`: nodes wake each other.
+//! - `door`, `status`: the status port; `wake`: nodes wake each other; `webhook`: others are told of schema changes.
 
 mod admission;
 mod certificate;
@@ -22,5 +22,6 @@ mod stream;
 mod tls;
 mod values;
 mod wake;
+mod webhook;
 
 pub use server::{Server, ServerConfig, ServerError};

@@ -28,6 +28,7 @@ use crate::status;
 use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
 use crate::wake::HttpWake;
+use crate::webhook;
 
 /// A dead peer is noticed after about a minute and a half.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
@@ -116,6 +117,7 @@ impl Server {
             };
             let door = Door::new(status_listener, shared.tls.clone());
             tokio::spawn(status::serve(door, console));
+            tokio::spawn(webhook::run(engine.clone(), stop.clone()));
             tokio::spawn(accept(
                 listener,
                 shared,

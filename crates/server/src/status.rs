@@ -83,7 +83,7 @@ async fn job(State(engine): State<Arc<Engine>>, Path(id): Path<i64>) -> Response
 }
 
 /// Times in milliseconds since 1970; names as in `information_schema.ddl_jobs`.
-fn job_json(job: &JobRow) -> serde_json::Value {
+pub(crate) fn job_json(job: &JobRow) -> serde_json::Value {
     json!({
         "job_id": job.job_id,
         "db_name": job.db_name,

@@ -1,12 +1,15 @@
 //! DDL jobs: the durable row of one schema change, its words and its numbers (TiDB's), and where the rows stand.
 
 mod cost;
+mod event;
 mod kind;
 mod rows;
 mod turn;
 
 pub(crate) use cost::BUILD_STEPS;
 pub use cost::BuildCost;
+pub(crate) use event::EVENT_PREFIX;
+pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
@@ -267,6 +270,9 @@ pub struct Job {
     /// `ilmenite_ddl_postpone_publish`: what it builds is to wait for its publish.
     #[serde(default)]
     pub postpones: bool,
+    /// A webhook is told what becomes of it.
+    #[serde(default)]
+    pub announces: bool,
     /// `ilmenite_ddl_undo_hours`, in seconds: how long what it did is to stay undoable.
     #[serde(default)]
     pub undo_seconds: u64,
@@ -345,6 +351,7 @@ impl Job {
         let involving = statement.involving();
         let (schema_name, table_name) = statement.subject();
         let postpones = settings.postpones && statement.adds_index();
+        let announces = settings.announces && !statement.is_about_locks();
         let undo_seconds = if statement.undoes() {
             0
         } else {
@@ -405,6 +412,7 @@ impl Job {
             paused_ts: Timestamp::ZERO,
             goes_on_at_ms: 0,
             postpones,
+            announces,
             undo_seconds,
             undo: None,
             conflicts: Vec::new(),

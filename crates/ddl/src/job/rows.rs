@@ -7,6 +7,7 @@
 //! `i/ddl/delete_range/<id>/<n>`  a range to be deleted once the job is in the history
 //! `i/ddl/dropped/<table id>`      a dropped table that can be recovered
 //! `i/ddl/sweep/<task id>`        where a finished task may yet leave objects; with the URI, so shown nowhere either
+//! `i/ddl/event/<timestamp>`      what a webhook has yet to be told
 //!
 //! (Numbers big-endian.) Everybody who changes a live job's row names the bytes it read of it, so that the worker, an
 //! administrator's command and a late owner never overwrite each other.

@@ -16,7 +16,7 @@ use super::step::Step;
 use super::{Live, Worker};
 use crate::error::DdlError;
 use crate::ids::JobId;
-use crate::job::{Job, JobState, Stage, history_key, job_key, source_key, storage_key};
+use crate::job::{EventKind, Job, JobState, Stage, history_key, job_key, source_key, storage_key};
 
 /// How often a step whose transaction met another one is made again before that counts as a failure.
 const CONFLICT: RetryPolicy = RetryPolicy {
@@ -282,6 +282,11 @@ impl Worker {
         if job.state.is_finished() && job.end_ts == Timestamp::ZERO {
             job.end_ts = txn.start_ts();
         }
+        if job.state == JobState::Paused && stored.value.state != JobState::Paused {
+            job.announce(&mut txn, EventKind::Paused, Some(job.pause_reason.clone()))?;
+        } else if job.stage == Stage::Postponed && stored.value.stage != Stage::Postponed {
+            job.announce(&mut txn, EventKind::Postponed, None)?;
+        }
         txn.put(stored.key.clone(), encode(&job)?, Check::None)?;
         self.commit(txn, stored, term).await?;
         if submits {
@@ -434,6 +439,10 @@ impl Worker {
         }
         if job.statement.imports() {
             txn.delete(source_key(job.id), Check::None)?;
+        }
+        match job.error.as_ref().filter(|_| job.state != JobState::Synced) {
+            Some(error) => job.announce(&mut txn, EventKind::Failed, Some(error.to_string()))?,
+            None => job.announce(&mut txn, EventKind::Done, None)?,
         }
         txn.delete(job_key(job.id), Check::None)?;
         txn.put(history_key(job.id), encode(&job)?, Check::None)?;

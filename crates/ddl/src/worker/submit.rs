@@ -10,7 +10,7 @@ use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 use super::Worker;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::job::{Job, job_key, source_key, storage_key};
+use crate::job::{EventKind, Job, job_key, source_key, storage_key};
 use crate::statement::{DdlStatement, JobRequest};
 
 /// How often a submission is tried again when somebody else gets in between.
@@ -58,6 +58,7 @@ impl Worker {
         );
         job.involve_relatives(&self.catalog.view());
         txn.put(job_key(id), encode(&job)?, Check::None)?;
+        job.announce(&mut txn, EventKind::Queued, None)?;
         if job.statement.may_build() && !settings.cloud_storage_uri.is_empty() {
             txn.put(storage_key(id), settings.cloud_storage_uri.clone(), Check::None)?;
         }

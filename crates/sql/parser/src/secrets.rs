@@ -11,7 +11,9 @@ fn may_set_secrets(statement: &Statement) -> bool {
         Statement::Account(Account::Create { .. } | Account::Alter { .. }) => true,
         Statement::Set(items) => items.iter().any(|item| match item {
             SetItem::Password { .. } | SetItem::UserVariable { .. } => true,
-            SetItem::Variable { name, .. } => name == "tidb_cloud_storage_uri",
+            SetItem::Variable { name, .. } => {
+                name == "tidb_cloud_storage_uri" || name == "ilmenite_ddl_webhook_url"
+            }
             _ => false,
         }),
         Statement::Prepare { .. } | Statement::QueryInto { .. } | Statement::Backup(_) => true,
@@ -67,7 +69,11 @@ pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usi
         at = *end;
         let literal = lossy(&text[*start..*end]);
         let inner = literal.trim_matches(['\'', '"']);
-        let is_uri = inner.contains("://") && !inner.contains(char::is_whitespace);
+        // Of a webhook's URL any part may be the secret.
+        let is_web = inner
+            .get(..4)
+            .is_some_and(|scheme| scheme.eq_ignore_ascii_case("http"));
+        let is_uri = inner.contains("://") && !is_web && !inner.contains(char::is_whitespace);
         if is_uri && (is_whole(text, *start, *end) || follows(text, *start, &[" TO", " FROM"])) {
             out.push_str(&format!("'{}'", redact_uri(inner)));
         } else if is_account(text, *start, *end) {

@@ -33,6 +33,7 @@ use crate::summary::Summary;
 use crate::table_locks::release_abandoned;
 use crate::user_locks::UserLockTable;
 use crate::variables::Globals;
+use crate::webhook_target::WebhookTarget;
 use crate::written_rows::WrittenRows;
 
 /// How often variables that another node may have set are looked at.
@@ -352,6 +353,12 @@ impl Engine {
     /// What the nodes of this cluster know, and nobody else.
     pub fn secret(&self) -> &str {
         &self.secret
+    }
+
+    /// Who is to be told of schema changes.
+    pub fn webhook(&self) -> Option<WebhookTarget> {
+        // What SET lets through is a target, or empty.
+        WebhookTarget::parse(&self.globals.get("ilmenite_ddl_webhook_url")).ok()
     }
 
     pub fn version(&self) -> &'static str {

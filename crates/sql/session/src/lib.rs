@@ -56,6 +56,7 @@ mod tls;
 mod txn;
 mod user_locks;
 mod variables;
+mod webhook_target;
 mod wildcard;
 mod written_rows;
 
@@ -67,3 +68,4 @@ pub use prepared::PreparedInfo;
 pub use quote::{identifier, quoted};
 pub use session::{ConnectionInfo, Session};
 pub use tls::{ClientCertificate, TlsClient};
+pub use webhook_target::WebhookTarget;

@@ -241,6 +241,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
             named => named.to_owned(),
         },
         postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
+        announces: ctx.engine.webhook().is_some(),
         window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),

@@ -18,6 +18,7 @@ use crate::statement::{evaluate, evaluate_variable};
 use crate::storage::{Purpose, open_storage};
 use crate::table_locks::set_read_only;
 use crate::txn::Characteristics;
+use crate::webhook_target::WebhookTarget;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_expr::UserVariable;
@@ -218,6 +219,10 @@ async fn variable(
     }
     if def.kind == Kind::StorageUri {
         probe(ctx, def, &value.text()).await?;
+    }
+    if def.kind == Kind::WebhookUrl && !value.text().is_empty() {
+        let refused = |why| Error::variable_refused(def.name, WebhookTarget::shown(&value.text()), why);
+        WebhookTarget::parse(&value.text()).map_err(refused)?;
     }
     let normalized = def.normalize(&value)?;
     if normalized.clamped {

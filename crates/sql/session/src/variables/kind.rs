@@ -52,6 +52,8 @@ pub(crate) enum Kind {
     TimeZone,
     /// Checked by asking the store; never shown in full.
     StorageUri,
+    /// Never shown in full.
+    WebhookUrl,
     ServiceScope,
     /// Names of roles, separated by commas.
     Roles,
@@ -289,7 +291,7 @@ impl VarDef {
                 };
                 exact(found.ok_or_else(wrong)?.to_string())
             }
-            Kind::Text | Kind::StorageUri => exact(value.text()),
+            Kind::Text | Kind::StorageUri | Kind::WebhookUrl => exact(value.text()),
             Kind::ServiceScope => {
                 let text = value.text().to_lowercase();
                 let legal = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';

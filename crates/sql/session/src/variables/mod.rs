@@ -356,10 +356,13 @@ impl SessionVars {
     pub(crate) fn get(&self, globals: &Globals, name: &str, scope: Scope) -> Result<Arc<str>> {
         let (at, def) = find(name)?;
         let value = self.get_raw(globals, at, def, scope)?;
-        if def.kind == Kind::StorageUri && !value.is_empty() {
-            return Ok(ilmenite_base::redact::redact_uri(&value).into());
-        }
-        Ok(value)
+        Ok(match def.kind {
+            Kind::StorageUri => ilmenite_base::redact::redact_uri(&value).into(),
+            Kind::WebhookUrl if !value.is_empty() => {
+                crate::webhook_target::WebhookTarget::shown(&value).into()
+            }
+            _ => value,
+        })
     }
 
     fn get_raw(&self, globals: &Globals, at: usize, def: &VarDef, scope: Scope) -> Result<Arc<str>> {

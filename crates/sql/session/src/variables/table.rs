@@ -148,6 +148,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     global("ilmenite_ddl_target_p99_ms", uint(0, 3_600_000), "0"),
     both("ilmenite_ddl_undo_hours", uint(0, 8760), "24"),
     global("ilmenite_ddl_verify", Enum(&["full", "sort", "off"]), "full"),
+    global("ilmenite_ddl_webhook_url", WebhookUrl, ""),
     both("ilmenite_ddl_window", Window, ""),
     both("ilmenite_slow_statement_ms", uint(0, I64_MAX), "300"),
     both("ilmenite_vectorized_min_rows", uint(0, I64_MAX), "10000"),

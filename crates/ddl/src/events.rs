@@ -1,0 +1,86 @@
+//! Events of jobs, for who delivers them. Most are written by the steps of jobs; that one is blocked or throttled is no step, and
+//! the owner looks for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ilmenite_store::rows::{self, Change};
+use ilmenite_store::{KeyRange, ScanOptions, Transaction, TxnMode};
+
+use crate::ddl::Ddl;
+use crate::error::Result;
+use crate::ids::JobId;
+use crate::job::{EVENT_PREFIX, EventKind, JobEvent};
+
+/// Events that are read at once.
+const BATCH: usize = 64;
+
+/// What the owner remembers from one look for delays to the next.
+#[derive(Default)]
+pub struct Delays {
+    seen: BTreeSet<(JobId, EventKind)>,
+    announced: BTreeSet<(JobId, EventKind)>,
+}
+
+impl Ddl {
+    /// The oldest of those that have not been delivered.
+    pub async fn events(&self) -> Result<Vec<JobEvent>> {
+        let options = ScanOptions {
+            limit: BATCH,
+            ..ScanOptions::default()
+        };
+        let events = rows::scan(&self.worker.store, KeyRange::prefix(EVENT_PREFIX), options).await?;
+        Ok(events.into_iter().map(|row| row.value).collect())
+    }
+
+    /// It was delivered, or given up.
+    pub async fn remove_event(&self, event: &JobEvent) -> Result<()> {
+        let mut change = Change::default();
+        change.delete(event.key());
+        // Nothing is expected of the row, so nothing can be in the way.
+        let _ = change
+            .commit(&self.worker.store, self.worker.catalog.commit_options()?)
+            .await?;
+        Ok(())
+    }
+
+    /// Writes an event, once, for each job that is blocked or throttled now and was at the look before: every step waits for a moment.
+    pub async fn announce_delays(&self, delays: &mut Delays) -> Result<()> {
+        let jobs = self.worker.rows.jobs().await?;
+        let job = |id: JobId| {
+            jobs.iter()
+                .map(|job| &job.value)
+                .find(|job| job.id == id && job.announces)
+        };
+        let mut found = BTreeMap::new();
+        for row in self.blockers().await? {
+            let by = row.blocker;
+            let reason = format!(
+                "by connection {} of node {} ({})",
+                by.connection_id, by.node, by.user
+            );
+            found.insert((row.job_id, EventKind::Blocked), reason);
+        }
+        if let Some(reason) = self.pacer.reason().await {
+            let live = self.worker.live.lock();
+            let builds = live
+                .keys()
+                .filter_map(|id| job(*id))
+                .filter(|job| job.snapshot.0 > 0);
+            found.extend(builds.map(|job| ((job.id, EventKind::Throttled), reason.clone())));
+        }
+        let before = std::mem::replace(&mut delays.seen, found.keys().copied().collect());
+        delays.announced.retain(|(id, _)| job(*id).is_some());
+        for (delay @ (id, kind), reason) in found {
+            if let Some(job) = job(id)
+                && before.contains(&delay)
+                && !delays.announced.contains(&delay)
+            {
+                let mut txn = Transaction::begin(&self.worker.store, TxnMode::Optimistic).await?;
+                job.announce(&mut txn, kind, Some(reason))?;
+                txn.commit(self.worker.catalog.commit_options()?).await?;
+                delays.announced.insert(delay);
+            }
+        }
+        Ok(())
+    }
+}
