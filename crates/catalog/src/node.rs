@@ -101,10 +101,10 @@ pub struct NodeInfo {
     pub pace: NodePace,
 }
 
-/// How statements fare on a node, and builds because of that: while they are held to a target.
+/// How statements fare on a node, and builds because of that while they are held to a target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodePace {
-    /// What a statement of a hundred takes longer than; 0: hardly one comes, or nobody looks.
+    /// What a statement of a hundred takes longer than; 0: hardly one comes.
     pub p99_micros: u64,
     /// What builds may have of the time, in thousandths; 0: nothing is said of that.
     pub share: u32,

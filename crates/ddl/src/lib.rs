@@ -7,7 +7,7 @@
 //! - `import`: a table filled from files;
 //! - `validate`: looking at all rows, where a rule is new to a table;
 //! - `window`, `pacer`: when builds may be at work, and how much;
-//! - `events`: what a webhook is told;
+//! - `events`: what a webhook is told; `samples`: how fast builds were, over time;
 //! - `ddl`, `view`: the face.
 //!
 //! Knows nothing of sessions or of the protocol.
@@ -25,6 +25,7 @@ mod job;
 #[cfg(test)]
 mod model;
 mod pacer;
+mod samples;
 pub mod schema;
 mod statement;
 mod validate;
@@ -41,6 +42,7 @@ pub use import::{FileText, ImportInto, MakeRows, SourceFile, TakeRows, directory
 pub use job::{
     BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta, Stage,
 };
+pub use samples::{JobSample, JobSamples};
 pub use statement::*;
 pub use view::{BlockerRow, ConflictRow, JobProgress, JobRow, SubtaskRow};
 pub use window::Window;

@@ -9,6 +9,8 @@ use ilmenite_base::pacing::{ALL, Governor, Latencies, Load};
 use ilmenite_catalog::{Catalog, NodeInfo, NodePace};
 use tokio_util::sync::CancellationToken;
 
+use crate::error::Result;
+
 /// From one judgement to the next.
 const ROUND: Duration = Duration::from_secs(1);
 /// Of fewer statements no hundredth is known: more rounds are taken together, up to so many.
@@ -44,34 +46,65 @@ impl Pacer {
         (target_ms > 0).then(|| Duration::from_millis(target_ms))
     }
 
+    /// Statements are measured with or without a target: a build's history shows how they fared beside it.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut held: Option<Held> = None;
+        let mut meter = Meter::default();
+        let mut governor: Option<Governor> = None;
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(ROUND) => {}
             }
-            match self.target() {
-                Some(target) => held.get_or_insert_default().round(&self.catalog, target).await,
-                None if held.take().is_some() => {
-                    background::hold_to(ALL);
-                    self.catalog.show_pace(NodePace::default(), true);
-                }
-                None => {}
+            let target = self.target();
+            if target.is_none() && governor.take().is_some() {
+                background::hold_to(ALL);
+                self.catalog.show_pace(NodePace::default(), true);
+            }
+            match (meter.round(), target) {
+                (Some(own), Some(target)) => self.hold(governor.get_or_insert_default(), own, target).await,
+                (Some(own), None) => self.catalog.show_pace(pace(own, 0), false),
+                (None, _) => {}
             }
         }
+    }
+
+    async fn hold(&self, governor: &mut Governor, own: Load, target: Duration) {
+        let catalog = &self.catalog;
+        // A store that this node has to itself has no others' statements.
+        let others = match catalog.is_alone() {
+            true => Ok(Vec::new()),
+            false => match tokio::time::timeout(PATIENCE, catalog.live_nodes()).await {
+                Ok(Ok(nodes)) => Ok(nodes),
+                _ => Err(()),
+            },
+        };
+        let share = governor.judge(worst(own, others, catalog.node_id()), target);
+        background::hold_to(share);
+        let (shown, pace) = (catalog.node_info().pace, pace(own, share));
+        let is_over = |pace: NodePace| u128::from(pace.p99_micros) > target.as_micros();
+        let is_news = is_over(pace) != is_over(shown) || pace.share.abs_diff(shown.share) > NEWS;
+        catalog.show_pace(pace, is_news);
+    }
+
+    /// Of all nodes: this one's as it is, the others' as of the last renewal of their leases.
+    pub(crate) async fn paces(&self) -> Result<Vec<NodePace>> {
+        let mut nodes = self.catalog.live_nodes().await?;
+        nodes.retain(|node| node.id != self.catalog.node_id());
+        nodes.push(self.catalog.node_info());
+        Ok(nodes.iter().map(|node| node.pace).collect())
     }
 
     /// Why builds are not faster, for people: `held to 40 %: …`. `None`: they are not held.
     pub(crate) async fn reason(&self) -> Option<String> {
         let target = self.target()?;
-        let mut nodes = self.catalog.live_nodes().await.ok()?;
-        nodes.retain(|node| node.id != self.catalog.node_id());
-        nodes.push(self.catalog.node_info());
-        let paces = || nodes.iter().map(|node| node.pace);
-        let share = paces().map(|pace| pace.share).filter(|share| *share > 0).min()?;
-        let p99_micros = paces().map(|pace| pace.p99_micros).max()?;
+        let paces = self.paces().await.ok()?;
+        let share = paces
+            .iter()
+            .map(|pace| pace.share)
+            .filter(|share| *share > 0)
+            .min()?;
+        let p99_micros = paces.iter().map(|pace| pace.p99_micros).max()?;
         (share < ALL).then(|| {
             format!(
                 "held to {} %: p99 of statements {:.1} ms, target {} ms",
@@ -83,54 +116,40 @@ impl Pacer {
     }
 }
 
-/// What is known while builds are held.
+/// How long this node's statements take.
 #[derive(Default)]
-struct Held {
-    governor: Governor,
+struct Meter {
     latencies: Latencies,
     rounds: u32,
 }
 
-impl Held {
-    async fn round(&mut self, catalog: &Catalog, target: Duration) {
+impl Meter {
+    /// `None`: too few have ended yet to tell.
+    fn round(&mut self) -> Option<Load> {
         self.latencies.gather();
         self.rounds += 1;
         let statements = self.latencies.statements();
         if statements < MIN_STATEMENTS && self.rounds < MAX_ROUNDS {
-            return;
+            return None;
         }
-        let p99 = self.latencies.p99();
-        let own = match statements < FEW_STATEMENTS {
+        let p99 = std::mem::take(self).latencies.p99();
+        Some(match statements < FEW_STATEMENTS {
             true => Load::Idle,
             false => Load::P99(p99),
-        };
-        (self.latencies, self.rounds) = Default::default();
-        // A store that this node has to itself has no others' statements.
-        let others = match catalog.is_alone() {
-            true => Ok(Vec::new()),
-            false => match tokio::time::timeout(PATIENCE, catalog.live_nodes()).await {
-                Ok(Ok(nodes)) => Ok(nodes),
-                _ => Err(()),
-            },
-        };
-        let share = self.governor.judge(worst(own, others, catalog.node_id()), target);
-        background::hold_to(share);
-        let shown = catalog.node_info().pace;
-        let pace = NodePace {
-            p99_micros: match own {
-                Load::P99(p99) => p99.as_micros() as u64,
-                _ => 0,
-            },
-            share,
-        };
-        let is_over = |pace: NodePace| u128::from(pace.p99_micros) > target.as_micros();
-        let is_news = is_over(pace) != is_over(shown) || pace.share.abs_diff(shown.share) > NEWS;
-        catalog.show_pace(pace, is_news);
+        })
     }
 }
 
+fn pace(own: Load, share: u32) -> NodePace {
+    let p99_micros = match own {
+        Load::P99(p99) => p99.as_micros() as u64,
+        _ => 0,
+    };
+    NodePace { p99_micros, share }
+}
+
 /// Of all nodes: what is done here may keep the others' statements waiting, in the store.
-fn worst(own: Load, others: Result<Vec<NodeInfo>, ()>, own_id: &str) -> Load {
+fn worst(own: Load, others: std::result::Result<Vec<NodeInfo>, ()>, own_id: &str) -> Load {
     let Ok(others) = others else {
         return Load::Unknown;
     };

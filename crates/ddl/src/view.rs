@@ -50,6 +50,8 @@ pub struct JobProgress {
     /// 0 to 100; does not go back, unless the build begins anew.
     pub percent: f64,
     pub rows: u64,
+    /// Rows and entries that all its steps have handled, each as often as it was.
+    pub rows_handled: u64,
     pub rows_per_second: f64,
     pub bytes: u64,
     pub object_requests: u64,
@@ -430,6 +432,7 @@ impl Ddl {
             } else {
                 0.0
             },
+            rows_handled: sum.rows,
             bytes: sum.bytes,
             object_requests: sum.object_requests,
             eta_seconds: (1.0..100.0)

@@ -13,8 +13,8 @@ pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
-    DroppedTable, Rows, Sweep, delete_range_job, delete_range_key, dropped_key, history_key, job_key,
-    source_key, storage_key, sweep_key,
+    DroppedTable, Rows, SAMPLES_PREFIX, Sweep, delete_range_job, delete_range_key, dropped_key, history_key,
+    job_key, samples_key, source_key, storage_key, sweep_key,
 };
 
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};

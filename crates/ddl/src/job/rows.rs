@@ -7,6 +7,7 @@
 //! `i/ddl/delete_range/<id>/<n>`  a range to be deleted once the job is in the history
 //! `i/ddl/dropped/<table id>`      a dropped table that can be recovered
 //! `i/ddl/sweep/<task id>`        where a finished task may yet leave objects; with the URI, so shown nowhere either
+//! `i/ddl/samples/<id>`           how fast a build was, over time
 //! `i/ddl/event/<timestamp>`      what a webhook has yet to be told
 //!
 //! (Numbers big-endian.) Everybody who changes a live job's row names the bytes it read of it, so that the worker, an
@@ -27,6 +28,7 @@ const JOB_PREFIX: &[u8] = b"i/ddl/job/";
 const HISTORY_PREFIX: &[u8] = b"i/ddl/history/";
 const STORAGE_PREFIX: &[u8] = b"i/ddl/storage/";
 const SOURCE_PREFIX: &[u8] = b"i/ddl/source/";
+pub(crate) const SAMPLES_PREFIX: &[u8] = b"i/ddl/samples/";
 const SWEEP_PREFIX: &[u8] = b"i/ddl/sweep/";
 const DROPPED_PREFIX: &[u8] = b"i/ddl/dropped/";
 pub(crate) const DELETE_RANGE_PREFIX: &[u8] = b"i/ddl/delete_range/";
@@ -45,6 +47,10 @@ pub(crate) fn history_key(id: JobId) -> Bytes {
 
 pub(crate) fn storage_key(id: JobId) -> Bytes {
     key_of(STORAGE_PREFIX, id)
+}
+
+pub(crate) fn samples_key(id: JobId) -> Bytes {
+    key_of(SAMPLES_PREFIX, id)
 }
 
 pub(crate) fn source_key(id: JobId) -> Bytes {

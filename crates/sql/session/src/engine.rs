@@ -201,6 +201,8 @@ impl Engine {
                 engine.catalog.answer_calls(answerer);
             }
             tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
+            let sampling = engine.ddl.clone().keep_samples();
+            tokio::spawn(engine.stop.clone().run_until_cancelled_owned(sampling));
             tokio::spawn(auto_analyze::run(Arc::downgrade(&engine), engine.stop.clone()));
             tokio::spawn(crate::memory::watch(Arc::downgrade(&engine), engine.stop.clone()));
             Ok(engine)

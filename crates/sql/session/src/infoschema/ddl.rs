@@ -1,4 +1,4 @@
-//! Schema changes as they run and as they ended: DDL_JOBS, DDL_SUBTASKS, DDL_BLOCKERS, DDL_CONFLICTS.
+//! Schema changes as they run and as they ended: DDL_JOBS, DDL_SUBTASKS, DDL_SAMPLES, DDL_BLOCKERS, DDL_CONFLICTS.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -80,6 +80,19 @@ pub(super) const TABLES: &[Definition] = &[
             RETRIES int unsigned
             NEXT_TRY datetime(6)",
         source: Source::Store(subtasks),
+    },
+    Definition {
+        schema: "information_schema",
+        name: "DDL_SAMPLES",
+        columns: "
+            JOB_ID bigint
+            START_TIME datetime(6)
+            END_TIME datetime(6)
+            PHASE varchar(64)
+            ROWS_PER_SECOND double
+            BYTES_PER_SECOND double
+            STATEMENT_P99_SECONDS double",
+        source: Source::Store(samples),
     },
     Definition {
         schema: "information_schema",
@@ -246,6 +259,37 @@ fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, 
             ]
         });
         Ok(rows.collect())
+    }
+    .boxed()
+}
+
+fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        ctx.check(Privilege::Process, "", "")?;
+        let ids = filter.equals.iter().find(|(column, _)| column == "job_id");
+        let jobs = match ids.map(|(_, ids)| &ids[..]) {
+            Some([Datum::Int(id)]) => Vec::from_iter(ctx.engine.ddl.samples_of(*id).await?),
+            _ => ctx.engine.ddl.samples(HISTORY_JOBS).await?,
+        };
+        let mut rows = Vec::new();
+        for job in jobs {
+            rows.extend(job.samples.into_iter().map(|sample| {
+                let seconds = sample.end_ms.saturating_sub(sample.start_ms).max(1) as f64 / 1000.0;
+                vec![
+                    Datum::Int(job.job_id),
+                    datetime(ctx, sample.start_ms),
+                    datetime(ctx, sample.end_ms),
+                    Datum::text(sample.phase),
+                    Datum::Double(sample.rows as f64 / seconds),
+                    Datum::Double(sample.bytes as f64 / seconds),
+                    match sample.p99_micros {
+                        0 => Datum::Null,
+                        micros => Datum::Double(micros as f64 / 1e6),
+                    },
+                ]
+            }));
+        }
+        Ok(rows)
     }
     .boxed()
 }
