@@ -143,6 +143,7 @@ impl Backups {
             concurrency: request.concurrency,
             service_scope: String::new(),
             only_at: None,
+            manual_recovery: false,
         };
         let job = Job {
             restores: kind == RestoreKind::NAME,

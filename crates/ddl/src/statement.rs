@@ -493,6 +493,8 @@ pub struct JobSettings {
     pub announces: bool,
     /// `ilmenite_ddl_window`: when it may build, see `Window`; empty: always.
     pub window: String,
+    /// `ilmenite_ddl_manual_recovery`: a build that cannot go on keeps its work and pauses.
+    pub manual_recovery: bool,
     /// `ilmenite_ddl_undo_hours`, in seconds: how long it can be undone, and dropped indexes are kept for that; 0: not at all.
     pub undo_seconds: u64,
 }
@@ -514,6 +516,7 @@ impl Default for JobSettings {
             postpones: false,
             announces: false,
             window: String::new(),
+            manual_recovery: false,
             undo_seconds: 0,
         }
     }

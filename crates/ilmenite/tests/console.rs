@@ -1,5 +1,7 @@
 //! The console's pages, by HTTP: what people see and do there, and whom it refuses.
 
+#[path = "console/changes.rs"]
+mod changes;
 #[path = "console/statements.rs"]
 mod statements;
 mod support;

@@ -128,6 +128,9 @@ pub struct Task {
     /// Only the node of this `local_id` takes part: what the task works on is on its disk.
     #[serde(default)]
     pub only_at: Option<String>,
+    /// Where the world fails it for good, it keeps what it has done and pauses, instead of reverting.
+    #[serde(default)]
+    pub manual_recovery: bool,
     /// Why it reverts or is paused.
     pub error: Option<TaskError>,
     /// What planning is being retried for.
@@ -226,6 +229,15 @@ impl Subtask {
 }
 
 impl Task {
+    /// Does it wait for somebody's word after this error? What the data or the program is at fault for, nobody can mend meanwhile.
+    pub(crate) fn pauses_for(&self, error: &TaskError) -> bool {
+        match error.class {
+            ErrorClass::Resource => true,
+            ErrorClass::Transient | ErrorClass::Permanent => self.manual_recovery,
+            ErrorClass::User | ErrorClass::Cancelled | ErrorClass::Bug => false,
+        }
+    }
+
     /// May the node take part?
     pub fn takes(&self, service_scope: &str, local_id: &str) -> bool {
         (self.service_scope.is_empty() || self.service_scope == service_scope)

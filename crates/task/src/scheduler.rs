@@ -214,7 +214,7 @@ impl Scheduler {
             .collect();
         if let Some(first) = failed.first() {
             // What ran out may come back: wait for somebody to say so. Anything else among the failures decides.
-            let decisive = failed.iter().find(|e| e.class != ErrorClass::Resource);
+            let decisive = failed.iter().find(|e| !task.value.pauses_for(e));
             let mut next = task.value.clone();
             next.state = if decisive.is_some() {
                 TaskState::Reverting
@@ -363,9 +363,9 @@ impl Scheduler {
                 next.retry = Some(retry);
             }
             None => {
-                next.state = match error.class {
-                    ErrorClass::Resource => TaskState::Pausing,
-                    _ => TaskState::Reverting,
+                next.state = match next.pauses_for(&error) {
+                    true => TaskState::Pausing,
+                    false => TaskState::Reverting,
                 };
                 next.retry = None;
                 next.error = Some(error);

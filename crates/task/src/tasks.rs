@@ -46,7 +46,7 @@ impl TasksConfig {
 }
 
 /// What to submit.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct TaskSpec {
     pub key: String,
     pub kind: String,
@@ -55,6 +55,8 @@ pub struct TaskSpec {
     pub service_scope: String,
     /// See `Task::only_at`.
     pub only_at: Option<String>,
+    /// See `Task::manual_recovery`.
+    pub manual_recovery: bool,
 }
 
 /// One step of a task, summed up.
@@ -166,6 +168,7 @@ impl Tasks {
             concurrency: spec.concurrency,
             service_scope: spec.service_scope,
             only_at: spec.only_at,
+            manual_recovery: spec.manual_recovery,
             error: None,
             retry: None,
             create_time_ms: self.rows.now_ms().await?,

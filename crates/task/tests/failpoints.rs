@@ -78,6 +78,7 @@ async fn progress_that_could_not_be_written_is_written_later() {
         concurrency: 0,
         service_scope: String::new(),
         only_at: None,
+        manual_recovery: false,
     };
     let id = tasks.put(&mut txn, spec).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();

@@ -146,9 +146,7 @@ impl World {
             key: key.into(),
             kind: "toy".into(),
             meta,
-            concurrency: 0,
-            service_scope: String::new(),
-            only_at: None,
+            ..TaskSpec::default()
         };
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic)
             .await

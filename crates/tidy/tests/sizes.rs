@@ -42,7 +42,7 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
     ),
     (
         "crates/task/tests/framework.rs",
-        702,
+        700,
         "a list of independent cases",
     ),
     (

@@ -158,6 +158,8 @@ pub struct ReorgMeta {
     pub verify: crate::Verify,
     /// When it may be at work; empty: always. See `Window`.
     pub window: String,
+    /// `ilmenite_ddl_manual_recovery`
+    pub manual_recovery: bool,
     /// How often the build was started: a pause too long, or a lost snapshot, starts it anew.
     pub round: u32,
     /// Entries the build ingested, of all its indexes.
@@ -379,6 +381,7 @@ impl Job {
                 target_scope: settings.service_scope.clone(),
                 verify: settings.verify,
                 window: settings.window.clone(),
+                manual_recovery: settings.manual_recovery,
                 round: 0,
                 ingested: 0,
             },

@@ -123,6 +123,7 @@ impl Worker {
             concurrency: job.reorg.concurrency,
             service_scope: job.reorg.target_scope.clone(),
             only_at,
+            manual_recovery: job.reorg.manual_recovery,
         };
         self.tasks.put(txn, spec).await.map_err(DdlError::from)?;
         Ok(())

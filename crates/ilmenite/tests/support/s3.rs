@@ -136,6 +136,11 @@ impl S3 {
         self.uri_of(&format!("{BUCKET}/{prefix}"), KEY_ID, SECRET)
     }
 
+    /// Where the bucket is: while the directory is not, neither is the bucket.
+    pub(crate) fn bucket_dir(&self) -> PathBuf {
+        self.root.path().join(BUCKET)
+    }
+
     /// How often a part of an object was read.
     pub(crate) fn reads(&self) -> u64 {
         self.parts.load(Ordering::Relaxed)

@@ -136,6 +136,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     fixed("hostname", Text, ""),
     session("identity", uint(0, u64::MAX), "0").computed(),
     both("ilmenite_ddl_async", Bool, "OFF"),
+    both("ilmenite_ddl_manual_recovery", Bool, "OFF"),
     global(
         "ilmenite_ddl_memory_budget",
         Bytes {

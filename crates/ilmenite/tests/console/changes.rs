@@ -1,0 +1,50 @@
+//! Changes as clients of SQL see and steer them.
+
+use crate::support::s3::S3;
+use crate::support::{Server, admin_check, job, run, value};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_build_that_cannot_go_on_waits_for_a_decision() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    let s3 = S3::start(&[]).await;
+    run(
+        &mut conn,
+        &format!("SET GLOBAL tidb_cloud_storage_uri = '{}'", s3.uri()),
+    )
+    .await;
+    run(
+        &mut conn,
+        "CREATE TABLE w (a INT, b INT) PARTITION BY HASH (a) PARTITIONS 2",
+    )
+    .await;
+    run(&mut conn, "INSERT INTO w VALUES (0, 7), (1, 7)").await;
+    std::fs::remove_dir_all(s3.bucket_dir()).expect("the bucket goes");
+    // Over several partitions, however few the rows, it is sorted through the storage.
+    let build = "ALTER TABLE w ADD INDEX i (b) GLOBAL";
+
+    run(
+        &mut conn,
+        "SET ilmenite_ddl_manual_recovery = ON, ilmenite_ddl_async = ON",
+    )
+    .await;
+    let id = value(&mut conn, build).await.parse().expect("an id");
+    job::wait_for(&mut conn, id, 90, "paused", |job| {
+        job.state == "paused" && job.comments.contains("storage")
+    })
+    .await;
+    std::fs::create_dir(s3.bucket_dir()).expect("the bucket again");
+    run(&mut conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
+    job::wait_for(&mut conn, id, 90, "its end", |job| job.state == "synced").await;
+    admin_check(&mut conn, "w").await;
+
+    // A duplicate is in the snapshot, and stays there whatever is decided.
+    let id = value(&mut conn, "ALTER TABLE w ADD UNIQUE INDEX j (b) GLOBAL")
+        .await
+        .parse()
+        .expect("an id");
+    job::wait_for(&mut conn, id, 90, "its rollback", |job| {
+        job.state == "rollback done"
+    })
+    .await;
+}
