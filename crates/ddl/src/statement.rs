@@ -263,6 +263,9 @@ pub struct IndexSpec {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct IndexPart {
     pub column: Name,
+    /// In what an undo builds anew: the column is found by it, whatever its name is by then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column_id: Option<ColumnId>,
     /// `col(n)`: characters, or bytes of a binary string.
     pub length: Option<u32>,
     /// Instead of a column: the job makes one for it, which nobody sees.

@@ -226,6 +226,7 @@ pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         };
         IndexPart {
             column: Name::new(column),
+            column_id: None,
             length,
             expression,
             descending: false,

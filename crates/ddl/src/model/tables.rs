@@ -59,6 +59,7 @@ pub(super) fn table() -> TableInfo {
 fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
     let part = |column: &&str| IndexPart {
         column: Name::new(*column),
+        column_id: None,
         length: None,
         expression: None,
         descending: false,

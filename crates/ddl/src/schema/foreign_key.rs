@@ -43,6 +43,7 @@ pub(super) fn with_needed_keys(given: &[IndexSpec], foreign: &[ForeignKeySpec]) 
 pub fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     let part = |column: &Name| IndexPart {
         column: column.clone(),
+        column_id: None,
         length: None,
         expression: None,
         descending: false,

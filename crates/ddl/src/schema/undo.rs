@@ -71,6 +71,7 @@ fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         let is_hidden = column.generated.hidden;
         Some(IndexPart {
             column: column.name.clone(),
+            column_id: (!is_hidden).then_some(column.id),
             length: u32::try_from(part.length).ok(),
             expression: is_hidden.then(|| column.generated.expression.clone()),
             descending: part.descending,
@@ -87,6 +88,22 @@ fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         condition: Some(index.condition.clone()).filter(|condition| !condition.is_empty()),
         global: index.global.given,
     })
+}
+
+/// The index as a statement would ask for it now; or why none can.
+fn by_present_names(spec: &IndexSpec, table: &TableInfo) -> std::result::Result<IndexSpec, String> {
+    let mut spec = spec.clone();
+    for part in &mut spec.columns {
+        if let Some(id) = part.column_id.take() {
+            // One that was rewritten to another type has another id.
+            let column = table
+                .column_by_id(id)
+                .or_else(|| table.column(&part.column.lower));
+            let gone = || format!("column '{}' has gone since", part.column);
+            part.column = column.ok_or_else(gone)?.name.clone();
+        }
+    }
+    Ok(spec)
 }
 
 impl Reversible {
@@ -129,7 +146,7 @@ impl Undo {
                 None if table.index_by_id(*id).is_some() => {
                     return Err(refuse("the index is there again".into()));
                 }
-                None => AlterAction::AddIndex((**spec).clone()),
+                None => AlterAction::AddIndex(by_present_names(spec, table).map_err(refuse)?),
             },
             Reversible::RenameIndex { id, from, to } => {
                 if index(*id)?.name != *to {

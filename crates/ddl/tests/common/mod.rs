@@ -513,6 +513,7 @@ pub(crate) fn key(name: &str, columns: &[&str]) -> IndexSpec {
                 if let Some(expression) = c.strip_prefix('=') {
                     return IndexPart {
                         column: Name::new(""),
+                        column_id: None,
                         length: None,
                         expression: Some(expression.to_owned()),
                         descending: false,
@@ -524,6 +525,7 @@ pub(crate) fn key(name: &str, columns: &[&str]) -> IndexSpec {
                 };
                 IndexPart {
                     column: Name::new(column),
+                    column_id: None,
                     length,
                     expression: None,
                     descending: false,

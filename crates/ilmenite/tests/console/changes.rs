@@ -1,7 +1,7 @@
 //! Changes as clients of SQL see and steer them.
 
 use crate::support::s3::S3;
-use crate::support::{Server, admin_check, job, run, value};
+use crate::support::{Server, admin_check, job, rows, run, value};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_that_cannot_go_on_waits_for_a_decision() {
@@ -47,4 +47,28 @@ async fn a_build_that_cannot_go_on_waits_for_a_decision() {
         job.state == "rollback done"
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_index_comes_back_over_its_renamed_column() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(
+        &mut conn,
+        "CREATE TABLE t (a INT, b INT, c INT, KEY i (b, a), KEY j (c))",
+    )
+    .await;
+    run(&mut conn, "INSERT INTO t VALUES (1, 2, 3)").await;
+    let mut undos = Vec::new();
+    for index in ["i", "j"] {
+        run(&mut conn, &format!("ALTER TABLE t DROP INDEX {index}")).await;
+        undos.push(format!("ADMIN UNDO DDL JOBS {}", job::newest(&mut conn).await.id));
+    }
+    for change in ["RENAME COLUMN b TO renamed", "ADD COLUMN b INT", "DROP COLUMN c"] {
+        run(&mut conn, &format!("ALTER TABLE t {change}")).await;
+    }
+    assert_eq!(rows(&mut conn, &undos[0]).await[0][1], "successful");
+    assert!(rows(&mut conn, "SHOW CREATE TABLE t").await[0][1].contains("KEY `i` (`renamed`,`a`)"));
+    admin_check(&mut conn, "t").await;
+    assert!(rows(&mut conn, &undos[1]).await[0][1].contains("column 'c' has gone since"));
 }

@@ -15,6 +15,7 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
         name: None,
         columns: vec![IndexPart {
             column: Name::new(&def.name),
+            column_id: None,
             length: None,
             expression: None,
             descending: false,
@@ -69,6 +70,7 @@ pub(super) fn index_spec(def: &IndexDef) -> Result<IndexSpec> {
                 let length = length.map(|n| u32::try_from(n).unwrap_or(u32::MAX));
                 columns.push(IndexPart {
                     column,
+                    column_id: None,
                     length,
                     expression: None,
                     descending: *descending,
@@ -76,6 +78,7 @@ pub(super) fn index_spec(def: &IndexDef) -> Result<IndexSpec> {
             }
             IndexPartDef::Expression { text, descending } => columns.push(IndexPart {
                 column: Name::new(""),
+                column_id: None,
                 length: None,
                 expression: Some(text.clone()),
                 descending: *descending,
