@@ -175,8 +175,9 @@ fn text(bytes: Bytes) -> String {
 
 fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
     let mut r = Reader::new(payload);
+    let claimed = CapabilityFlags::from_bits_truncate(r.uint(4)? as u32);
     // What only the client claims counts for nothing.
-    let capabilities = CapabilityFlags::from_bits_truncate(r.uint(4)? as u32) & capabilities(true);
+    let mut capabilities = claimed & capabilities(true);
     let _max_packet = r.uint(4)?;
     let collation = r.u8()?;
     r.bytes(23)?;
@@ -200,6 +201,13 @@ fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
     let mut attributes = Vec::new();
     if capabilities.contains(CapabilityFlags::CLIENT_CONNECT_ATTRS) && !r.is_empty() {
         attributes = parse_attributes(&mut r)?;
+    }
+    // But for this, which cannot be offered: to MySQL's clients the bit means something else.
+    if attributes
+        .iter()
+        .any(|(name, value)| name == "_client_name" && value == "libmariadb")
+    {
+        capabilities |= claimed & CapabilityFlags::CLIENT_PROGRESS_OBSOLETE;
     }
     let mut zstd_level = 0;
     if capabilities.contains(CapabilityFlags::CLIENT_ZSTD_COMPRESSION_ALGORITHM) && !r.is_empty() {

@@ -156,6 +156,25 @@ impl ResultSink for Sink<'_> {
         Ok(())
     }
 
+    /// MariaDB's packet: an error of number 65535 that ends nothing.
+    async fn progress(&mut self, phase: &str, percent: f64) {
+        if !self
+            .capabilities
+            .contains(CapabilityFlags::CLIENT_PROGRESS_OBSOLETE)
+            || self.broken.is_some()
+        {
+            return;
+        }
+        self.io.put(|out| {
+            // One text follows; stage 1 of 1, since the percentage is of the whole.
+            out.extend_from_slice(&[0xff, 0xff, 0xff, 1, 1, 1]);
+            out.extend_from_slice(&((percent * 1000.0) as u32).to_le_bytes()[..3]);
+            put_lenenc_int(out, phase.len() as u64);
+            out.extend_from_slice(phase.as_bytes());
+        });
+        self.broken = self.io.flush().await.err();
+    }
+
     async fn request_file(&mut self, name: &str) -> Result<()> {
         if !self.capabilities.contains(CapabilityFlags::CLIENT_LOCAL_FILES) {
             return Err(Error::local_infile_disabled());

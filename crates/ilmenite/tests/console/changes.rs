@@ -1,5 +1,7 @@
 //! Changes as clients of SQL see and steer them.
 
+use crate::support::load::create;
+use crate::support::raw::Raw;
 use crate::support::s3::S3;
 use crate::support::{Server, admin_check, job, rows, run, value};
 
@@ -71,4 +73,43 @@ async fn a_dropped_index_comes_back_over_its_renamed_column() {
     assert!(rows(&mut conn, "SHOW CREATE TABLE t").await[0][1].contains("KEY `i` (`renamed`,`a`)"));
     admin_check(&mut conn, "t").await;
     assert!(rows(&mut conn, &undos[1]).await[0][1].contains("column 'c' has gone since"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_waits_for_a_build_is_told_how_far_it_is() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    create(&mut conn, 20_000).await;
+    run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 20000").await;
+    let mut client = Raw::greeted(server.address()).await;
+    // CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION, CLIENT_PLUGIN_AUTH, CLIENT_CONNECT_ATTRS, CLIENT_PROGRESS.
+    let flags: u32 = 1 << 9 | 1 << 15 | 1 << 19 | 1 << 20 | 1 << 29;
+    let who = b"root\0\0mysql_native_password\0\x18\x0c_client_name\x0alibmariadb";
+    client
+        .send(1, &[&flags.to_le_bytes()[..], &[0; 28], who].concat())
+        .await;
+    assert_eq!(client.read().await.expect("an answer").1[0], 0);
+    assert_eq!(client.query("ALTER TABLE test.w ADD INDEX i (c)").await, u16::MAX);
+    let (_, mut packet) = client.read().await.expect("another report");
+    let phases = ["read-index", "merge-sort", "write&ingest"];
+    assert!(phases.map(str::as_bytes).contains(&&packet[10..]), "{packet:?}");
+    let state = value(
+        &mut conn,
+        "SELECT STATE FROM information_schema.processlist WHERE INFO LIKE 'ALTER%'",
+    )
+    .await;
+    assert!(
+        phases.iter().any(|phase| state.contains(phase)) && state.ends_with('%'),
+        "{state}"
+    );
+    let id = job::newest(&mut conn).await.id;
+    run(
+        &mut conn,
+        &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
+    )
+    .await;
+    while packet.starts_with(&[0xff; 3]) {
+        (_, packet) = client.read().await.expect("more");
+    }
+    assert_eq!(packet[0], 0, "done");
 }

@@ -3,10 +3,14 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
 #[derive(Debug, Default)]
 pub struct Progress {
     rows: AtomicU64,
     bytes_read: AtomicU64,
+    /// Phase and percentage of the build that it waits for.
+    pub build: Mutex<Option<(&'static str, f64)>>,
 }
 
 impl Progress {
@@ -24,6 +28,9 @@ impl Progress {
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("executing")?;
+        if let Some((phase, percent)) = *self.build.lock() {
+            write!(f, ": {phase} {percent:.0}%")?;
+        }
         match self.rows.load(Ordering::Relaxed) {
             0 => {}
             rows => write!(f, ": {rows} rows")?,

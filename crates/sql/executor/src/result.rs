@@ -54,6 +54,9 @@ pub trait ResultSink: Send {
     async fn rows(&mut self, rows: &[Row]) -> Result<()>;
     async fn finish(&mut self, info: OkInfo) -> Result<()>;
 
+    /// How far a schema change is, for a client that shows it.
+    async fn progress(&mut self, _phase: &str, _percent: f64) {}
+
     /// LOAD DATA LOCAL INFILE: asks the client for the file. `read` then returns its bytes piece by piece, empty at the end.
     async fn request_file(&mut self, name: &str) -> Result<()>;
     async fn read_file(&mut self) -> Result<bytes::Bytes>;

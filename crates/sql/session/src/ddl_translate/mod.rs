@@ -10,6 +10,7 @@ mod index;
 mod interval;
 mod partition;
 mod preview;
+mod progress;
 mod run;
 mod sequence;
 #[cfg(test)]

@@ -12,6 +12,7 @@ use ilmenite_table::greatest_auto_id;
 use ilmenite_types::{Collation, DateFlags, Datum, FieldFlags};
 
 use super::create::create_table;
+use super::progress::{beside, follow, report};
 use super::view::create_view;
 use super::{TranslateContext, in_turn, translate};
 use crate::context::{SessionContext, Warnings};
@@ -76,7 +77,8 @@ pub(crate) async fn run(
         answer.rows.push(vec![Datum::Int(id)]);
         return answer.send(sink).await;
     }
-    in_turn::submit(ctx, statement).await?;
+    let running = ctx.statement.clone();
+    beside(Box::pin(in_turn::submit(ctx, statement)), report(&running, sink)).await?;
     if let Some(table) = counted {
         follow_rows(ctx, &table).await?;
     }
@@ -261,7 +263,8 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
 /// Of a job of this session; `locks`: it is for nothing but its locks.
 pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> Result<()> {
     let ddl = ctx.engine.ddl.clone();
-    let waited = ddl.wait(id, &ctx.statement.cancel).await;
+    let following = Box::pin(follow(&ddl, id, &ctx.statement));
+    let waited = beside(Box::pin(ddl.wait(id, &ctx.statement.cancel)), following).await;
     let outcome = match waited {
         Err(DdlError::Detached { .. })
             if locks || ctx.statement.stop_reason() == Some(StopReason::Killed) =>
