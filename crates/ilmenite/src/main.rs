@@ -11,9 +11,10 @@ mod restart;
 mod serve;
 mod store;
 
+use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// On Linux and macOS.
@@ -47,6 +48,11 @@ enum Command {
     Restore(client::RestoreArgs),
     /// Show the main job on a real workload, from nothing: indexes added online to TPC-H lineitem under load
     Demo(demo::DemoArgs),
+    /// Print a script that has a shell complete commands and flags: source <(ilmenite completions bash)
+    Completions {
+        /// The shell that it is for
+        shell: clap_complete::Shell,
+    },
 }
 
 fn main() -> ExitCode {
@@ -103,6 +109,7 @@ fn main() -> ExitCode {
         Command::Backup(args) => runtime.block_on(client::backup(args)),
         Command::Restore(args) => runtime.block_on(client::restore(args)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
+        Command::Completions { shell } => completions(shell),
     };
     // Threads still at work on something that does not matter any more must not hold up the exit.
     runtime.shutdown_background();
@@ -110,6 +117,13 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => failed(&e),
     }
+}
+
+fn completions(shell: clap_complete::Shell) -> Result<(), String> {
+    // Not straight to the output: the generator panics where that is closed.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "ilmenite", &mut script);
+    std::io::stdout().write_all(&script).map_err(|e| e.to_string())
 }
 
 fn failed(message: &str) -> ExitCode {

@@ -521,3 +521,12 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_shell_completes_flags() {
+    let mut bash = std::process::Command::new("bash");
+    let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(ilmenite jobs --wa); COMP_CWORD=2
+        _ilmenite ilmenite --wa jobs; echo "${COMPREPLY[@]}""#;
+    bash.args(["-c", script, env!("CARGO_BIN_EXE_ilmenite")]);
+    assert_eq!(support::output(bash, 60).await.1.trim(), "--watch");
+}
