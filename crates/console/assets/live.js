@@ -53,12 +53,19 @@
     pulse.hidden = !text;
   };
   const stream = new EventSource(location.href);
+  // What comes while the page is in use is shown afterwards: it may be the last that is sent.
+  let waiting = null;
+  function catchUp() {
+    if (!waiting || isInUse(live)) return;
+    document.title = waiting[0];
+    show(live, waiting[1]);
+    waiting = null;
+  }
+  setInterval(catchUp, 500);
   stream.onmessage = (event) => {
     say("");
-    if (isInUse(live)) return;
-    const [title, html] = JSON.parse(event.data);
-    document.title = title;
-    show(live, html);
+    waiting = JSON.parse(event.data);
+    catchUp();
   };
   stream.onerror = () => {
     say(

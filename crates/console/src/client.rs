@@ -31,10 +31,21 @@ pub(crate) struct Account {
 }
 
 /// What to ask: each statement has an answer of its own, whatever the others come to.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(crate) struct Question {
     pub database: Option<String>,
+    /// What SET assigns first: where that fails, nothing is run.
+    pub settings: Option<String>,
     pub statements: Vec<String>,
+}
+
+impl Question {
+    pub(crate) fn of<const N: usize>(statements: [String; N]) -> Question {
+        Question {
+            statements: statements.into(),
+            ..Question::default()
+        }
+    }
 }
 
 /// The answers, in the order of the statements, and what else the account may do.
@@ -94,14 +105,20 @@ async fn run(engine: &Arc<Engine>, account: Account, question: Question) -> Resu
     };
     let mut session = Session::open(engine, info).await?;
     session.leave_uncounted();
-    let result = ask_all(engine, &mut session, question.statements).await;
+    let result = ask_all(engine, &mut session, question.settings, question.statements).await;
     session.close().await;
     result
 }
 
-async fn ask_all(engine: &Engine, session: &mut Session, statements: Vec<String>) -> Result<Answers> {
+async fn ask_all(
+    engine: &Engine,
+    session: &mut Session,
+    settings: Option<String>,
+    statements: Vec<String>,
+) -> Result<Answers> {
+    let settings = settings.map_or(SETTINGS.to_owned(), |more| format!("{SETTINGS}, {more}"));
     session
-        .execute(SETTINGS.as_bytes(), false, &mut Answer::default())
+        .execute(settings.as_bytes(), false, &mut Answer::default())
         .await?;
     let mut answers = Vec::with_capacity(statements.len());
     for statement in statements {

@@ -3,6 +3,7 @@
 //! `client` asks the SQL engine as the account that has logged in, and `answer` is what it says. `visitors` knows who is logged
 //! in, `doors` and `visit` let nobody else past; `live` has open pages follow what happens. `shell` is what all pages share, `parts` are
 //! the pieces that they are made of, `page` says what one is, and `pages` are they themselves.
+//! What they ask is in `queries`, what their buttons do in `orders`.
 //!
 //! No page needs its script, none asks anything of another server, and whatever a database says is text and never markup.
 
@@ -10,9 +11,11 @@ mod answer;
 mod client;
 mod doors;
 mod live;
+mod orders;
 mod page;
 mod pages;
 mod parts;
+mod queries;
 mod shell;
 mod visit;
 mod visitors;

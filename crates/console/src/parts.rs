@@ -44,6 +44,21 @@ pub(crate) fn span(seconds: f64) -> String {
     }
 }
 
+/// `340 µs`
+pub(crate) fn latency(seconds: f64) -> String {
+    match seconds {
+        ..0.001 => format!("{:.0} µs", seconds * 1e6),
+        ..1.0 => format!("{:.1} ms", seconds * 1e3),
+        _ => span(seconds),
+    }
+}
+
+/// The begin of a statement, for a list of them.
+pub(crate) fn excerpt(text: &str) -> Markup {
+    let begin = &text[..text.floor_char_boundary(240)];
+    html! { code { (begin) @if begin.len() < text.len() { " …" } } }
+}
+
 /// A DATETIME in UTC. The script tells it in the reader's zone.
 pub(crate) fn time(value: &str) -> Markup {
     let seconds = value.get(..19).unwrap_or(value);

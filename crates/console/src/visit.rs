@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{Account, Answers, Client, Question};
+use crate::orders::{Asked, Fields, refusal};
 use crate::shell;
 use crate::visitors::{Visitor, Visitors};
 
@@ -53,7 +54,7 @@ pub(crate) struct Visit {
 /// They have something done: by a form of ours, which nobody else can send for them.
 pub(crate) struct Order {
     pub visit: Visit,
-    fields: HashMap<String, String>,
+    pub fields: Fields,
 }
 
 impl Visit {
@@ -100,18 +101,19 @@ impl Visit {
     }
 
     /// Runs one statement: its answer, or the page that says what went wrong.
-    pub(crate) async fn run(
-        &self,
-        question: Question,
-        back: &str,
-    ) -> Result<crate::answer::Answer, Response> {
+    pub(crate) async fn run(&self, asked: Asked, back: &str) -> Result<crate::answer::Answer, Response> {
+        let question = asked.map_err(|why| shell::refusal(why, back, &self.visitor))?;
         let ran = match self.ask(question).await {
             None => return Err(to_login(back)),
             Some(ran) => ran,
         };
         let mut answers = ran.map_err(|e| shell::failure(&e, back, &self.visitor))?;
         let last = answers.answers.pop().unwrap_or_else(|| Ok(Default::default()));
-        last.map_err(|e| shell::failure(&e, back, &self.visitor))
+        let answer = last.map_err(|e| shell::failure(&e, back, &self.visitor))?;
+        match refusal(&answer) {
+            Some(why) => Err(shell::refusal(why, back, &self.visitor)),
+            None => Ok(answer),
+        }
     }
 }
 
@@ -152,14 +154,10 @@ impl FromRequest<Arc<Console>> for Order {
                 "This form is not of your visit: go back, load its page again, and repeat.",
             ));
         }
-        Ok(Order { visit, fields })
-    }
-}
-
-impl Order {
-    /// A field, without space around it; empty where there is none.
-    pub(crate) fn field(&self, name: &str) -> &str {
-        self.fields.get(name).map_or("", |value| value.trim())
+        Ok(Order {
+            visit,
+            fields: Fields(fields),
+        })
     }
 }
 

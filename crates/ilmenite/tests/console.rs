@@ -17,13 +17,16 @@ use support::http::{Answer, Visitor, form, request, request_from};
 use support::load::create;
 use support::{Server, job, rows, run, value, within};
 
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 11] = [
     "/",
     "/jobs/1",
     "/change",
     "/tables",
     "/tables?database=test",
     "/statements",
+    "/statements/slow",
+    "/statements/running",
+    "/statements/0",
     "/nodes",
     "/settings",
 ];
@@ -158,7 +161,7 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
         assert!(root.get(&path).await.body.contains("Resume"));
         assert_eq!(root.post(&path, &[("act", "resume")]).await.status, 303);
         job::wait_for(&mut conn, id, 10, "running", |job| job.state == "running").await;
-        let speed = [("act", "speed"), ("threads", "2"), ("write-speed", "40000")];
+        let speed = [("act", "speed"), ("threads", "2"), ("write_speed", "40000")];
         assert_eq!(root.post(&path, &speed).await.status, 303);
         let comments = job::by_id(&mut conn, id).await.comments;
         assert!(
@@ -180,7 +183,7 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
             .await;
         assert_eq!(plan.status, 200);
         assert!(
-            plan.body.contains("index i_new") && plan.body.contains("Run it now"),
+            plan.body.contains("index i_new") && plan.body.contains("Run it"),
             "{}",
             plan.body
         );
@@ -426,6 +429,8 @@ async fn what_a_database_says_is_text_and_no_more() {
             "/".to_owned(),
             format!("/jobs/{id}"),
             format!("/tables?{tables}"),
+            "/statements".into(),
+            "/statements/%3Cscript%3Ealert(1)".into(),
             "/?search=%22%3E%3Cscript%3Ealert(1)%3C%2Fscript%3E".into(),
             "/change?statement=%3C%2Ftextarea%3E%3Cscript%3Ealert(1)".into(),
         ] {
@@ -451,7 +456,7 @@ async fn what_a_database_says_is_text_and_no_more() {
         }
         let fields = [("act", "statement"), ("connection", "1; DROP TABLE t")];
         root.post("/kill", &fields).await;
-        let fields = [("act", "speed"), ("threads", "1, BATCH_SIZE = 32"), ("write-speed", "")];
+        let fields = [("act", "speed"), ("threads", "1, BATCH_SIZE = 32"), ("write_speed", "")];
         assert_eq!(root.post(&format!("/jobs/{id}"), &fields).await.status, 422);
         assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM t").await, "1");
     })

@@ -7,15 +7,13 @@ use serde::Deserialize;
 
 use crate::answer::Answer;
 use crate::client::{Answers, Question};
+use crate::orders;
 use crate::page::{Pace, Page, Place};
 use crate::parts;
+use crate::queries;
 use crate::shell;
 use crate::visit::{Order, Visit};
 use crate::visitors::Visitor;
-
-/// How changes of schemas begin. EXPLAIN runs what begins otherwise, if it is told to.
-const VERBS: [&str; 5] = ["ALTER", "CREATE", "DROP", "RENAME", "TRUNCATE"];
-const WRONG_VERB: &str = "This is no schema change: those begin with ALTER, CREATE, DROP, RENAME or TRUNCATE. For other statements use a client.";
 
 #[derive(Deserialize, Default)]
 pub(super) struct Change {
@@ -25,7 +23,7 @@ pub(super) struct Change {
     statement: String,
     /// It was asked what it would do.
     #[serde(skip)]
-    is_explained: bool,
+    explain: Option<Question>,
 }
 
 /// A row of EXPLAIN FORMAT = JSON.
@@ -44,48 +42,25 @@ pub(super) async fn show(visit: Visit, Query(change): Query<Change>) -> Response
     visit.show(change).await
 }
 
-pub(super) async fn order(order: Order) -> Response {
-    let change = Change {
-        database: order.field("database").to_owned(),
-        statement: order.field("statement").to_owned(),
-        is_explained: true,
-    };
-    if !change.is_one() {
-        return shell::refusal(WRONG_VERB, &change.address(), &order.visit.visitor);
+pub(super) async fn order(Order { visit, fields }: Order) -> Result<Response, Response> {
+    let (database, statement) = (fields.get("database"), fields.get("statement"));
+    let back = address(database, statement);
+    if fields.get("act") != "run" {
+        let explain = orders::explain(&fields).map_err(|why| shell::refusal(why, &back, &visit.visitor))?;
+        let change = Change {
+            database: database.into(),
+            statement: statement.into(),
+            explain: Some(explain),
+        };
+        return Ok(visit.show(change).await);
     }
-    if order.field("act") != "run" {
-        return order.visit.show(change).await;
-    }
-    let question = Question {
-        database: change.database(),
-        statements: vec![change.statement.clone()],
-    };
-    match order.visit.run(question, &change.address()).await {
-        Ok(answer) => {
-            let job = answer.first().and_then(|row| row.get("JOB_ID"));
-            let path = job.map_or("/".to_owned(), |id| format!("/jobs/{id}"));
-            Redirect::to(&path).into_response()
-        }
-        Err(response) => response,
-    }
+    let answer = visit.run(orders::change(&fields), &back).await?;
+    let job = answer.first().and_then(|row| row.get("JOB_ID"));
+    let path = job.map_or("/".to_owned(), |id| format!("/jobs/{id}"));
+    Ok(Redirect::to(&path).into_response())
 }
 
-impl Change {
-    fn is_one(&self) -> bool {
-        let verb = self.statement.split(|c: char| !c.is_ascii_alphabetic()).next();
-        verb.is_some_and(|verb| VERBS.iter().any(|known| known.eq_ignore_ascii_case(verb)))
-    }
-
-    fn database(&self) -> Option<String> {
-        Some(self.database.clone()).filter(|database| !database.is_empty())
-    }
-
-    /// Of the page with this change filled in.
-    fn address(&self) -> String {
-        address(&self.database, &self.statement)
-    }
-}
-
+/// Of the page with this change filled in.
 pub(super) fn address(database: &str, statement: &str) -> String {
     let (database, statement) = (parts::encoded(database), parts::encoded(statement));
     format!("/change?database={database}&statement={statement}")
@@ -97,16 +72,9 @@ impl Page for Change {
     }
 
     fn question(&self) -> Question {
-        let databases = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT IN \
-                         ('information_schema', 'performance_schema', 'mysql', 'sys') ORDER BY SCHEMA_NAME";
-        let mut statements = vec![databases.to_owned()];
-        if self.is_explained {
-            statements.push(format!("EXPLAIN FORMAT = JSON {}", self.statement));
-        }
-        Question {
-            database: self.database(),
-            statements,
-        }
+        let mut question = self.explain.clone().unwrap_or_default();
+        question.statements.insert(0, queries::DATABASES.into());
+        question
     }
 
     fn title(&self, _: &Answers) -> String {
@@ -134,10 +102,10 @@ impl Page for Change {
                 }
             }))
             @if let Some(explained) = answers.answers.get(1) {
-                section aria-label="What it would do" {
+                section {
                     h2 { "What it would do" }
                     @match explained {
-                        Ok(plan) => { (plan_table(plan)) (self.run_form(visitor, "Run it now")) },
+                        Ok(plan) => { (plan_table(plan)) (self.run_form(visitor, "Run it")) },
                         // What is not explained yet can be done all the same.
                         Err(error) if error.code == 1235 => {
                             p.notice { (error.message) "." }
@@ -163,7 +131,12 @@ impl Change {
             html! {
                 input type="hidden" name="database" value=(self.database);
                 input type="hidden" name="statement" value=(self.statement);
-                button.main name="act" value="run" { (word) }
+                div.editor {
+                    label for="window" { "Go through rows only within " span.dim { "(in UTC unless a zone is named; empty: as the server is set)" } }
+                    input id="window" name="window" size="32" autocomplete="off" placeholder="Mon-Fri 22:00-05:00 Europe/Berlin";
+                    label.check { input id="postpone" name="postpone" type="checkbox"; "Build new indexes, and wait with making them visible" }
+                    button name="act" value="run" { (word) }
+                }
             },
         )
     }

@@ -1,18 +1,18 @@
 //! One schema change: how far it is, who works on it, what is in its way, and the buttons to steer it by.
 
 use axum::extract::Path;
-use axum::response::{IntoResponse, Redirect, Response};
-use ilmenite_session::quoted;
+use axum::response::{Redirect, Response};
 use maud::{Markup, html};
 
-use super::jobs::SECONDS;
-use super::statements;
+use super::charts::charts;
+use super::running;
 use super::timeline::timeline;
 use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
+use crate::orders;
 use crate::page::{Pace, Page, Place};
 use crate::parts;
-use crate::shell;
+use crate::queries;
 use crate::visit::{Order, Visit};
 use crate::visitors::Visitor;
 
@@ -34,22 +34,13 @@ impl Page for Job {
 
     fn question(&self) -> Question {
         let id = self.0;
-        let subtasks = format!(
-            "SELECT s.*, IFNULL(c.INSTANCE, s.NODE) AS ADDRESS, UNIX_TIMESTAMP(s.START_TIME) AS BEGAN, \
-             UNIX_TIMESTAMP(IFNULL(s.END_TIME, NOW(6))) AS ENDED FROM information_schema.ddl_subtasks s \
-             LEFT JOIN information_schema.cluster_info c ON c.NODE = s.NODE WHERE s.JOB_ID = {id} \
-             ORDER BY s.START_TIME DESC LIMIT {SUBTASKS}"
-        );
-        let statements = vec![
-            format!("SELECT *, {SECONDS} FROM information_schema.ddl_jobs WHERE JOB_ID = {id}"),
-            format!("SELECT * FROM information_schema.ddl_blockers WHERE JOB_ID = {id}"),
-            format!("SELECT * FROM information_schema.ddl_conflicts WHERE JOB_ID = {id}"),
-            subtasks,
-        ];
-        Question {
-            database: None,
-            statements,
-        }
+        Question::of([
+            queries::job(id),
+            queries::blockers(id),
+            queries::conflicts(id),
+            queries::first(SUBTASKS, &queries::subtasks(id)),
+            queries::samples(id),
+        ])
     }
 
     fn title(&self, answers: &Answers) -> String {
@@ -60,7 +51,7 @@ impl Page for Job {
     }
 
     fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
-        let [jobs, blockers, conflicts, subtasks] = &answers.answers[..] else {
+        let [jobs, blockers, conflicts, subtasks, samples] = &answers.answers[..] else {
             return html! {};
         };
         let nothing = "There is no such job, or your account does not see its table. Of those that are over, the newest 1,000 are kept.";
@@ -77,7 +68,6 @@ impl Page for Job {
                     p.part { (part.text("JOB_TYPE").trim_end_matches(" /* subjob */")) ": " (part.text("SCHEMA_STATE")) }
                 }
                 (facts(job))
-                (costs(job))
                 @if blockers.as_ref().is_ok_and(|blockers| !blockers.is_empty()) {
                     h2 { "In its way" }
                     p { "The next step begins when these transactions are over." }
@@ -87,10 +77,15 @@ impl Page for Job {
                     h2 { "Values that are not unique" }
                     (parts::list(Some(conflicts), "", conflict_table))
                 }
+                @if answers.may_see && !samples.as_ref().is_ok_and(Answer::is_empty) {
+                    h2 { "Over time" }
+                    (parts::list(Some(samples), "", charts))
+                }
                 @if is_live && job.get("PHASE").is_some() {
                     h2 { "Who works on it" }
                     (parts::list(Some(subtasks), "No subtask has begun.", timeline))
                 }
+                (costs(job))
             }
         })
     }
@@ -153,7 +148,7 @@ fn facts(job: Row<'_>) -> Markup {
         ("Rows", number("ROW_COUNT", parts::count)),
         ("Rows a second", number("ROWS_PER_SECOND", parts::count)),
         ("Written", number("BYTES", parts::size)),
-        ("Took", number("SECONDS", parts::span)),
+        ("Took", number("ELAPSED_SECONDS", parts::span)),
         ("Schema state", Some(html! { (job.text("SCHEMA_STATE")) })),
         ("Asked for", waited.then(|| parts::time(asked))),
         ("Began", job.get("START_TIME").map(parts::time)),
@@ -191,7 +186,7 @@ fn costs(job: Row<'_>) -> Markup {
             "OBJECT_REQUESTS",
             parts::count,
         ),
-        ("Time", "EST_SECONDS", "SECONDS", parts::span),
+        ("Time", "EST_SECONDS", "ELAPSED_SECONDS", parts::span),
     ];
     let known = |column| job.number(column).filter(|number| *number > 0.0);
     if job.get("EST_ROWS").is_none() {
@@ -242,7 +237,7 @@ fn blocker_table(id: i64, blockers: &Answer, visitor: &Visitor) -> Markup {
                             td { (blocker.text("USER")) }
                             td { code { (blocker.text("STATEMENT")) } }
                             td.number { @if let Some(age) = blocker.number("AGE_SECONDS") { (parts::span(age)) } }
-                            td { (statements::kill_button(visitor, connection, false, &format!("/jobs/{id}"))) }
+                            td { (running::kill_button(visitor, connection, false, &format!("/jobs/{id}"))) }
                         }
                     }
                 }
@@ -301,7 +296,7 @@ fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
                         label for="threads" { "Threads on each node" }
                         input id="threads" name="threads" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
                         label for="write-speed" { "Bytes written a second on each node, such as 20MiB; 0: as many as there can be" }
-                        input id="write-speed" name="write-speed" autocomplete="off";
+                        input id="write-speed" name="write_speed" autocomplete="off";
                         button name="act" value="speed" { "Set" }
                     }))
                 }))
@@ -310,45 +305,8 @@ fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
     }
 }
 
-/// The statement that a button stands for; `None`: no button does.
-fn statement(id: i64, order: &Order) -> Option<String> {
-    let number = |name: &str| Some(order.field(name)).filter(|value| !value.is_empty());
-    Some(match order.field("act") {
-        "pause" => format!("ADMIN PAUSE DDL JOBS {id}"),
-        "resume" => format!("ADMIN RESUME DDL JOBS {id}"),
-        "cancel" => format!("ADMIN CANCEL DDL JOBS {id}"),
-        "complete" => format!("ADMIN COMPLETE DDL JOBS {id}"),
-        "undo" => format!("ADMIN UNDO DDL JOBS {id}"),
-        "speed" => {
-            let threads = number("threads").map(|n| format!("THREAD = {}", quoted(n)));
-            let speed = number("write-speed").map(|n| format!("MAX_WRITE_SPEED = {}", quoted(n)));
-            let changes: Vec<String> = threads.into_iter().chain(speed).collect();
-            if changes.is_empty() {
-                return None;
-            }
-            format!("ADMIN ALTER DDL JOBS {id} {}", changes.join(", "))
-        }
-        _ => return None,
-    })
-}
-
-pub(super) async fn order(Path(id): Path<i64>, order: Order) -> Response {
+pub(super) async fn order(Path(id): Path<i64>, order: Order) -> Result<Redirect, Response> {
     let path = format!("/jobs/{id}");
-    let there = || Redirect::to(&path).into_response();
-    let Some(statement) = statement(id, &order) else {
-        return there();
-    };
-    let question = Question {
-        database: None,
-        statements: vec![statement],
-    };
-    let answer = match order.visit.run(question, &path).await {
-        Ok(answer) => answer,
-        Err(response) => return response,
-    };
-    // ADMIN says what came of it in a row.
-    match answer.first().and_then(|row| row.get("RESULT")) {
-        Some(result) if result != "successful" => shell::refusal(result, &path, &order.visit.visitor),
-        _ => there(),
-    }
+    order.visit.run(orders::steer(id, &order.fields), &path).await?;
+    Ok(Redirect::to(&path))
 }

@@ -2,7 +2,6 @@
 
 use axum::extract::Query;
 use axum::response::Response;
-use ilmenite_session::quoted;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -10,41 +9,29 @@ use crate::answer::Row;
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
+use crate::queries::{self, JOB_KINDS, JobKind};
 use crate::visit::Visit;
 use crate::visitors::Visitor;
 
 const SHOWN: usize = 200;
-/// From a job's begin to its end, or until now.
-pub(super) const SECONDS: &str =
-    "TIMESTAMPDIFF(MICROSECOND, START_TIME, IFNULL(END_TIME, NOW(6))) / 1000000 AS SECONDS";
 
 #[derive(Deserialize)]
 pub(super) struct Jobs {
     /// Anything that stands in the row.
     #[serde(default)]
     search: String,
-    /// A kind of `KINDS`.
+    /// A kind of `JOB_KINDS`.
     #[serde(default)]
     only: String,
 }
-
-/// As addresses have it, its name, and the condition.
-type Kind = (&'static str, &'static str, &'static str);
-
-const KINDS: [Kind; 3] = [
-    ("all", "All", "TRUE"),
-    ("live", "Live", "END_TIME IS NULL"),
-    ("failed", "Failed", "END_TIME IS NOT NULL AND ERROR IS NOT NULL"),
-];
 
 pub(super) async fn show(visit: Visit, Query(jobs): Query<Jobs>) -> Response {
     visit.show(jobs).await
 }
 
 impl Jobs {
-    fn kind(&self) -> Kind {
-        let named = KINDS.into_iter().find(|(value, ..)| *value == self.only);
-        named.unwrap_or(KINDS[0])
+    fn kind(&self) -> JobKind {
+        queries::job_kind(&self.only).unwrap_or(JOB_KINDS[0])
     }
 }
 
@@ -54,19 +41,11 @@ impl Page for Jobs {
     }
 
     fn question(&self) -> Question {
-        let (.., condition) = self.kind();
-        let search = quoted(&self.search.trim().to_lowercase());
         // One more than is shown: there are others.
-        let limit = SHOWN + 1;
-        let statement = format!(
-            "SELECT *, {SECONDS} FROM information_schema.ddl_jobs WHERE JOB_TYPE NOT LIKE '%subjob%' AND {condition} AND \
-             ({search} = '' OR LOCATE({search}, LOWER(CONCAT_WS(' ', JOB_ID, CONCAT(DB_NAME, '.', TABLE_NAME), JOB_TYPE, \
-             STATE, QUERY, COMMENTS))) > 0) ORDER BY END_TIME IS NOT NULL, JOB_ID DESC LIMIT {limit}"
-        );
-        Question {
-            database: None,
-            statements: vec![statement],
-        }
+        Question::of([queries::first(
+            SHOWN + 1,
+            &queries::jobs(self.kind(), &self.search),
+        )])
     }
 
     fn title(&self, answers: &Answers) -> String {
@@ -85,7 +64,7 @@ impl Page for Jobs {
                 input id="search" name="search" type="search" value=(self.search) placeholder="Table, statement, state …";
                 label.sr for="only" { "Which" }
                 select id="only" name="only" {
-                    @for (value, name, _) in KINDS {
+                    @for (value, name, _) in JOB_KINDS {
                         option value=(value) selected[value == self.kind().0] { (name) }
                     }
                 }
@@ -163,7 +142,7 @@ fn row(job: Row<'_>) -> Markup {
             }
             td.number.least { @if let Some(rows) = rows { (parts::count(rows)) } }
             td.least { (parts::maybe_time(job.get("START_TIME"))) }
-            td.number.less { @if let Some(seconds) = job.number("SECONDS") { (parts::span(seconds)) } }
+            td.number.less { @if let Some(seconds) = job.number("ELAPSED_SECONDS") { (parts::span(seconds)) } }
         }
     }
 }

@@ -1,10 +1,12 @@
 //! The pages, and their addresses.
 
 mod change;
+mod charts;
 mod job;
 mod jobs;
 mod login;
 mod nodes;
+mod running;
 mod settings;
 mod statements;
 mod tables;
@@ -35,8 +37,11 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/jobs/{id}", get(job::show).post(job::order))
         .route("/change", get(change::show).post(change::order))
         .route("/tables", get(tables::show))
-        .route("/statements", get(statements::show))
-        .route("/kill", post(statements::kill))
+        .route("/statements", get(statements::by_time))
+        .route("/statements/slow", get(statements::slow))
+        .route("/statements/running", get(running::show))
+        .route("/statements/{digest}", get(statements::plans))
+        .route("/kill", post(running::kill))
         .route("/nodes", get(nodes::show))
         .route("/settings", get(settings::show))
         .route("/login", get(login::show).post(login::enter))

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
+use crate::queries;
 use crate::visit::Visit;
 use crate::visitors::Visitor;
 
@@ -21,11 +22,7 @@ impl Page for Nodes {
     }
 
     fn question(&self) -> Question {
-        let nodes = "SELECT *, TIMESTAMPDIFF(SECOND, START_TIME, NOW()) AS SECONDS FROM information_schema.cluster_info";
-        Question {
-            database: None,
-            statements: vec![nodes.into()],
-        }
+        Question::of([queries::NODES.into()])
     }
 
     fn title(&self, _: &Answers) -> String {
@@ -46,6 +43,7 @@ impl Page for Nodes {
                                 th.number.less scope="col" { "Subtasks at once" }
                                 th.less scope="col" { "Scope" }
                                 th.number scope="col" { "Up for" }
+                                th.less scope="col" { "Lease until" }
                                 th.least scope="col" { "Version" }
                             } }
                             tbody {
@@ -56,7 +54,8 @@ impl Page for Nodes {
                                         td.number { (node.text("SCHEMA_VERSION")) }
                                         td.number.less { (node.text("SLOTS")) }
                                         td.less { (node.text("SERVICE_SCOPE")) }
-                                        td.number { (parts::span(node.number("SECONDS").unwrap_or(0.0))) }
+                                        td.number { (parts::span(node.number("UPTIME_SECONDS").unwrap_or(0.0))) }
+                                        td.less { (parts::maybe_time(node.get("LEASE_END"))) }
                                         td.least { (node.text("VERSION")) }
                                     }
                                 }

@@ -2,13 +2,13 @@
 
 use axum::extract::Query;
 use axum::response::Response;
-use ilmenite_session::quoted;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
+use crate::queries;
 use crate::visit::Visit;
 use crate::visitors::Visitor;
 
@@ -28,18 +28,7 @@ impl Page for Settings {
     }
 
     fn question(&self) -> Question {
-        let search = quoted(&self.search.trim().to_lowercase());
-        let variables = format!(
-            "SELECT i.VARIABLE_NAME, g.VARIABLE_VALUE, i.DEFAULT_VALUE, \
-             g.VARIABLE_VALUE <> i.DEFAULT_VALUE AND i.VARIABLE_SCOPE <> 'NONE' AS IS_CHANGED \
-             FROM information_schema.variables_info i \
-             JOIN performance_schema.global_variables g ON g.VARIABLE_NAME = i.VARIABLE_NAME \
-             WHERE {search} = '' OR LOCATE({search}, i.VARIABLE_NAME) > 0 ORDER BY IS_CHANGED DESC, i.VARIABLE_NAME"
-        );
-        Question {
-            database: None,
-            statements: vec![variables],
-        }
+        Question::of([queries::settings(&self.search)])
     }
 
     fn title(&self, _: &Answers) -> String {

@@ -1,18 +1,53 @@
-//! What the cluster does at this moment, and how to stop it.
+//! What statements have taken, on all nodes: by their digests, the plans of one, and the slow ones.
 
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::Path;
+use axum::response::Response;
 use maud::{Markup, html};
 
+use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
-use crate::parts;
-use crate::visit::{Order, Visit, own_path};
+use crate::visit::Visit;
 use crate::visitors::Visitor;
+use crate::{parts, queries};
 
-struct Statements;
+const SHOWN: usize = 100;
+/// Each has its texts in full.
+const PLANS_SHOWN: usize = 15;
 
-pub(super) async fn show(visit: Visit) -> Response {
-    visit.show(Statements).await
+const VIEWS: [(&str, &str); 3] = [
+    ("/statements", "By total time"),
+    ("/statements/slow", "Slow"),
+    ("/statements/running", "Running now"),
+];
+
+enum Statements {
+    ByTime,
+    Slow,
+    PlansOf(String),
+}
+
+pub(super) async fn by_time(visit: Visit) -> Response {
+    visit.show(Statements::ByTime).await
+}
+
+pub(super) async fn slow(visit: Visit) -> Response {
+    visit.show(Statements::Slow).await
+}
+
+pub(super) async fn plans(visit: Visit, Path(digest): Path<String>) -> Response {
+    visit.show(Statements::PlansOf(digest)).await
+}
+
+pub(super) fn heading(current: &str) -> Markup {
+    html! {
+        h1 { "Statements" }
+        ul.choices aria-label="Views" {
+            @for (path, name) in VIEWS {
+                li { a href=(path) aria-current=[(path == current).then_some("true")] { (name) } }
+            }
+        }
+    }
 }
 
 impl Page for Statements {
@@ -21,89 +56,133 @@ impl Page for Statements {
     }
 
     fn question(&self) -> Question {
-        let running = "SELECT * FROM information_schema.cluster_processlist WHERE COMMAND <> 'Sleep' AND \
-                       ID <> CONNECTION_ID() ORDER BY TIME DESC, ID LIMIT 500";
-        Question {
-            database: None,
-            statements: vec![running.into()],
-        }
+        Question::of([match self {
+            Statements::ByTime => queries::first(SHOWN, queries::DIGESTS),
+            Statements::Slow => queries::first(SHOWN, queries::SLOW),
+            Statements::PlansOf(digest) => queries::first(PLANS_SHOWN, &queries::plans(digest)),
+        }])
     }
 
     fn title(&self, _: &Answers) -> String {
-        "Statements".into()
-    }
-
-    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
-        html! {
-            h1 { "Running statements" }
-            (parts::list(answers.answers.first(), "Nothing runs right now, on no node.", |running| {
-                parts::wide("Running statements", html! {
-                    table {
-                        thead { tr {
-                            th.number scope="col" { "For" }
-                            th scope="col" { "Statement" }
-                            th scope="col" { "User" }
-                            th.less scope="col" { "Node" }
-                            th.number.less scope="col" { "Memory" }
-                            th scope="col" { span.sr { "Action" } }
-                        } }
-                        tbody {
-                            @for statement in running.rows() {
-                                tr {
-                                    td.number { (parts::span(statement.number("TIME").unwrap_or(0.0))) }
-                                    td { code { (statement.text("INFO")) } }
-                                    td { (statement.text("USER")) }
-                                    td.less { (statement.text("INSTANCE")) }
-                                    td.number.less { (parts::size(statement.number("MEM").unwrap_or(0.0))) }
-                                    td { (kill_button(visitor, statement.text("ID"), true, "/statements")) }
-                                }
-                            }
-                        }
-                    }
-                })
-            }))
+        match self {
+            Statements::ByTime => "Statements".into(),
+            Statements::Slow => "Slow statements".into(),
+            Statements::PlansOf(digest) => format!("Statement {digest}"),
         }
     }
 
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Quick
-    }
-}
-
-/// Ends a connection, or only its statement.
-pub(super) fn kill_button(visitor: &Visitor, connection: &str, only_statement: bool, back: &str) -> Markup {
-    let (act, word) = match only_statement {
-        true => ("statement", "Stop"),
-        false => ("connection", "Kill"),
-    };
-    parts::order(
-        visitor,
-        "/kill",
+    fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
+        let answer = answers.answers.first();
         html! {
-            input type="hidden" name="back" value=(back);
-            input type="hidden" name="connection" value=(connection);
-            button.bad name="act" value=(act) aria-label=(format!("{word} connection {connection}")) { (word) }
-        },
-    )
+            @match self {
+                Statements::ByTime => {
+                    (heading("/statements"))
+                    (parts::list(answer, "No statement has run yet, or tidb_enable_stmt_summary is OFF.", digest_table))
+                },
+                Statements::Slow => {
+                    (heading("/statements/slow"))
+                    (parts::list(answer, "No statement has taken longer than ilmenite_slow_statement_ms.", slow_table))
+                },
+                Statements::PlansOf(digest) => {
+                    h1 { "Statement " span.dim { (digest) } }
+                    (parts::list(answer, "No node knows such a statement.", plan_table))
+                },
+            }
+            @if !answers.may_see { p.dim { "Without the privilege PROCESS you see only your own." } }
+        }
+    }
+
+    /// Each look asks every node for all that it has.
+    fn pace(&self, _: &Answers) -> Pace {
+        Pace::Still
+    }
 }
 
-pub(super) async fn kill(order: Order) -> Response {
-    let back = own_path(order.field("back")).to_owned();
-    let there = Redirect::to(&back).into_response();
-    let Ok(connection) = order.field("connection").parse::<u64>() else {
-        return there;
+/// Rows with what they have taken, each behind the cell that says what it is.
+fn sums(label: &str, rows: &Answer, what: impl Fn(Row<'_>) -> Markup) -> Markup {
+    let table = html! {
+        table {
+            thead { tr {
+                th scope="col" { (label) }
+                th.number scope="col" { "Total" }
+                th.number.least scope="col" { "Runs" }
+                th.number scope="col" { "Mean" }
+                th.number.least scope="col" { "Longest" }
+                th.number.less scope="col" { "Errors" }
+            } }
+            tbody {
+                @for row in rows.rows() {
+                    @let number = |column| row.number(column).unwrap_or(0.0);
+                    tr {
+                        td { (what(row)) }
+                        td.number { (parts::latency(number("SUM_LATENCY") / 1e9)) }
+                        td.number.least { (parts::count(number("EXEC_COUNT"))) }
+                        td.number { (parts::latency(number("SUM_LATENCY") / 1e9 / number("EXEC_COUNT").max(1.0))) }
+                        td.number.least { (parts::latency(number("MAX_LATENCY") / 1e9)) }
+                        td.number.less { (parts::count(number("SUM_ERRORS"))) }
+                    }
+                }
+            }
+        }
     };
-    let statement = match order.field("act") {
-        "statement" => format!("KILL QUERY {connection}"),
-        "connection" => format!("KILL {connection}"),
-        _ => return there,
-    };
-    let question = Question {
-        database: None,
-        statements: vec![statement],
-    };
-    match order.visit.run(question, &back).await {
-        Ok(_) => there,
-        Err(response) => response,
+    parts::wide(label, table)
+}
+
+fn link(digest: &str, text: &str) -> Markup {
+    let text = if text.is_empty() { "(only a comment)" } else { text };
+    html! { a href=(format!("/statements/{digest}")) { (parts::excerpt(text)) } }
+}
+
+fn digest_table(digests: &Answer) -> Markup {
+    html! {
+        (sums("Statement", digests, |row| html! {
+            @match row.get("DIGEST") {
+                Some(digest) => { (link(digest, row.text("DIGEST_TEXT"))) " " span.kind { (row.text("SCHEMA_NAME")) } },
+                None => span.dim { "All that have made room for newer ones" },
+            }
+            @if row.number("PLANS") > Some(1.0) { div.note { "Has run by " (row.text("PLANS")) " plans." } }
+        }))
+        p.dim { "The first " (SHOWN) " at most, of all nodes since each was started." }
     }
+}
+
+fn plan_table(plans: &Answer) -> Markup {
+    html! {
+        @if let Some(newest) = plans.first() { pre.statement tabindex="0" { (newest.text("DIGEST_TEXT")) } }
+        (sums("Plan", plans, |row| html! {
+            strong { (row.get("PLAN_DIGEST").map_or("None", |_| row.text("PLAN"))) } " "
+            span.kind { (row.text("SCHEMA_NAME")) " " (row.text("PLAN_DIGEST")) }
+            div.dim { (parts::maybe_time(row.get("FIRST_SEEN"))) " to " (parts::maybe_time(row.get("LAST_SEEN"))) }
+            code { (row.text("QUERY_SAMPLE_TEXT")) }
+        }))
+    }
+}
+
+fn slow_table(slow: &Answer) -> Markup {
+    let table = html! {
+        table {
+            thead { tr {
+                th scope="col" { "Statement" }
+                th.number scope="col" { "Took" }
+                th.least scope="col" { "Ended" }
+                th.less scope="col" { "User" }
+                th.less scope="col" { "Node" }
+            } }
+            tbody {
+                @for row in slow.rows() {
+                    tr {
+                        td {
+                            (link(row.text("Digest"), row.text("Query")))
+                            @if row.get("Prev_plan_digest").is_some() { div.note { "It had another plan before." } }
+                        }
+                        td.number { (parts::latency(row.number("Query_time").unwrap_or(0.0))) }
+                        td.least { (parts::time(row.text("Time"))) }
+                        td.less { (row.text("User")) }
+                        td.less { (row.text("INSTANCE")) }
+                    }
+                }
+            }
+        }
+    };
+    parts::wide("Slow statements", table)
 }

@@ -1,10 +1,10 @@
-//! Tables of a database: how large they are, and which of their indexes others make superfluous.
+//! Tables of a database: how large they are, and which of their indexes are used, and which others make superfluous.
 
 use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use axum::response::Response;
-use ilmenite_session::{identifier, quoted};
+use ilmenite_session::identifier;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -13,6 +13,7 @@ use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
+use crate::queries;
 use crate::visit::Visit;
 use crate::visitors::Visitor;
 
@@ -42,25 +43,15 @@ impl Page for Tables {
     }
 
     fn question(&self) -> Question {
-        let databases = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT IN \
-                         ('information_schema', 'performance_schema', 'mysql', 'sys') ORDER BY SCHEMA_NAME";
-        let mut statements = vec![databases.to_owned()];
-        if !self.database.is_empty() {
-            let database = quoted(&self.database);
-            let limit = SHOWN + 1;
-            statements.push(format!(
-                "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH, INDEX_LENGTH FROM information_schema.TABLES \
-                 WHERE TABLE_SCHEMA = {database} ORDER BY DATA_LENGTH + INDEX_LENGTH DESC, TABLE_NAME LIMIT {limit}"
-            ));
-            statements.push(format!(
-                "SELECT TABLE_NAME, INDEX_NAME, NON_UNIQUE, COLUMN_NAME, SUB_PART, EXPRESSION, IS_VISIBLE \
-                 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {database} \
-                 ORDER BY TABLE_NAME, INDEX_NAME, SEQ_IN_INDEX"
-            ));
-        }
-        Question {
-            database: None,
-            statements,
+        let databases = queries::DATABASES.to_owned();
+        match self.database.as_str() {
+            "" => Question::of([databases]),
+            database => Question::of([
+                databases,
+                queries::first(SHOWN + 1, &queries::tables(database)),
+                queries::indexes(database),
+                queries::index_usage(database),
+            ]),
         }
     }
 
@@ -87,9 +78,10 @@ impl Page for Tables {
                 p.empty { "Choose a database." }
             }
             (parts::list(answers.answers.get(1), "This database has no tables.", |tables| {
-                let indexes = answers.answers.get(2).and_then(|answer| answer.as_ref().ok());
-                self.table(tables, indexes)
+                let answer = |at: usize| answers.answers.get(at).and_then(|answer| answer.as_ref().ok());
+                self.table(tables, answer(2), answer(3))
             }))
+            @for error in answers.answers.iter().skip(2).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
         }
     }
 
@@ -99,7 +91,12 @@ impl Page for Tables {
 }
 
 impl Tables {
-    fn table(&self, tables: &Answer, indexes: Option<&Answer>) -> Markup {
+    fn table(&self, tables: &Answer, indexes: Option<&Answer>, usage: Option<&Answer>) -> Markup {
+        let usage: BTreeMap<_, _> = usage
+            .into_iter()
+            .flat_map(Answer::rows)
+            .map(|row| ((row.text("TABLE_NAME"), row.text("INDEX_NAME")), row))
+            .collect();
         let by_table = indexes.map(indexes_by_table).unwrap_or_default();
         html! {
             (parts::wide("Tables", html! {
@@ -123,7 +120,7 @@ impl Tables {
                                 td.number { (number(table, "TABLE_ROWS", parts::count)) }
                                 td.number.least { (number(table, "DATA_LENGTH", parts::size)) }
                                 td.number.least { (number(table, "INDEX_LENGTH", parts::size)) }
-                                td { @for index in indexes { (self.index(name, index, indexes)) } }
+                                td { @for index in indexes { (self.index(name, index, indexes, usage.get(&(name, index.name)))) } }
                             }
                         }
                     }
@@ -136,16 +133,27 @@ impl Tables {
         }
     }
 
-    fn index(&self, table: &str, index: &Index<'_>, all: &[Index<'_>]) -> Markup {
+    fn index(&self, table: &str, index: &Index<'_>, all: &[Index<'_>], usage: Option<&Row<'_>>) -> Markup {
+        let reads = usage.and_then(|usage| usage.number("QUERY_TOTAL"));
+        // A unique one does its work without being read.
+        let unused = usage.filter(|_| reads == Some(0.0) && !index.is_unique);
+        let drop = format!(
+            "ALTER TABLE {} DROP INDEX {}",
+            identifier(table),
+            identifier(index.name)
+        );
+        let drop = html! { a href=(address(&self.database, &drop)) { "Drop " (index.name) "…" } };
         let wider = all.iter().find(|other| other.makes_superfluous(index));
         html! {
             div.index {
                 (index.name) " " span.dim { "(" (index.columns.join(", ")) ")" }
                 @if index.is_unique { " " span.kind { "unique" } }
                 @if !index.is_visible { " " span.kind { "invisible" } }
+                @if let Some(reads) = reads.filter(|reads| *reads > 0.0) { " " span.kind { "used " (parts::count(reads)) " ×" } }
                 @if let Some(wider) = wider {
-                    @let drop = format!("ALTER TABLE {} DROP INDEX {}", identifier(table), identifier(index.name));
-                    div.note { (wider.name) " begins with the same columns. " a href=(address(&self.database, &drop)) { "Drop " (index.name) "…" } }
+                    div.note { (wider.name) " begins with the same columns. " (drop) }
+                } @else if let Some(usage) = unused {
+                    div.note { "In no plan since " (parts::maybe_time(usage.get("COUNTED_SINCE"))) ". " (drop) }
                 }
             }
         }

@@ -8,7 +8,7 @@ use crate::answer::{Answer, Row};
 use crate::parts;
 
 /// Of the drawing, which is as wide as the page has room.
-const WIDTH: f64 = 1000.0;
+pub(super) const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 14.0;
 const GAP: f64 = 2.0;
 /// Even a short one is to be seen.
@@ -45,11 +45,7 @@ pub(super) fn timeline(subtasks: &Answer) -> Markup {
         .count();
     let seconds = (last - first).max(1.0);
     html! {
-        @if !nodes.is_empty() {
-            ul.legend aria-hidden="true" {
-                @for step in STEPS { li class=(class(step)) { (step) } }
-            }
-        }
+        @if !nodes.is_empty() { (legend()) }
         @for (node, bars) in &mut nodes {
             (band(node, bars, first, seconds))
         }
@@ -58,6 +54,14 @@ pub(super) fn timeline(subtasks: &Answer) -> Markup {
             @if waiting > 0 { (parts::count(waiting as f64)) " more subtasks wait for a node." }
         }
         (troubles(subtasks))
+    }
+}
+
+pub(super) fn legend() -> Markup {
+    html! {
+        ul.legend aria-hidden="true" {
+            @for step in STEPS { li class=(class(step)) { (step) } }
+        }
     }
 }
 
@@ -111,7 +115,7 @@ fn spread(bars: &mut [Bar<'_>]) -> usize {
     free_from.len()
 }
 
-fn class(step: &str) -> String {
+pub(super) fn class(step: &str) -> String {
     let at = STEPS.iter().position(|known| *known == step);
     format!("step{}", at.unwrap_or(STEPS.len()))
 }

@@ -1,0 +1,132 @@
+//! What is asked of the database: the pages and the API show the answers to the same statements.
+
+use ilmenite_session::quoted;
+
+/// From a job's begin to its end, or until now.
+const ELAPSED: &str =
+    "TIMESTAMPDIFF(MICROSECOND, START_TIME, IFNULL(END_TIME, NOW(6))) / 1000000 AS ELAPSED_SECONDS";
+
+/// As addresses have it, its name, and the condition.
+pub(crate) type JobKind = (&'static str, &'static str, &'static str);
+
+pub(crate) const JOB_KINDS: [JobKind; 3] = [
+    ("all", "All", "TRUE"),
+    ("live", "Live", "END_TIME IS NULL"),
+    ("failed", "Failed", "END_TIME IS NOT NULL AND ERROR IS NOT NULL"),
+];
+
+pub(crate) const DATABASES: &str = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT IN \
+     ('information_schema', 'performance_schema', 'mysql', 'sys') ORDER BY SCHEMA_NAME";
+
+pub(crate) const NODES: &str = "SELECT *, TIMESTAMPDIFF(SECOND, START_TIME, NOW()) AS UPTIME_SECONDS FROM information_schema.cluster_info";
+
+pub(crate) const RUNNING: &str = "SELECT * FROM information_schema.cluster_processlist WHERE COMMAND <> 'Sleep' AND \
+     ID <> CONNECTION_ID() ORDER BY TIME DESC, ID";
+
+pub(crate) const DIGESTS: &str = "SELECT DIGEST, SCHEMA_NAME, MAX(DIGEST_TEXT) AS DIGEST_TEXT, SUM(EXEC_COUNT) AS EXEC_COUNT, \
+     SUM(SUM_LATENCY) AS SUM_LATENCY, MAX(MAX_LATENCY) AS MAX_LATENCY, SUM(SUM_ERRORS) AS SUM_ERRORS, \
+     COUNT(DISTINCT PLAN_DIGEST) AS PLANS FROM information_schema.cluster_statements_summary \
+     GROUP BY DIGEST, SCHEMA_NAME ORDER BY 5 DESC";
+
+pub(crate) const SLOW: &str = "SELECT * FROM information_schema.cluster_slow_query ORDER BY Time DESC";
+
+/// No more than so many of its rows.
+pub(crate) fn first(rows: usize, query: &str) -> String {
+    format!("{query} LIMIT {rows}")
+}
+
+pub(crate) fn job_kind(name: &str) -> Option<JobKind> {
+    JOB_KINDS
+        .into_iter()
+        .find(|(value, ..)| name.is_empty() || *value == name)
+}
+
+/// `search`: anything that stands in the row.
+pub(crate) fn jobs((.., condition): JobKind, search: &str) -> String {
+    let search = quoted(&search.trim().to_lowercase());
+    format!(
+        "SELECT *, {ELAPSED} FROM information_schema.ddl_jobs WHERE JOB_TYPE NOT LIKE '%subjob%' AND {condition} AND \
+         ({search} = '' OR LOCATE({search}, LOWER(CONCAT_WS(' ', JOB_ID, CONCAT(DB_NAME, '.', TABLE_NAME), JOB_TYPE, \
+         STATE, QUERY, COMMENTS))) > 0) ORDER BY END_TIME IS NOT NULL, JOB_ID DESC"
+    )
+}
+
+/// Its own row, then those of its parts.
+pub(crate) fn job(id: i64) -> String {
+    format!("SELECT *, {ELAPSED} FROM information_schema.ddl_jobs WHERE JOB_ID = {id}")
+}
+
+pub(crate) fn blockers(id: i64) -> String {
+    format!("SELECT * FROM information_schema.ddl_blockers WHERE JOB_ID = {id}")
+}
+
+pub(crate) fn conflicts(id: i64) -> String {
+    format!("SELECT * FROM information_schema.ddl_conflicts WHERE JOB_ID = {id}")
+}
+
+pub(crate) fn subtasks(id: i64) -> String {
+    format!(
+        "SELECT s.*, IFNULL(c.INSTANCE, s.NODE) AS ADDRESS, UNIX_TIMESTAMP(s.START_TIME) AS BEGAN, \
+         UNIX_TIMESTAMP(IFNULL(s.END_TIME, NOW(6))) AS ENDED FROM information_schema.ddl_subtasks s \
+         LEFT JOIN information_schema.cluster_info c ON c.NODE = s.NODE WHERE s.JOB_ID = {id} \
+         ORDER BY s.START_TIME DESC"
+    )
+}
+
+pub(crate) fn samples(id: i64) -> String {
+    format!(
+        "SELECT *, UNIX_TIMESTAMP(START_TIME) AS BEGAN, UNIX_TIMESTAMP(END_TIME) AS ENDED \
+         FROM information_schema.ddl_samples WHERE JOB_ID = {id} ORDER BY START_TIME"
+    )
+}
+
+pub(crate) fn tables(database: &str) -> String {
+    let database = quoted(database);
+    format!(
+        "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH, INDEX_LENGTH FROM information_schema.TABLES \
+         WHERE TABLE_SCHEMA = {database} ORDER BY DATA_LENGTH + INDEX_LENGTH DESC, TABLE_NAME"
+    )
+}
+
+/// A row for each of their columns.
+pub(crate) fn indexes(database: &str) -> String {
+    let database = quoted(database);
+    format!(
+        "SELECT TABLE_NAME, INDEX_NAME, NON_UNIQUE, COLUMN_NAME, SUB_PART, EXPRESSION, IS_VISIBLE \
+         FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {database} \
+         ORDER BY TABLE_NAME, INDEX_NAME, SEQ_IN_INDEX"
+    )
+}
+
+/// Of all nodes together.
+pub(crate) fn index_usage(database: &str) -> String {
+    let database = quoted(database);
+    format!(
+        "SELECT TABLE_NAME, INDEX_NAME, SUM(QUERY_TOTAL) AS QUERY_TOTAL, MAX(LAST_ACCESS_TIME) AS LAST_ACCESS_TIME, \
+         MAX(COUNTED_SINCE) AS COUNTED_SINCE FROM information_schema.cluster_tidb_index_usage \
+         WHERE TABLE_SCHEMA = {database} GROUP BY TABLE_NAME, INDEX_NAME ORDER BY 1, 2"
+    )
+}
+
+/// Of one statement, the one that was used last first.
+pub(crate) fn plans(digest: &str) -> String {
+    let digest = quoted(digest);
+    format!(
+        "SELECT MAX(LAST_SEEN) AS LAST_SEEN, MIN(FIRST_SEEN) AS FIRST_SEEN, SCHEMA_NAME, PLAN_DIGEST, MAX(PLAN) AS PLAN, \
+         MAX(DIGEST_TEXT) AS DIGEST_TEXT, MIN(QUERY_SAMPLE_TEXT) AS QUERY_SAMPLE_TEXT, SUM(EXEC_COUNT) AS EXEC_COUNT, \
+         SUM(SUM_LATENCY) AS SUM_LATENCY, MAX(MAX_LATENCY) AS MAX_LATENCY, SUM(SUM_ERRORS) AS SUM_ERRORS \
+         FROM information_schema.cluster_statements_summary WHERE DIGEST = {digest} \
+         GROUP BY SCHEMA_NAME, PLAN_DIGEST ORDER BY 1 DESC, 2 DESC"
+    )
+}
+
+pub(crate) fn settings(search: &str) -> String {
+    let search = quoted(&search.trim().to_lowercase());
+    format!(
+        "SELECT i.VARIABLE_NAME, g.VARIABLE_VALUE, i.DEFAULT_VALUE, \
+         g.VARIABLE_VALUE <> i.DEFAULT_VALUE AND i.VARIABLE_SCOPE <> 'NONE' AS IS_CHANGED \
+         FROM information_schema.variables_info i \
+         JOIN performance_schema.global_variables g ON g.VARIABLE_NAME = i.VARIABLE_NAME \
+         WHERE {search} = '' OR LOCATE({search}, i.VARIABLE_NAME) > 0 ORDER BY IS_CHANGED DESC, i.VARIABLE_NAME"
+    )
+}
