@@ -7,9 +7,10 @@ use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row as Values};
 use ilmenite_planner::ResultColumn;
+use serde_json::Value;
 
 /// More rows than anybody reads are left out.
-const ROWS_MAX: usize = 2000;
+pub(crate) const ROWS_MAX: usize = 2000;
 /// Nor is a value longer than this shown whole.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
@@ -17,6 +18,13 @@ const VALUE_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Answer {
     columns: Arc<[ResultColumn]>,
     rows: Vec<Vec<Option<String>>>,
+    /// There were more.
+    pub is_truncated: bool,
+}
+
+/// Access denied, in MySQL's kinds.
+pub(crate) fn is_denied(error: &Error) -> bool {
+    matches!(error.code, 1044 | 1045 | 1095 | 1142 | 1143 | 1227 | 1370)
 }
 
 /// One row, by the names of its columns.
@@ -55,6 +63,20 @@ impl<'a> Row<'a> {
         self.get(column).unwrap_or_default()
     }
 
+    /// Names in lower case, numbers as numbers, times by RFC 3339.
+    pub(crate) fn json(self) -> Value {
+        let pairs = self.columns.iter().zip(self.values).map(|(column, text)| {
+            let value = match text.as_deref() {
+                None => Value::Null,
+                Some(text) if column.field_type.is_string() => text.into(),
+                Some(text) if column.field_type.is_time() => (text.replace(' ', "T") + "Z").into(),
+                Some(text) => text.parse().map_or_else(|_| text.into(), Value::Number),
+            };
+            (column.name.to_lowercase(), value)
+        });
+        pairs.collect()
+    }
+
     pub(crate) fn number(self, column: &str) -> Option<f64> {
         self.get(column)?.parse().ok()
     }
@@ -69,6 +91,7 @@ impl ResultSink for Answer {
 
     async fn rows(&mut self, rows: &[Values]) -> Result<()> {
         let room = ROWS_MAX.saturating_sub(self.rows.len());
+        self.is_truncated |= rows.len() > room;
         let shown = rows.iter().take(room).map(|row| {
             let texts = row.iter().zip(&*self.columns).map(|(value, column)| {
                 let mut text = value.to_text(&column.field_type)?;

@@ -9,8 +9,11 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST, REFERRER_POLICY, WWW_AUTHENTICATE,
+    X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine as _;
@@ -20,6 +23,13 @@ use ilmenite_session::Caller;
 use crate::client::{Account, Question};
 use crate::visit::{Console, Peer};
 
+/// Of a form, or of JSON. Statements are the longest fields.
+pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// To who has not said who they are.
+pub(crate) const CHALLENGE: [(HeaderName, &str); 1] =
+    [(WWW_AUTHENTICATE, "Basic realm=\"Ilmenite\", charset=\"UTF-8\"")];
+
 /// For all requests.
 pub(crate) async fn by_own_name(
     State(console): State<Arc<Console>>,
@@ -27,9 +37,10 @@ pub(crate) async fn by_own_name(
     request: Request,
     next: Next,
 ) -> Response {
-    // Browsers always send it.
+    // Browsers always send it. Leaving it out is no way around TLS.
     let host = match request.headers().get(HOST) {
-        None => return next.run(request).await,
+        None if peer.address.is_loopback() || peer.tls.is_some() => return next.run(request).await,
+        None => String::new(),
         Some(host) => host.to_str().unwrap_or_default().to_owned(),
     };
     if !is_own_name(&host, &console.names) {
@@ -73,23 +84,9 @@ pub(crate) async fn readers(
     if peer.address.is_loopback() {
         return next.run(request).await;
     }
-    let Some((user, password)) = shown(request.headers()) else {
-        return who_are_you("An account of the database is needed, by HTTP's basic authentication.\n");
-    };
-    let caller = Caller {
-        user: &user,
-        address: peer.address,
-        tls: peer.tls.as_ref(),
-    };
-    let login = match console.client.engine.login_by_password(caller, &password).await {
-        Ok(login) => login,
-        Err(error) => return who_are_you(&format!("{}\n", error.message)),
-    };
-    let account = Account {
-        user,
-        host: peer.address.to_string(),
-        login,
-        tls: peer.tls,
+    let account = match account(&console, peer, request.headers()).await {
+        Ok(account) => account,
+        Err(why) => return (StatusCode::UNAUTHORIZED, CHALLENGE, why + "\n").into_response(),
     };
     match console.client.ask(account, Question::default()).await {
         Ok(answers) if answers.may_see => next.run(request).await,
@@ -98,9 +95,43 @@ pub(crate) async fn readers(
     }
 }
 
-fn who_are_you(why: &str) -> Response {
-    let asks = [(WWW_AUTHENTICATE, "Basic realm=\"Ilmenite\", charset=\"UTF-8\"")];
-    (StatusCode::UNAUTHORIZED, asks, why.to_owned()).into_response()
+/// The account that a program logs in to with each request, or why there is none.
+pub(crate) async fn account(console: &Console, peer: Peer, headers: &HeaderMap) -> Result<Account, String> {
+    let (user, password) =
+        shown(headers).ok_or("An account of the database is needed, by HTTP's basic authentication.")?;
+    let caller = Caller {
+        user: &user,
+        address: peer.address,
+        tls: peer.tls.as_ref(),
+    };
+    let login = console.client.engine.login_by_password(caller, &password).await;
+    Ok(Account {
+        login: login.map_err(|error| error.message)?,
+        user,
+        host: peer.address.to_string(),
+        tls: peer.tls,
+    })
+}
+
+/// A browser that shows one of our pages runs nothing but our script, asks nobody else, and keeps nothing.
+pub(crate) async fn guarded(mut response: Response) -> Response {
+    const RULES: &[(HeaderName, &str)] = &[
+        (
+            CONTENT_SECURITY_POLICY,
+            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+             form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+        ),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (X_FRAME_OPTIONS, "DENY"),
+        (REFERRER_POLICY, "same-origin"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    for (name, value) in RULES {
+        response
+            .headers_mut()
+            .insert(name.clone(), HeaderValue::from_static(value));
+    }
+    response
 }
 
 /// User and password.

@@ -3,11 +3,12 @@
 //! `client` asks the SQL engine as the account that has logged in, and `answer` is what it says. `visitors` knows who is logged
 //! in, `doors` and `visit` let nobody else past; `live` has open pages follow what happens. `shell` is what all pages share, `parts` are
 //! the pieces that they are made of, `page` says what one is, and `pages` are they themselves.
-//! What they ask is in `queries`, what their buttons do in `orders`.
+//! What they ask is in `queries`, what their buttons do in `orders`; `api` has both for programs.
 //!
 //! No page needs its script, none asks anything of another server, and whatever a database says is text and never markup.
 
 mod answer;
+mod api;
 mod client;
 mod doors;
 mod live;
@@ -23,7 +24,8 @@ mod visitors;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn_with_state, map_response};
 use ilmenite_base::lanes::Lanes;
 use ilmenite_session::Engine;
 use tokio::sync::Semaphore;
@@ -56,7 +58,10 @@ pub fn router(config: ConsoleConfig, figures: Router) -> Router {
         stop: config.stop,
     });
     figures
+        .merge(api::description())
         .layer(from_fn_with_state(console.clone(), doors::readers))
-        .merge(pages::pages().with_state(console.clone()))
+        .merge(pages::pages().merge(api::routes()).with_state(console.clone()))
+        .layer(DefaultBodyLimit::max(doors::BODY_BYTES_MAX))
+        .layer(map_response(doors::guarded))
         .layer(from_fn_with_state(console, doors::by_own_name))
 }

@@ -3,7 +3,7 @@
 use ilmenite_error::{Error, Result};
 use maud::{Markup, html};
 
-use crate::answer::{Answer, Row};
+use crate::answer::{Answer, Row, is_denied};
 use crate::visitors::Visitor;
 
 /// `1,234,567`
@@ -112,10 +112,8 @@ pub(crate) fn list(
 
 /// Why something cannot be shown.
 pub(crate) fn trouble(error: &Error) -> Markup {
-    // Access denied, in MySQL's kinds.
-    let denied = matches!(error.code, 1044 | 1045 | 1142 | 1143 | 1227 | 1370);
     html! {
-        @if denied {
+        @if is_denied(error) {
             p.notice { "Your account may not see this. " span.dim { (error.message) } }
         } @else {
             p.notice.bad role="alert" { "Error " (error.code) ": " (error.message) }

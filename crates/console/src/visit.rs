@@ -179,7 +179,7 @@ fn refused(why: &str) -> Response {
 }
 
 /// Browsers say which page a form is of; programs need not.
-fn is_own(headers: &HeaderMap) -> bool {
+pub(crate) fn is_own(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     match text(ORIGIN.as_str()) {
         Some(origin) => {

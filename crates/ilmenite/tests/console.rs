@@ -1,5 +1,7 @@
 //! The console's pages, by HTTP: what people see and do there, and whom it refuses.
 
+#[path = "console/api.rs"]
+mod api;
 #[path = "console/changes.rs"]
 mod changes;
 #[path = "console/statements.rs"]
@@ -16,6 +18,7 @@ use support::browser::Browser;
 use support::http::{Answer, Visitor, form, request, request_from};
 use support::load::create;
 use support::{Server, job, rows, run, value, within};
+use tokio::io::AsyncReadExt;
 
 const PAGES: [&str; 11] = [
     "/",
@@ -493,6 +496,14 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
                 .status,
             403
         );
+
+        let mut nameless = support::raw::Raw {
+            socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
+        };
+        nameless.send_bytes(b"GET /login HTTP/1.0\r\n\r\n").await;
+        let mut head = [0; 12];
+        nameless.socket.read_exact(&mut head).await.expect("an answer");
+        assert_eq!(&head, b"HTTP/1.0 421", "in clear, without a Host");
 
         let Some(curl) = support::installed("curl") else {
             println!("skipped the rest: curl is not installed");

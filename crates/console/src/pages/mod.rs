@@ -15,20 +15,10 @@ mod timeline;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
-use axum::http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
-};
-use axum::http::{HeaderName, HeaderValue};
-use axum::middleware::map_response;
-use axum::response::Response;
 use axum::routing::{get, post};
 
 use crate::shell;
 use crate::visit::Console;
-
-/// Of a form. Statements are the longest fields.
-const FORM_BYTES_MAX: usize = 1 << 20;
 
 /// The pages. Those who have not logged in see the door, and what it looks like.
 pub(crate) fn pages() -> Router<Arc<Console>> {
@@ -49,27 +39,4 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/assets/style.css", get(shell::style))
         .route("/assets/live.js", get(shell::script))
         .route("/assets/icon.svg", get(shell::icon))
-        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
-        .layer(map_response(guarded))
-}
-
-/// A browser that shows one of our pages runs nothing but our script, asks nobody else, and keeps nothing.
-async fn guarded(mut response: Response) -> Response {
-    const RULES: &[(HeaderName, &str)] = &[
-        (
-            CONTENT_SECURITY_POLICY,
-            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-             form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-        ),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (X_FRAME_OPTIONS, "DENY"),
-        (REFERRER_POLICY, "same-origin"),
-        (CACHE_CONTROL, "no-store"),
-    ];
-    for (name, value) in RULES {
-        response
-            .headers_mut()
-            .insert(name.clone(), HeaderValue::from_static(value));
-    }
-    response
 }

@@ -38,8 +38,10 @@ pub(crate) async fn request_from(
         request += &format!("{name}: {value}\r\n");
     }
     if !body.is_empty() {
-        let bytes = body.len();
-        request += &format!("Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {bytes}\r\n");
+        request += &format!("Content-Length: {}\r\n", body.len());
+        if !headers.iter().any(|(name, _)| *name == "Content-Type") {
+            request += "Content-Type: application/x-www-form-urlencoded\r\n";
+        }
     }
     request += "\r\n";
     let work = async {

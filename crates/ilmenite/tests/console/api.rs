@@ -1,0 +1,234 @@
+//! `/api/v1`: what it does, that it is as it is described, and hostile requests.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use crate::slow_build;
+use crate::support::http::{Answer, Visitor, request};
+use crate::support::{Server, job, rows, run, value, wait_until};
+
+/// `account`: `user:password`, or empty. A `header` takes the place of the usual one of its name.
+async fn send(server: &Server, account: &str, line: &str, header: &str, body: &str) -> Answer {
+    let basic = format!("Basic {}", STANDARD.encode(account));
+    let mut headers = vec![("Content-Type", "application/json")];
+    headers.extend((!account.is_empty()).then_some(("Authorization", &*basic)));
+    headers.retain(|(name, _)| !header.starts_with(name));
+    headers.extend(header.split_once(": "));
+    request(
+        server.status_address(),
+        &line.replacen(" /", " /api/v1/", 1),
+        &headers,
+        body,
+    )
+    .await
+}
+
+async fn call(server: &Server, line: &str, body: &str) -> Value {
+    let answer = send(server, "root:", line, "", body).await;
+    assert_eq!(answer.status, 200, "{line} {body}: {answer:?}");
+    serde_json::from_str(&answer.body).expect("JSON")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_does_what_the_pages_do() {
+    let server = Server::with_small_slots().await;
+    let mut conn = server.connect().await;
+    let get = async |path: &str| call(&server, &format!("GET {path}"), "").await;
+    let post =
+        async |path: &str, body: Value| call(&server, &format!("POST {path}"), &body.to_string()).await;
+    let steer = async |id: i64, act: &str| post(&format!("/jobs/{id}"), json!({ "act": act })).await;
+    let id = slow_build(&server, &mut conn).await;
+    wait_until(60, "a sample", || async {
+        get(&format!("/jobs/{id}/samples")).await["rows"][0]["rows_per_second"].is_number()
+    })
+    .await;
+    steer(id, "pause").await;
+    job::wait_for(&mut conn, id, 60, "paused", |job| job.state == "paused").await;
+    let live = get("/jobs?only=live").await["rows"][0].take();
+    assert_eq!(
+        json!([live["job_id"], live["state"], live["end_time"]]),
+        json!([id, "paused", null])
+    );
+    live["start_time"]
+        .as_str()
+        .expect("a text")
+        .parse::<jiff::Timestamp>()
+        .expect("RFC 3339");
+
+    let spans = get(&format!("/jobs/{id}/trace")).await["resourceSpans"][0]["scopeSpans"][0]["spans"].take();
+    let (root, within) = spans
+        .as_array()
+        .and_then(|spans| spans.split_first())
+        .expect("spans");
+    assert!(
+        within.iter().any(|span| span["name"] == "read-index subtask"),
+        "{spans}"
+    );
+    assert!(
+        root["startTimeUnixNano"].as_str() < root["endTimeUnixNano"].as_str(),
+        "{root}"
+    );
+    assert!(
+        within.iter().all(|span| span["parentSpanId"] == root["spanId"]),
+        "{spans}"
+    );
+
+    // All that is described is there, and for nobody without an account.
+    let description = get("/openapi.json").await;
+    let paths = description["paths"].as_object().expect("paths");
+    assert!(paths.len() > 15);
+    let digest = get("/statements").await["rows"][0]["digest"].take();
+    for (path, operations) in paths {
+        let path = path
+            .replace("{job}", &id.to_string())
+            .replace("{database}", "test")
+            .replace("{digest}", digest.as_str().expect("a digest"));
+        for method in operations.as_object().expect("operations").keys() {
+            let line = format!("{} {path}", method.to_uppercase());
+            let (body, status) = if method == "get" { ("", 200) } else { ("{}", 400) };
+            assert_eq!(send(&server, "", &line, "", body).await.status, 401, "{line}");
+            let answer = send(&server, "root:", &line, "", body).await;
+            assert_eq!(answer.status, status, "{line}: {answer:?}");
+        }
+    }
+
+    post(&format!("/jobs/{id}"), json!({ "act": "speed", "threads": 3 })).await;
+    steer(id, "resume").await;
+    job::wait_for(&mut conn, id, 60, "at work", |job| {
+        job.state == "running" && job.comments.contains("thread=3")
+    })
+    .await;
+    steer(id, "cancel").await;
+    job::wait_for(&mut conn, id, 60, "its end", job::Job::is_over).await;
+
+    run(&mut conn, "CREATE TABLE t (a INT)").await;
+    let mut change = json!({ "database": "test", "statement": "ALTER TABLE t ADD INDEX i (a)" });
+    assert_eq!(
+        post("/explain", change.clone()).await["rows"][0]["change"],
+        "add index"
+    );
+    change["postpone"] = true.into();
+    let id = post("/jobs", change).await["job_id"].as_i64().expect("a job");
+    job::wait_for(&mut conn, id, 60, "built", |job| {
+        job.comments.contains("COMPLETE")
+    })
+    .await;
+    for (act, indexes) in [("complete", 1), ("undo", 0)] {
+        steer(id, act).await;
+        assert_eq!(rows(&mut conn, "SHOW INDEX FROM t").await.len(), indexes, "{act}");
+    }
+    post("/kill", json!({ "act": "connection", "connection": conn.id() })).await;
+    assert!(
+        mysql_async::prelude::Queryable::query_drop(&mut conn, "DO SLEEP(5)")
+            .await
+            .is_err()
+    );
+}
+
+/// Status | account | request | header | body. `$DROP` is a request that would drop the table; ann may only read another one.
+const HOSTILE: &str = r#"
+401 |               | POST /jobs | | $DROP
+401 |               | POST /jobs | Cookie: $COOKIE | $DROP
+401 |               | POST /jobs | X-Forwarded-User: root | $DROP
+401 |               | POST /jobs | Authorization: Basic !!! | $DROP
+401 |               | POST /jobs | Authorization: Bearer cm9vdDo= | $DROP
+401 |               | GET /jobs?user=root&password= | |
+401 | root:wrong    | POST /jobs | | $DROP
+401 | root          | POST /jobs | | $DROP
+401 | :             | POST /jobs | | $DROP
+401 | root' --:     | POST /jobs | | $DROP
+401 | ann:          | GET /jobs | |
+401 | locked:       | GET /jobs | |
+401 | secure:       | GET /jobs | X-Forwarded-Proto: https |
+401 | remote:       | GET /jobs | X-Forwarded-For: 10.1.1.1 |
+422 | expired:      | GET /jobs | |
+421 | root:         | POST /jobs | Host: evil.example | $DROP
+421 | root:         | GET /jobs | Host: localhost.evil.example |
+403 | root:         | POST /jobs | Origin: http://evil.example | $DROP
+403 | root:         | POST /jobs | Origin: null | $DROP
+403 | root:         | GET /jobs | Sec-Fetch-Site: cross-site |
+405 |               | OPTIONS /jobs | Origin: http://evil.example |
+415 | root:         | POST /jobs | Content-Type: text/plain | $DROP
+415 | root:         | POST /jobs | Content-Type: application/x-www-form-urlencoded | statement=DROP+TABLE+test.hidden
+400 | root:         | GET /jobs/$JOB?act=undo | X-HTTP-Method-Override: POST |
+405 | root:         | DELETE /jobs/$JOB | |
+404 | root:         | GET /../../etc/passwd | |
+403 | ann:right     | POST /jobs | | $DROP
+403 | ann:right     | POST /explain | | {"statement": "ALTER TABLE test.hidden DROP INDEX i"}
+403 | ann:right     | POST /jobs | | {"statement": "ALTER USER root IDENTIFIED BY 'mine'"}
+403 | ann:right     | POST /jobs/$JOB | | {"act": "undo"}
+403 | ann:right     | POST /kill | | {"act": "connection", "connection": $CONNECTION}
+403 | ann:right     | GET /nodes | |
+403 | ann:right     | GET /jobs/$JOB/trace | |
+404 | ann:right     | GET /jobs/$JOB | |
+400 | root:         | GET /jobs/1%20OR%201 | |
+400 | root:         | GET /jobs/99999999999999999999 | |
+400 | root:         | GET /jobs?only=1%3D1 | |
+400 | root:         | GET /databases/%FF/tables | |
+400 | root:         | POST /jobs/1 | | {"act": "undo DDL JOBS $JOB -- "}
+400 | root:         | POST /jobs/1 | | {"act": "undo", "job": $JOB}
+422 | root:         | POST /jobs/$JOB | | {"act": "speed", "threads": "1', BATCH_SIZE = '32"}
+409 | root:         | POST /jobs/$JOB | | {"act": "cancel"}
+400 | root:         | POST /kill | | {"act": "connection", "connection": "0 + $CONNECTION"}
+400 | root:         | POST /explain | | {"statement": "ANALYZE DELETE FROM test.hidden"}
+400 | root:         | POST /jobs | | {"statement": "/* DROP */ DELETE FROM test.hidden"}
+422 | root:         | POST /explain | | {"statement": "DROP TABLE test.open; DELETE FROM test.hidden"}
+422 | root:         | POST /jobs | | {"statement": "DROP TABLE test.hidden", "window": "', @a = '"}
+422 | root:         | POST /jobs | | {"statement": "DROP TABLE hidden", "database": "test`; -- "}
+400 | root:         | POST /jobs | | {"statement": "DROP TABLE test.hidden", "postponed": true}
+400 | root:         | POST /jobs?postpone=true | | $DROP
+400 | root:         | POST /jobs | | {"statement": ["DROP TABLE test.hidden"]}
+400 | root:         | POST /jobs | | {"statement": $DEEP
+413 | root:         | POST /jobs | | {"statement": "DROP TABLE test.hidden $HUGE"}
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hostile_requests_are_refused_and_change_nothing() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE TABLE open (a INT)",
+        "CREATE TABLE hidden (a INT)",
+        "INSERT INTO hidden VALUES (1)",
+        "ALTER TABLE hidden ADD INDEX i (a)",
+        "CREATE USER ann IDENTIFIED BY 'right'",
+        "GRANT SELECT ON test.open TO ann",
+        "CREATE USER locked ACCOUNT LOCK",
+        "CREATE USER secure REQUIRE SSL",
+        "CREATE USER expired PASSWORD EXPIRE",
+        "CREATE USER remote@'10.1.1.1'",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let newest = job::newest(&mut conn).await.id;
+    let drop = r#"{"statement": "DROP TABLE test.hidden"}"#;
+    let list = HOSTILE
+        .trim()
+        .replace("$DROP", drop)
+        .replace("$JOB", &newest.to_string())
+        .replace("$CONNECTION", &conn.id().to_string())
+        .replace(
+            "$COOKIE",
+            &Visitor::login(server.status_address(), "root", "").await.cookie,
+        )
+        .replace("$DEEP", &"[".repeat(100_000))
+        .replace("$HUGE", &" ".repeat(1 << 20));
+    let mut wrong = Vec::new();
+    for case in list.lines() {
+        let cells: Vec<&str> = case.split('|').map(str::trim).collect();
+        let answer = send(&server, cells[1], cells[2], cells[3], cells[4]).await;
+        if answer.status.to_string() != cells[0] || answer.header("access-control-allow-origin").is_some() {
+            wrong.push(format!("{case:.150}: {} {}", answer.status, answer.body));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert_eq!(job::newest(&mut conn).await.id, newest);
+    assert_eq!(
+        value(&mut conn, "SELECT COUNT(*) FROM hidden FORCE INDEX (i)").await,
+        "1"
+    );
+    // It was refused for how it was sent.
+    call(&server, "POST /jobs", drop).await;
+    assert_eq!(rows(&mut conn, "SHOW TABLES").await, [["open"]]);
+}
