@@ -95,3 +95,14 @@ pub(crate) fn explain(fields: &Fields) -> Asked {
     question.statements[0].insert_str(0, "EXPLAIN FORMAT = JSON ");
     Ok(question)
 }
+
+/// Which indexes would help a query.
+pub(crate) fn recommend(fields: &Fields) -> Question {
+    Question {
+        database: fields.given("database").map(str::to_owned),
+        ..Question::of([format!(
+            "RECOMMEND INDEX RUN FOR {}",
+            quoted(fields.get("statement"))
+        )])
+    }
+}

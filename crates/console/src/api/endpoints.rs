@@ -151,6 +151,14 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     post("/explain", "What a schema change would do", orders::explain)
         .with(&[STATEMENT, DATABASE])
         .replies(Reply::Explained),
+    post("/recommend", "Indexes that would help a statement", |f| {
+        Ok(orders::recommend(f))
+    })
+    .with(&[
+        required("statement", "string", "A query or DML; it is not run"),
+        DATABASE,
+    ])
+    .replies(Reply::Rows),
     get("/databases", "Databases", |_| one(queries::DATABASES)),
     get("/databases/{database}/tables", "Tables, the largest first", |f| {
         one(queries::tables(f.get("database")))

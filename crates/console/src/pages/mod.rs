@@ -31,6 +31,7 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/statements/slow", get(statements::slow))
         .route("/statements/running", get(running::show))
         .route("/statements/{digest}", get(statements::plans))
+        .route("/recommend", post(statements::recommend))
         .route("/kill", post(running::kill))
         .route("/nodes", get(nodes::show))
         .route("/settings", get(settings::show))

@@ -1,19 +1,20 @@
-//! What statements have taken, on all nodes: by their digests, the plans of one, and the slow ones.
+//! What statements have taken, on all nodes: by their digests, the plans of one and indexes that would help it, and the slow ones.
 
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::change::address;
 use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
-use crate::visit::Visit;
+use crate::visit::{Order, Visit};
 use crate::visitors::Visitor;
-use crate::{parts, queries};
+use crate::{orders, parts, queries};
 
 const SHOWN: usize = 100;
 /// Each has its texts in full.
-const PLANS_SHOWN: usize = 15;
+const PLANS_SHOWN: usize = 10;
 
 const VIEWS: [(&str, &str); 3] = [
     ("/statements", "By total time"),
@@ -25,6 +26,7 @@ enum Statements {
     ByTime,
     Slow,
     PlansOf(String),
+    IndexesFor(Question),
 }
 
 pub(super) async fn by_time(visit: Visit) -> Response {
@@ -37,6 +39,12 @@ pub(super) async fn slow(visit: Visit) -> Response {
 
 pub(super) async fn plans(visit: Visit, Path(digest): Path<String>) -> Response {
     visit.show(Statements::PlansOf(digest)).await
+}
+
+pub(super) async fn recommend(Order { visit, fields }: Order) -> Response {
+    visit
+        .show(Statements::IndexesFor(orders::recommend(&fields)))
+        .await
 }
 
 pub(super) fn heading(current: &str) -> Markup {
@@ -60,6 +68,7 @@ impl Page for Statements {
             Statements::ByTime => queries::first(SHOWN, queries::DIGESTS),
             Statements::Slow => queries::first(SHOWN, queries::SLOW),
             Statements::PlansOf(digest) => queries::first(PLANS_SHOWN, &queries::plans(digest)),
+            Statements::IndexesFor(question) => return question.clone(),
         }])
     }
 
@@ -68,10 +77,11 @@ impl Page for Statements {
             Statements::ByTime => "Statements".into(),
             Statements::Slow => "Slow statements".into(),
             Statements::PlansOf(digest) => format!("Statement {digest}"),
+            Statements::IndexesFor(_) => "Suggested indexes".into(),
         }
     }
 
-    fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
+    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
         let answer = answers.answers.first();
         html! {
             @match self {
@@ -85,7 +95,11 @@ impl Page for Statements {
                 },
                 Statements::PlansOf(digest) => {
                     h1 { "Statement " span.dim { (digest) } }
-                    (parts::list(answer, "No node knows such a statement.", plan_table))
+                    (parts::list(answer, "No node knows such a statement.", |plans| plan_table(plans, visitor)))
+                },
+                Statements::IndexesFor(_) => {
+                    h1 { "Suggested indexes" }
+                    (parts::list(answer, "No index was found by which it would read far fewer rows.", index_list))
                 },
             }
             @if !answers.may_see { p.dim { "Without the privilege PROCESS you see only your own." } }
@@ -146,7 +160,7 @@ fn digest_table(digests: &Answer) -> Markup {
     }
 }
 
-fn plan_table(plans: &Answer) -> Markup {
+fn plan_table(plans: &Answer, visitor: &Visitor) -> Markup {
     html! {
         @if let Some(newest) = plans.first() { pre.statement tabindex="0" { (newest.text("DIGEST_TEXT")) } }
         (sums("Plan", plans, |row| html! {
@@ -154,7 +168,27 @@ fn plan_table(plans: &Answer) -> Markup {
             span.kind { (row.text("SCHEMA_NAME")) " " (row.text("PLAN_DIGEST")) }
             div.dim { (parts::maybe_time(row.get("FIRST_SEEN"))) " to " (parts::maybe_time(row.get("LAST_SEEN"))) }
             code { (row.text("QUERY_SAMPLE_TEXT")) }
+            @if row.get("PLAN_DIGEST").is_some() {
+                (parts::order(visitor, "/recommend", html! {
+                    input type="hidden" name="database" value=(row.text("SCHEMA_NAME"));
+                    button name="statement" value=(row.text("QUERY_SAMPLE_TEXT")) { "Look for an index" }
+                }))
+            }
         }))
+    }
+}
+
+fn index_list(indexes: &Answer) -> Markup {
+    html! {
+        @for index in indexes.rows() {
+            @let rows = |column| parts::count(index.number(column).unwrap_or(0.0));
+            @let statement = index.text("create_index_statement");
+            pre.statement { (statement) }
+            p {
+                "Planned as if it were there, the statement reads about " (rows("est_rows_after")) " rows instead of " (rows("est_rows_before")) ". "
+                a href=(address(index.text("database"), statement)) { "Add it…" }
+            }
+        }
     }
 }
 

@@ -176,3 +176,42 @@ async fn the_summary_is_bounded_and_loses_no_count() {
     assert_eq!(rows(&mut conn, sums).await, [["5", "43"]]);
     assert_eq!(rows(&mut conn, uses).await, [["unused", "0"], ["used", "2"]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_is_recommended_where_the_planner_would_gain_by_it() {
+    let (server, mut conn) = with_table().await;
+    let values: Vec<String> = (4..5000)
+        .map(|a| format!("({a}, {}, {})", a % 31, a % 23))
+        .collect();
+    run(&mut conn, &format!("INSERT INTO t VALUES {}", values.join(","))).await;
+    run(&mut conn, "ANALYZE TABLE t").await;
+    let recommend = |sql: &str| format!("RECOMMEND INDEX RUN FOR '{sql}'");
+    for (sql, expected) in [
+        ("SELECT * FROM t WHERE c = 4 AND b = 5", "b,c"),
+        ("SELECT * FROM t WHERE c = ?", "c"),
+        ("DELETE FROM t WHERE b = 1", "b"),
+        ("SELECT * FROM t x JOIN t y ON y.b = x.c WHERE x.a = 9", "b"),
+        ("SELECT * FROM t WHERE a = 4 AND b = 5", ""),
+        ("SELECT * FROM t WHERE b > 0", ""),
+        ("SELECT * FROM t WHERE b + c = 7", ""),
+    ] {
+        let found = rows(&mut conn, &recommend(sql)).await;
+        assert_eq!(
+            found.first().map_or("", |row| &row[2]),
+            expected,
+            "{sql}: {found:?}"
+        );
+    }
+    assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM t").await, "4999");
+    assert_eq!(rows(&mut conn, "SHOW INDEX FROM t").await.len(), 1);
+    let query = recommend("SELECT * FROM test.t WHERE b = 5");
+    let create = rows(&mut conn, &query).await.remove(0).remove(5);
+    run(&mut conn, &create).await;
+    assert!(rows(&mut conn, &query).await.is_empty());
+    assert_eq!(error(&mut conn, &recommend("DROP TABLE t")).await.code, 1210);
+    run(&mut conn, "CREATE USER ann").await;
+    let mut ann = server
+        .connect_with(server.opts().user(Some("ann")).db_name(None::<&str>))
+        .await;
+    assert_eq!(error(&mut ann, &query).await.code, 1142);
+}

@@ -45,6 +45,10 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         }
         "RECOVER" | "FLASHBACK" => recover(c),
         "BACKUP" | "RESTORE" => backup::backup(c),
+        "RECOMMEND" => {
+            c.expect_words(&["RECOMMEND", "INDEX", "RUN", "FOR"])?;
+            Ok(Statement::RecommendIndex(c.string()?))
+        }
         "RENAME" => rename(c),
         "SHOW" => show::show(c),
         "ADMIN" => admin::admin(c),

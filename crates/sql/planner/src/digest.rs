@@ -1,4 +1,4 @@
-//! The outline of a plan: its operators, tables and indexes, without values and estimates. Plans of one outline have one digest.
+//! The outline of a plan: its operators, tables and indexes, without values. Plans that agree in these have one digest.
 //!
 //! Not made of EXPLAIN's rows: those show values, evaluate them for it, and cost more than a short statement does.
 
@@ -13,6 +13,10 @@ pub struct PlanStep<'p> {
     pub operator: &'static str,
     pub table: Option<&'p TableInfo>,
     pub index: Option<&'p IndexInfo>,
+    /// Where it reads a table.
+    pub scan: Option<&'p TableScan>,
+    /// What it adds to the rows that the statement is expected to read.
+    pub rows_read: f64,
 }
 
 impl Planned {
@@ -26,6 +30,8 @@ impl Planned {
                 look(PlanStep {
                     operator: "Insert",
                     table: Some(&plan.table.info),
+                    rows_read: 0.0,
+                    scan: None,
                     index: None,
                 });
                 match &plan.source {
@@ -77,8 +83,20 @@ fn step(node: &Node) -> Option<PlanStep<'_>> {
     Some(PlanStep {
         operator,
         table: None,
+        rows_read: read_again(node),
+        scan: None,
         index: None,
     })
+}
+
+/// A join by index reads its right side once for each left row, and the scan there counts for one of them.
+fn read_again(node: &Node) -> f64 {
+    if let NodeKind::Join(join) = &node.kind
+        && let (JoinMethod::Index, NodeKind::Table(scan)) = (&join.method, &join.right.kind)
+    {
+        return (join.left.rows - 1.0).max(0.0) * scan.scan_rows;
+    }
+    0.0
 }
 
 fn read(scan: &TableScan) -> PlanStep<'_> {
@@ -98,6 +116,8 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
     PlanStep {
         operator,
         table: Some(&scan.table),
+        scan: Some(scan),
+        rows_read: scan.scan_rows,
         index,
     }
 }

@@ -298,6 +298,7 @@ impl Session {
             Statement::ImportInto(import) => Box::pin(import::import_into(ctx, import, sink)).await,
             Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
             Statement::Explain(explain) => Box::pin(statement::explain(ctx, explain, params, sink)).await,
+            Statement::RecommendIndex(text) => Box::pin(statement::recommend(ctx, text, sink)).await,
             Statement::Ddl(ddl) => {
                 // Temporary tables are no matter of the schema, and end no transaction.
                 if !ddl.is_temporary() {

@@ -52,6 +52,8 @@ pub enum Statement {
     /// CANCEL IMPORT JOB.
     CancelImport(i64),
     Explain(Explain),
+    /// RECOMMEND INDEX RUN FOR: the text of a statement.
+    RecommendIndex(String),
     Ddl(Box<Ddl>),
     Show(Box<Show>),
     Admin(Admin),

@@ -1,7 +1,7 @@
 //! Queries and DML: planned, run in the session's transaction, and what they leave behind taken over.
 //!
 //! `tables` finds and pins what a statement names, and waits for it (`lock_wait`); `eval_context` is what its expressions
-//! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain` and `evaluate` are
+//! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain`, `recommend` and `evaluate` are
 //! the statements around it; `import` makes rows for IMPORT INTO. `views` is what views are made of, `definitions` what
 //! columns a table made of a query has.
 
@@ -15,6 +15,7 @@ mod load;
 mod lock_wait;
 mod plan;
 mod prepared;
+mod recommend;
 mod run;
 mod tables;
 mod views;
@@ -40,6 +41,7 @@ pub(crate) use explain::{Discard, explain};
 pub(crate) use import::{Reading, check_import, make_rows, reading};
 pub(crate) use load::load_data;
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
+pub(crate) use recommend::recommend;
 pub(crate) use views::{TEXT_MODES, ViewSource, view_columns};
 
 /// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE. Rows go to `sink`; the final OK is the caller's.

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ilmenite_catalog::{Pinned, Referral};
+use ilmenite_catalog::{Pinned, Referral, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_planner::{
@@ -307,6 +307,17 @@ impl StatementTables {
             .find(|named| same_name(&named.database, database) && same_name(&named.name, table))
             .map(|named| &named.found)
             .ok_or_else(|| Error::no_such_table(database, table))
+    }
+
+    /// Has plans made as if the table of that id were like this. They must not be run.
+    pub(super) fn suppose(&mut self, table: &TableRef) {
+        for named in self
+            .tables
+            .iter_mut()
+            .filter(|named| named.found.info.id == table.id)
+        {
+            named.found.info = table.clone();
+        }
     }
 
     /// What a cached plan was made for.
