@@ -2,6 +2,8 @@
 
 #[path = "console/api.rs"]
 mod api;
+#[path = "console/browser.rs"]
+mod browser;
 #[path = "console/changes.rs"]
 mod changes;
 #[path = "console/statements.rs"]
@@ -13,8 +15,6 @@ mod webhooks;
 use std::net::SocketAddr;
 
 use mysql_async::Conn;
-use serde_json::json;
-use support::browser::Browser;
 use support::http::{Answer, Visitor, form, request, request_from};
 use support::load::create;
 use support::{Server, job, rows, run, value, within};
@@ -52,72 +52,6 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     id
-}
-
-/// By keyboard, mouse and script, as people have it.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_browser_follows_a_build_and_asks_nobody_else() {
-    let Some(mut browser) = Browser::start().await else {
-        println!("skipped: chromium is not installed");
-        return;
-    };
-    within(170, "the test", async {
-        let server = Server::with_small_slots().await;
-        let mut conn = server.connect().await;
-        let id = slow_build(&server, &mut conn).await;
-        let base = format!("http://{}", server.status_address());
-        browser.open(&format!("{base}/jobs/{id}")).await;
-        browser.until("!!document.getElementById('password')").await;
-        browser
-            .evaluate("document.getElementById('user').value = 'root'")
-            .await;
-        browser.press("Log in").await;
-
-        // It follows, as the same page, and tells times in the reader's zone.
-        browser
-            .until(&format!(
-                "location.pathname == '/jobs/{id}' && !!document.querySelector('progress')"
-            ))
-            .await;
-        browser
-            .evaluate("window.first = document.querySelector('.facts').textContent")
-            .await;
-        browser
-            .until("document.querySelector('.facts').textContent != (window.first ?? document.querySelector('.facts').textContent)")
-            .await;
-        browser
-            .until("!document.querySelector('time').textContent.includes('UTC')")
-            .await;
-        browser.press("Pause").await;
-        browser
-            .until("document.querySelector('.state').textContent == 'paused'")
-            .await;
-        assert_eq!(job::by_id(&mut conn, id).await.state, "paused");
-        browser.press("Resume").await;
-        browser
-            .until("document.querySelector('.state').textContent == 'running'")
-            .await;
-        browser.press("Cancel…").await;
-        browser.press(&format!("Cancel job {id}")).await;
-        job::wait_for(&mut conn, id, 20, "its end", job::Job::is_over).await;
-        browser.until("!document.querySelector('.controls')").await;
-
-        let telephone = json!({ "width": 360, "height": 800, "deviceScaleFactor": 1, "mobile": true });
-        browser
-            .call("Emulation.setDeviceMetricsOverride", telephone)
-            .await;
-        for page in PAGES {
-            browser.open(&format!("{base}{page}")).await;
-            browser.until("document.documentElement.scrollWidth <= 360").await;
-        }
-        browser.press("Log out").await;
-        browser.until("location.pathname == '/login'").await;
-        let elsewhere = |url: &&String| !url.starts_with(&base);
-        assert_eq!(browser.asked.iter().find(elsewhere), None);
-        assert!(browser.asked.len() > PAGES.len());
-        assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
-    })
-    .await;
 }
 
 fn leads_to_login(answer: &Answer) -> bool {

@@ -154,19 +154,15 @@ fn plan_table(plan: &Answer) -> Markup {
             table {
                 thead { tr {
                     th scope="col" { "Change" }
-                    th scope="col" { "How" }
                     th.number scope="col" { "Rows" }
                     th.number scope="col" { "Size" }
-                    th scope="col" { span.sr { "Meaning" } }
                 } }
                 tbody {
                     @for step in work {
                         tr {
-                            td { strong { (step.change) } }
-                            td { (step.how) }
+                            td { strong { (step.change) } " " (step.how) div.dim { (step.info) } }
                             td.number { @if let Some(rows) = step.rows { (parts::count(rows)) } }
                             td.number { @if let Some(bytes) = step.bytes { (parts::size(bytes)) } }
-                            td { (step.info) }
                         }
                     }
                 }

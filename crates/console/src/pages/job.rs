@@ -147,7 +147,7 @@ fn facts(job: Row<'_>) -> Markup {
     let facts = [
         ("Rows", number("ROW_COUNT", parts::count)),
         ("Rows a second", number("ROWS_PER_SECOND", parts::count)),
-        ("Written", number("BYTES", parts::size)),
+        ("Read and written", number("BYTES", parts::size)),
         ("Took", number("ELAPSED_SECONDS", parts::span)),
         ("Schema state", Some(html! { (job.text("SCHEMA_STATE")) })),
         ("Asked for", waited.then(|| parts::time(asked))),
@@ -297,7 +297,7 @@ fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
                         input id="threads" name="threads" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
                         label for="write-speed" { "Bytes written a second on each node, such as 20MiB; 0: as many as there can be" }
                         input id="write-speed" name="write_speed" autocomplete="off";
-                        button name="act" value="speed" { "Set" }
+                        button name="act" value="speed" { "Set speed" }
                     }))
                 }))
             }

@@ -11,6 +11,8 @@ use tokio::sync::mpsc;
 
 use super::{installed, within};
 
+const ARRIVED: &str = "!window.isLeft && document.readyState == 'complete'";
+
 pub(crate) struct Browser {
     child: Child,
     to: File,
@@ -81,6 +83,11 @@ impl Browser {
     }
 
     pub(crate) async fn call(&mut self, method: &str, params: Value) -> Value {
+        let answer = self.try_call(method, params).await;
+        answer.unwrap_or_else(|error| panic!("{method}: {error}"))
+    }
+
+    async fn try_call(&mut self, method: &str, params: Value) -> Result<Value, Value> {
         self.calls += 1;
         let id = self.calls;
         let mut call = json!({ "id": id, "method": method, "params": params });
@@ -91,11 +98,13 @@ impl Browser {
             .write_all(format!("{call}\0").as_bytes())
             .expect("the browser listens");
         loop {
-            let message = within(60, method, self.from.recv()).await;
+            let message = within(120, method, self.from.recv()).await;
             let mut message = message.expect("the browser runs");
             if message["id"] == id {
-                assert!(message["error"].is_null(), "{method}: {message}");
-                return message["result"].take();
+                return match message["error"].take() {
+                    Value::Null => Ok(message["result"].take()),
+                    error => Err(error),
+                };
             }
             self.note(&message["method"], &message["params"]);
         }
@@ -115,14 +124,18 @@ impl Browser {
         }
     }
 
+    /// Null where it throws, or its page goes away meanwhile.
     pub(crate) async fn evaluate(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
-        self.call("Runtime.evaluate", params).await["result"]["value"].take()
+        self.try_call("Runtime.evaluate", params)
+            .await
+            .unwrap_or_default()["result"]["value"]
+            .take()
     }
 
     /// Waits until a condition of the page holds.
     pub(crate) async fn until(&mut self, condition: &str) {
-        let deadline = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + Duration::from_secs(90);
         while self.evaluate(condition).await != true {
             if Instant::now() > deadline {
                 let text = self
@@ -135,18 +148,40 @@ impl Browser {
     }
 
     pub(crate) async fn open(&mut self, url: &str) {
+        self.evaluate("window.isLeft = true").await;
         self.call("Page.navigate", json!({ "url": url })).await;
-        self.until("document.readyState == 'complete'").await;
+        self.until(ARRIVED).await;
     }
 
-    /// Presses the button, or what else is there for it, whose text begins like that.
+    /// Presses the button, link or summary that is to be seen and whose text begins like that, and waits for the page it leads to.
     pub(crate) async fn press(&mut self, text: &str) {
         let text = json!(text);
-        let press = format!(
-            "(() => {{ const all = [...document.querySelectorAll('button, a, summary')]; \
-             const found = all.find((one) => one.textContent.trim().startsWith({text})); found?.click(); return !!found; }})()"
+        // Clicked once this has answered: otherwise the answer could go away with the page.
+        let find = format!(
+            "(window.target = () => [...document.querySelectorAll('button, a, summary')].find((one) => \
+             one.checkVisibility() && one.textContent.trim().startsWith({text})))() != null"
         );
-        self.until(&press).await;
+        self.until(&find).await;
+        self.evaluate("window.isLeft = target().tagName != 'SUMMARY'; target().click()")
+            .await;
+        self.until(ARRIVED).await;
+    }
+
+    /// Types over what the field of that id has.
+    pub(crate) async fn fill(&mut self, id: &str, text: &str) {
+        let focus = format!(
+            "{{ const f = document.getElementById('{id}'); f.focus(); f.select(); f == document.activeElement }}"
+        );
+        self.until(&focus).await;
+        self.call("Input.insertText", json!({ "text": text })).await;
+    }
+
+    pub(crate) async fn sees(&mut self, text: &str) {
+        self.until(&format!(
+            "!!document.querySelector('main')?.innerText.includes({})",
+            json!(text)
+        ))
+        .await;
     }
 }
 

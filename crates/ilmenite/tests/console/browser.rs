@@ -1,0 +1,279 @@
+//! Chromium goes through every page and presses every button, while three nodes build an index.
+//!
+//! Each page is looked at in three widths, light and dark: by axe-core where `ILMENITE_AXE` names its script, and for pictures where
+//! `ILMENITE_SCREENSHOTS` names a directory. `scripts/screenshots` sets both.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
+use serde_json::json;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::support::browser::Browser;
+use crate::support::cluster::Cluster;
+use crate::support::{admin_check, rows, run, within};
+
+const AXE: &str = "axe.run({ preload: false, rules: { 'target-size': { enabled: true } } })\
+    .then((found) => found.violations.map((rule) => rule.id + ': ' + rule.nodes[0].html + rule.nodes[0].failureSummary))";
+
+/// The page as it is now: it is small, fits each screen, and has nothing that keeps anybody from using it.
+async fn inspect(browser: &mut Browser, name: &str) {
+    // While something is selected a page does not follow, and so holds still.
+    let hold = "window.held = document.querySelector('#live')?.appendChild(document.createTextNode(' ')); \
+                held && getSelection().setBaseAndExtent(held, 0, held, 1)";
+    browser.evaluate(hold).await;
+    browser.until("performance.getEntries().reduce((sum, one) => sum + (one.initiatorType != 'other' && one.decodedBodySize || 0), 0) <= 100000").await;
+    let axe = std::env::var("ILMENITE_AXE").ok();
+    if let Some(path) = &axe {
+        browser
+            .evaluate(&std::fs::read_to_string(path).expect("axe-core's script"))
+            .await;
+    }
+    for width in [360, 1920, 1280] {
+        let screen = json!({ "width": width, "height": 1100, "deviceScaleFactor": 1, "mobile": false });
+        browser.call("Emulation.setDeviceMetricsOverride", screen).await;
+        browser
+            .until(&format!(
+                "innerWidth == {width} && document.documentElement.scrollWidth <= {width}"
+            ))
+            .await;
+        for scheme in ["dark", "light"] {
+            let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
+            browser.call("Emulation.setEmulatedMedia", media).await;
+            if axe.is_some() && matches!((width, scheme), (360, "dark") | (1280, "light")) {
+                assert_eq!(
+                    browser.evaluate(AXE).await,
+                    json!([]),
+                    "{name}, {width} px, {scheme}"
+                );
+            }
+            if let Ok(directory) = std::env::var("ILMENITE_SCREENSHOTS") {
+                let height = browser
+                    .evaluate(
+                        "Math.min(innerHeight, Math.ceil(document.body.getBoundingClientRect().bottom))",
+                    )
+                    .await;
+                let clip = json!({ "x": 0, "y": 0, "width": width, "height": height, "scale": 1 });
+                let shot = browser
+                    .call(
+                        "Page.captureScreenshot",
+                        json!({ "format": "webp", "quality": 40, "clip": clip }),
+                    )
+                    .await;
+                let picture = STANDARD
+                    .decode(shot["data"].as_str().expect("a picture"))
+                    .expect("base64");
+                std::fs::write(format!("{directory}/{name}-{width}-{scheme}.webp"), picture)
+                    .expect("room for it");
+            }
+        }
+    }
+    let paint = browser
+        .evaluate("Math.round(performance.getEntriesByName('first-contentful-paint')[0]?.startTime)")
+        .await;
+    println!("{name}: first paint after {paint} ms");
+    browser.evaluate("getSelection().removeAllRanges()").await;
+}
+
+async fn state_is(browser: &mut Browser, state: &str) {
+    browser
+        .until(&format!(
+            "document.querySelector('.state')?.textContent == '{state}'"
+        ))
+        .await;
+}
+
+/// In partitions, so that there is work for all nodes; and built so slowly that it does not end by itself.
+async fn create_orders(conn: &mut Conn) {
+    for sql in [
+        "CREATE TABLE orders (id INT PRIMARY KEY, customer INT, status INT, reference CHAR(64), KEY by_status (status)) \
+         PARTITION BY HASH (id) PARTITIONS 6",
+        "INSERT INTO orders WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 199) \
+         SELECT a.i * 200 + b.i, a.i, b.i % 5, SHA2(a.i * 200 + b.i, 256) FROM n a, n b",
+        "ANALYZE TABLE orders",
+        "SELECT * FROM orders WHERE customer = 7",
+        "SET GLOBAL tidb_ddl_reorg_max_write_speed = 2000",
+    ] {
+        run(conn, sql).await;
+    }
+}
+
+/// From a statement to a build that three nodes work on, past a transaction in its way.
+async fn begin_build(browser: &mut Browser, cluster: &Cluster) {
+    let mut blocker = cluster.nodes[2].connect().await;
+    run(&mut blocker, "BEGIN").await;
+    run(&mut blocker, "UPDATE orders SET status = 2 WHERE id = 1").await;
+    browser.press("New change").await;
+    browser
+        .fill(
+            "statement",
+            "ALTER TABLE test.orders ADD INDEX by_reference (reference)",
+        )
+        .await;
+    browser.press("See what it would do").await;
+    browser.sees("index by_reference").await;
+    browser
+        .evaluate("document.getElementById('postpone').click()")
+        .await;
+    inspect(browser, "change").await;
+    browser.press("Run it").await;
+    browser.sees("In its way").await;
+    inspect(browser, "job-blocked").await;
+    browser.press("Kill").await;
+    // The page follows by itself, and tells times in the reader's zone.
+    browser
+        .until("document.querySelectorAll('.node svg').length == 3")
+        .await;
+    assert!(blocker.query_drop("COMMIT").await.is_err());
+    browser
+        .until("!!document.querySelector('svg[aria-label^=p99] path')")
+        .await;
+    browser
+        .until("!document.querySelector('time').textContent.includes('UTC')")
+        .await;
+}
+
+async fn look_around(browser: &mut Browser, cluster: &Cluster) {
+    browser.press("Jobs").await;
+    inspect(browser, "jobs").await;
+    browser.fill("search", "nothing like it").await;
+    browser.press("Search").await;
+    browser.sees("No job is like that").await;
+    browser.press("Nodes").await;
+    browser
+        .until("document.querySelectorAll('tbody tr').length == 3")
+        .await;
+    inspect(browser, "nodes").await;
+    browser.press("Settings").await;
+    browser.fill("search", "_ddl_").await;
+    browser.press("Search").await;
+    inspect(browser, "settings").await;
+    browser.press("Tables").await;
+    browser.press("test").await;
+    browser.sees("In no plan since").await;
+    inspect(browser, "tables").await;
+    browser.press("Drop by_status").await;
+    browser
+        .until("document.querySelector('textarea').value.includes('DROP INDEX `by_status`')")
+        .await;
+
+    // All of these run on other nodes than the one that shows them.
+    browser.press("Statements").await;
+    browser.sees("select status from orders where id = ?").await;
+    inspect(browser, "statements").await;
+    let mut sleeper = cluster.nodes[2].connect().await;
+    run(&mut sleeper, "DO SLEEP(0.4)").await;
+    browser.press("Slow").await;
+    browser.sees("DO SLEEP(0.4)").await;
+    inspect(browser, "slow").await;
+    let sleep = tokio::spawn(async move { sleeper.query_drop("DO SLEEP(900)").await });
+    browser.press("Running now").await;
+    browser
+        .until("/^[1-9].*SLEEP/s.test(document.querySelector('tbody tr')?.innerText)")
+        .await;
+    inspect(browser, "running").await;
+    browser.press("Stop").await;
+    drop(within(90, "the end of the statement", sleep).await);
+}
+
+async fn set_speed(browser: &mut Browser, bytes: &str) {
+    browser.press("Speed…").await;
+    browser.fill("threads", "2").await;
+    browser.fill("write-speed", bytes).await;
+    browser.press("Set speed").await;
+}
+
+/// From a statement to the index that it lacks, which is to wait for a window, and is cancelled.
+async fn follow_advice(browser: &mut Browser) {
+    browser.press("Statements").await;
+    browser.press("select * from orders where customer = ?").await;
+    browser.sees("TableFullScan orders").await;
+    inspect(browser, "statement").await;
+    browser.press("Look for an index").await;
+    browser.sees("ADD INDEX (`customer`)").await;
+    inspect(browser, "suggested").await;
+    browser.press("Add it").await;
+    browser.press("See what it would do").await;
+    let hour = (ilmenite_base::clock::wall_ms() / 3_600_000 + 12) % 24;
+    browser
+        .fill("window", &format!("{hour:02}:00-{hour:02}:30"))
+        .await;
+    browser.press("Run it").await;
+    state_is(browser, "paused").await;
+    browser.sees("outside of its window").await;
+    browser.press("Cancel…").await;
+    browser.press("Cancel job").await;
+    browser.sees("Ended").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_browser_uses_every_page_and_asks_nobody_else() {
+    let Some(mut browser) = Browser::start().await else {
+        println!("skipped: chromium is not installed");
+        return;
+    };
+    if std::env::var("ILMENITE_AXE").is_err() {
+        println!("without axe-core: ILMENITE_AXE is not set");
+    }
+    let browser = &mut browser;
+    let mut cluster = Cluster::start(3, &[], &["--slots", "1"]).await;
+    let mut conn = cluster.nodes[0].connect().await;
+    create_orders(&mut conn).await;
+    let mut application = cluster.nodes[1].connect().await;
+    let application = AbortOnDropHandle::new(tokio::spawn(async move {
+        for id in 0..u32::MAX {
+            run(
+                &mut application,
+                &format!("SELECT status FROM orders WHERE id = {id}"),
+            )
+            .await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }));
+
+    let base = format!("http://{}", cluster.nodes[0].status_address());
+    browser.open(&base).await;
+    browser.fill("user", "root").await;
+    inspect(browser, "login").await;
+    browser.press("Log in").await;
+    begin_build(browser, &cluster).await;
+    let job = browser.evaluate("location.href").await;
+    look_around(browser, &cluster).await;
+
+    browser.open(job.as_str().expect("an address")).await;
+    browser.press("Pause").await;
+    state_is(browser, "paused").await;
+    browser.press("Resume").await;
+    state_is(browser, "running").await;
+    set_speed(browser, "100KiB").await;
+    browser
+        .until("document.querySelectorAll('.node rect').length >= 6")
+        .await;
+    inspect(browser, "job").await;
+    drop(application);
+    browser.sees("thread=2").await;
+    browser.press("Make it visible").await;
+    state_is(browser, "synced").await;
+    browser
+        .until("document.querySelectorAll('.chart svg').length == 3")
+        .await;
+    admin_check(&mut conn, "orders").await;
+    assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 3);
+    browser.press("Undo").await;
+    follow_advice(browser).await;
+    assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
+    browser.press("Log out").await;
+    browser.until("location.pathname == '/login'").await;
+    assert_eq!(browser.asked.iter().find(|url| !url.starts_with(&base)), None);
+    assert!(browser.asked.len() > 30);
+    assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
+
+    // A page whose node dies says so.
+    browser.fill("user", "root").await;
+    browser.press("Log in").await;
+    cluster.nodes[0].kill();
+    browser.sees("The server does not answer").await;
+}
