@@ -413,7 +413,9 @@ impl Entries {
 
     /// Sorted without so much of each key.
     fn stored_share(&mut self, prefix: usize) -> Result<f64> {
-        self.keys.sort_unstable();
+        // Without what they begin with, which differs between partitions.
+        self.keys
+            .sort_unstable_by(|(a, _), (b, _)| a[prefix..].cmp(&b[prefix..]));
         let sorted = self.keys.iter().map(|(key, value)| (&key[prefix..], &value[..]));
         Ok(ilmenite_sort::stored_share(sorted)?)
     }

@@ -113,3 +113,24 @@ async fn who_waits_for_a_build_is_told_how_far_it_is() {
     }
     assert_eq!(packet[0], 0, "done");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_build_over_partitions_through_object_storage_is_estimated() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(
+        &mut conn,
+        &format!("SET GLOBAL tidb_cloud_storage_uri = '{}'", server.objects_uri()),
+    )
+    .await;
+    run(
+        &mut conn,
+        "CREATE TABLE t (a INT, b INT) PARTITION BY HASH (a) PARTITIONS 2",
+    )
+    .await;
+    run(&mut conn, "INSERT INTO t VALUES (0, 9), (1, 1)").await;
+    assert_eq!(
+        rows(&mut conn, "EXPLAIN ALTER TABLE t ADD INDEX i (b)").await[1][..3],
+        ["index i", "built", "2"]
+    );
+}
