@@ -102,6 +102,7 @@ impl RestoreKind {
                 rows_expected: run.entries(),
                 object_requests: stats.requests(),
                 object_bytes: stats.bytes_in,
+                ..Progress::default()
             });
         }
         if merge.emitted() != run.digest {

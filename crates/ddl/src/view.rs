@@ -432,8 +432,8 @@ impl Ddl {
             } else {
                 0.0
             },
-            rows_handled: sum.rows,
-            bytes: sum.bytes,
+            rows_handled: sum.rows + sum.rows_written,
+            bytes: sum.bytes + sum.bytes_written,
             object_requests: sum.object_requests,
             eta_seconds: (1.0..100.0)
                 .contains(&shown)

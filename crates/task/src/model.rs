@@ -149,6 +149,11 @@ pub struct Progress {
     pub rows_expected: u64,
     pub object_requests: u64,
     pub object_bytes: u64,
+    /// Of a subtask that reads, and then does the work of later steps itself: what it has written. Not part of `rows` and `bytes`.
+    #[serde(default)]
+    pub rows_written: u64,
+    #[serde(default)]
+    pub bytes_written: u64,
 }
 
 impl Progress {
@@ -160,6 +165,8 @@ impl Progress {
             rows_expected: self.rows_expected.max(other.rows_expected),
             object_requests: self.object_requests.max(other.object_requests),
             object_bytes: self.object_bytes.max(other.object_bytes),
+            rows_written: self.rows_written.max(other.rows_written),
+            bytes_written: self.bytes_written.max(other.bytes_written),
         }
     }
 }
@@ -171,6 +178,8 @@ impl std::ops::AddAssign for Progress {
         self.rows_expected += other.rows_expected;
         self.object_requests += other.object_requests;
         self.object_bytes += other.object_bytes;
+        self.rows_written += other.rows_written;
+        self.bytes_written += other.bytes_written;
     }
 }
 

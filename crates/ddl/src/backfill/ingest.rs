@@ -156,6 +156,7 @@ fn report(context: &SubtaskContext, storage: &ObjectStorage, so_far: EntryDigest
         rows_expected: expected,
         object_requests: stats.requests(),
         object_bytes: stats.bytes_in + stats.bytes_out,
+        ..Progress::default()
     });
 }
 

@@ -285,7 +285,7 @@ impl<'a> ReadPass<'a> {
             };
             match sorted.run {
                 SortedRun::InMemory(entries) => {
-                    (index.ingested, index.distinct) = self.ingest(index_id, entries).await?;
+                    (index.ingested, index.distinct) = self.ingest(index_id, entries, progress).await?;
                 }
                 SortedRun::Stored(runs) => index.runs = runs,
             }
@@ -303,6 +303,7 @@ impl<'a> ReadPass<'a> {
         &self,
         index_id: i64,
         entries: SortedEntries,
+        progress: &mut Progress,
     ) -> Result<(EntryDigest, Distinct), TaskError> {
         if entries.is_empty() {
             return Ok(Default::default());
@@ -319,6 +320,9 @@ impl<'a> ReadPass<'a> {
         let mut batch = KvBatch::new();
         while entries.next_batch(&mut batch, BATCH_BYTES) {
             ingesting.write(&batch).await?;
+            progress.rows_written += batch.len() as u64;
+            progress.bytes_written += batch.bytes() as u64;
+            self.report(*progress);
         }
         let distinct = ingesting.finish().await?;
         Ok((entries.digest(), distinct))

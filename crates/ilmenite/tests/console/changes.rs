@@ -134,3 +134,15 @@ async fn a_build_over_partitions_through_object_storage_is_estimated() {
         ["index i", "built", "2"]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_build_that_fits_in_memory_has_a_speed_while_it_writes() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    create(&mut conn, 15_000).await;
+    run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 150000").await;
+    run(&mut conn, "ALTER TABLE w ADD INDEX i (c, s)").await;
+    let speeds = "SELECT BYTES_PER_SECOND FROM information_schema.ddl_samples WHERE PHASE = 'read-index' AND ROWS_PER_SECOND > 0";
+    let speeds = rows(&mut conn, speeds).await;
+    assert!(speeds.len() >= 3, "{speeds:?}");
+}
