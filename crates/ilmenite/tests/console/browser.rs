@@ -115,6 +115,7 @@ async fn begin_build(browser: &mut Browser, cluster: &Cluster) {
         .await;
     browser.press("See what it would do").await;
     browser.sees("index by_reference").await;
+    browser.sees(&format!("connection {}", blocker.id())).await;
     browser
         .evaluate("document.getElementById('postpone').click()")
         .await;

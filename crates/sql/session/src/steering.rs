@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::{Arc, Weak};
 
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::NodeInfo;
+use ilmenite_catalog::{NodeInfo, TableId};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StopReason;
 use ilmenite_planner::Privilege;
@@ -29,6 +29,8 @@ pub(crate) enum Question {
     Statements(Option<String>),
     SlowStatements(Option<String>),
     IndexUses,
+    /// The open transactions that have used a table.
+    UsersOf(TableId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,6 +46,14 @@ enum Killed {
     Done,
     Unknown,
     Denied,
+}
+
+/// An open transaction that has used a table.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TableUser {
+    pub connection_id: u64,
+    pub user: String,
+    pub seconds: u64,
 }
 
 impl Engine {
@@ -67,8 +77,21 @@ impl Engine {
                 serde_json::to_string(&self.summary.slow_statements(user.as_deref()))
             }
             Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
+            Question::UsersOf(table) => serde_json::to_string(&self.users_of(table)),
         }
         .ok()
+    }
+
+    pub(crate) fn users_of(&self, table: TableId) -> Vec<TableUser> {
+        let open = self.catalog.open_transactions().into_iter();
+        let users = open.filter(|open| open.tables.iter().any(|used| used.table.id == table));
+        users
+            .map(|open| TableUser {
+                connection_id: open.connection_id,
+                user: open.user.to_string(),
+                seconds: open.age.as_secs(),
+            })
+            .collect()
     }
 
     fn kill(&self, kill: &Kill) -> Killed {

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::run::{check_rights, job_settings, translated};
 use crate::context::SessionContext;
+use crate::steering::Question;
 
 /// One thing that would happen, that it would take, or that it would wait for.
 #[derive(Serialize, Default)]
@@ -163,7 +164,7 @@ fn span(seconds: f64) -> String {
     }
 }
 
-/// Jobs of the same table that come first, and transactions that use it: each step waits until they are over.
+/// Jobs of the same table that come first, and transactions that use it on any node: each step waits until they are over.
 async fn in_the_way(ctx: &SessionContext, table: i64) -> Result<Vec<PreviewRow>> {
     let waits = |change, info| PreviewRow {
         change,
@@ -182,17 +183,26 @@ async fn in_the_way(ctx: &SessionContext, table: i64) -> Result<Vec<PreviewRow>>
         })
         .collect();
     let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
-    let open = ctx.engine.catalog.open_transactions().into_iter();
+    let mut open = Vec::new();
+    for (node, users) in ctx
+        .ask_all(ctx.engine.users_of(table), Question::UsersOf(table))
+        .await?
+    {
+        match users {
+            Some(users) => open.extend(users),
+            None => rows.push(waits(format!("node {node}"), "it does not answer".into())),
+        }
+    }
     // This connection's own ends with the change.
-    let open = open.filter(|open| {
-        open.connection_id != ctx.connection_id && open.tables.iter().any(|used| used.table.id == table)
-    });
+    let open = open
+        .into_iter()
+        .filter(|open| open.connection_id != ctx.connection_id);
     rows.extend(open.map(|open| {
         let who = match sees_all || *open.user == *ctx.user {
             true => format!("connection {}", open.connection_id),
             false => "a connection of another user".into(),
         };
-        let seconds = open.age.as_secs();
+        let seconds = open.seconds;
         waits(
             who,
             format!("a transaction that has used the table for {seconds} s"),
