@@ -3,7 +3,7 @@
 use ilmenite_error::{Error, Result};
 use maud::{Markup, html};
 
-use crate::answer::{Answer, Row};
+use crate::answer::{Answer, Row, is_denied};
 use crate::visitors::Visitor;
 
 /// `1,234,567`
@@ -42,6 +42,21 @@ pub(crate) fn span(seconds: f64) -> String {
         3600..86_400 => format!("{} h {} min", whole / 3600, whole / 60 % 60),
         _ => format!("{} d {} h", whole / 86_400, whole / 3600 % 24),
     }
+}
+
+/// `340 µs`
+pub(crate) fn latency(seconds: f64) -> String {
+    match seconds {
+        ..0.001 => format!("{:.0} µs", seconds * 1e6),
+        ..1.0 => format!("{:.1} ms", seconds * 1e3),
+        _ => span(seconds),
+    }
+}
+
+/// The begin of a statement, for a list of them.
+pub(crate) fn excerpt(text: &str) -> Markup {
+    let begin = &text[..text.floor_char_boundary(240)];
+    html! { code { (begin) @if begin.len() < text.len() { " …" } } }
 }
 
 /// A DATETIME in UTC. The script tells it in the reader's zone.
@@ -97,10 +112,8 @@ pub(crate) fn list(
 
 /// Why something cannot be shown.
 pub(crate) fn trouble(error: &Error) -> Markup {
-    // Access denied, in MySQL's kinds.
-    let denied = matches!(error.code, 1044 | 1045 | 1142 | 1143 | 1227 | 1370);
     html! {
-        @if denied {
+        @if is_denied(error) {
             p.notice { "Your account may not see this. " span.dim { (error.message) } }
         } @else {
             p.notice.bad role="alert" { "Error " (error.code) ": " (error.message) }

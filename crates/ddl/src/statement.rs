@@ -263,6 +263,9 @@ pub struct IndexSpec {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct IndexPart {
     pub column: Name,
+    /// In what an undo builds anew: the column is found by it, whatever its name is by then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column_id: Option<ColumnId>,
     /// `col(n)`: characters, or bytes of a binary string.
     pub length: Option<u32>,
     /// Instead of a column: the job makes one for it, which nobody sees.
@@ -489,8 +492,12 @@ pub struct JobSettings {
     pub time_zone: String,
     /// `ilmenite_ddl_postpone_publish`: indexes are built, and become visible with `ADMIN COMPLETE DDL JOBS`.
     pub postpones: bool,
+    /// `ilmenite_ddl_webhook_url` is set: what becomes of the job is kept for it.
+    pub announces: bool,
     /// `ilmenite_ddl_window`: when it may build, see `Window`; empty: always.
     pub window: String,
+    /// `ilmenite_ddl_manual_recovery`: a build that cannot go on keeps its work and pauses.
+    pub manual_recovery: bool,
     /// `ilmenite_ddl_undo_hours`, in seconds: how long it can be undone, and dropped indexes are kept for that; 0: not at all.
     pub undo_seconds: u64,
 }
@@ -510,7 +517,9 @@ impl Default for JobSettings {
             foreign_key_checks: true,
             time_zone: "+00:00".into(),
             postpones: false,
+            announces: false,
             window: String::new(),
+            manual_recovery: false,
             undo_seconds: 0,
         }
     }

@@ -1,23 +1,35 @@
 //! The console's pages, by HTTP: what people see and do there, and whom it refuses.
 
+#[path = "console/api.rs"]
+mod api;
+#[path = "console/browser.rs"]
+mod browser;
+#[path = "console/changes.rs"]
+mod changes;
+#[path = "console/statements.rs"]
+mod statements;
 mod support;
+#[path = "console/webhooks.rs"]
+mod webhooks;
 
 use std::net::SocketAddr;
 
 use mysql_async::Conn;
-use serde_json::json;
-use support::browser::Browser;
 use support::http::{Answer, Visitor, form, request, request_from};
 use support::load::create;
 use support::{Server, job, rows, run, value, within};
+use tokio::io::AsyncReadExt;
 
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 11] = [
     "/",
     "/jobs/1",
     "/change",
     "/tables",
     "/tables?database=test",
     "/statements",
+    "/statements/slow",
+    "/statements/running",
+    "/statements/0",
     "/nodes",
     "/settings",
 ];
@@ -40,72 +52,6 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     id
-}
-
-/// By keyboard, mouse and script, as people have it.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_browser_follows_a_build_and_asks_nobody_else() {
-    let Some(mut browser) = Browser::start().await else {
-        println!("skipped: chromium is not installed");
-        return;
-    };
-    within(170, "the test", async {
-        let server = Server::with_small_slots().await;
-        let mut conn = server.connect().await;
-        let id = slow_build(&server, &mut conn).await;
-        let base = format!("http://{}", server.status_address());
-        browser.open(&format!("{base}/jobs/{id}")).await;
-        browser.until("!!document.getElementById('password')").await;
-        browser
-            .evaluate("document.getElementById('user').value = 'root'")
-            .await;
-        browser.press("Log in").await;
-
-        // It follows, as the same page, and tells times in the reader's zone.
-        browser
-            .until(&format!(
-                "location.pathname == '/jobs/{id}' && !!document.querySelector('progress')"
-            ))
-            .await;
-        browser
-            .evaluate("window.first = document.querySelector('.facts').textContent")
-            .await;
-        browser
-            .until("document.querySelector('.facts').textContent != (window.first ?? document.querySelector('.facts').textContent)")
-            .await;
-        browser
-            .until("!document.querySelector('time').textContent.includes('UTC')")
-            .await;
-        browser.press("Pause").await;
-        browser
-            .until("document.querySelector('.state').textContent == 'paused'")
-            .await;
-        assert_eq!(job::by_id(&mut conn, id).await.state, "paused");
-        browser.press("Resume").await;
-        browser
-            .until("document.querySelector('.state').textContent == 'running'")
-            .await;
-        browser.press("Cancel…").await;
-        browser.press(&format!("Cancel job {id}")).await;
-        job::wait_for(&mut conn, id, 20, "its end", job::Job::is_over).await;
-        browser.until("!document.querySelector('.controls')").await;
-
-        let telephone = json!({ "width": 360, "height": 800, "deviceScaleFactor": 1, "mobile": true });
-        browser
-            .call("Emulation.setDeviceMetricsOverride", telephone)
-            .await;
-        for page in PAGES {
-            browser.open(&format!("{base}{page}")).await;
-            browser.until("document.documentElement.scrollWidth <= 360").await;
-        }
-        browser.press("Log out").await;
-        browser.until("location.pathname == '/login'").await;
-        let elsewhere = |url: &&String| !url.starts_with(&base);
-        assert_eq!(browser.asked.iter().find(elsewhere), None);
-        assert!(browser.asked.len() > PAGES.len());
-        assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
-    })
-    .await;
 }
 
 fn leads_to_login(answer: &Answer) -> bool {
@@ -152,7 +98,7 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
         assert!(root.get(&path).await.body.contains("Resume"));
         assert_eq!(root.post(&path, &[("act", "resume")]).await.status, 303);
         job::wait_for(&mut conn, id, 10, "running", |job| job.state == "running").await;
-        let speed = [("act", "speed"), ("threads", "2"), ("write-speed", "40000")];
+        let speed = [("act", "speed"), ("threads", "2"), ("write_speed", "40000")];
         assert_eq!(root.post(&path, &speed).await.status, 303);
         let comments = job::by_id(&mut conn, id).await.comments;
         assert!(
@@ -174,7 +120,7 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
             .await;
         assert_eq!(plan.status, 200);
         assert!(
-            plan.body.contains("index i_new") && plan.body.contains("Run it now"),
+            plan.body.contains("index i_new") && plan.body.contains("Run it"),
             "{}",
             plan.body
         );
@@ -420,6 +366,8 @@ async fn what_a_database_says_is_text_and_no_more() {
             "/".to_owned(),
             format!("/jobs/{id}"),
             format!("/tables?{tables}"),
+            "/statements".into(),
+            "/statements/%3Cscript%3Ealert(1)".into(),
             "/?search=%22%3E%3Cscript%3Ealert(1)%3C%2Fscript%3E".into(),
             "/change?statement=%3C%2Ftextarea%3E%3Cscript%3Ealert(1)".into(),
         ] {
@@ -445,7 +393,7 @@ async fn what_a_database_says_is_text_and_no_more() {
         }
         let fields = [("act", "statement"), ("connection", "1; DROP TABLE t")];
         root.post("/kill", &fields).await;
-        let fields = [("act", "speed"), ("threads", "1, BATCH_SIZE = 32"), ("write-speed", "")];
+        let fields = [("act", "speed"), ("threads", "1, BATCH_SIZE = 32"), ("write_speed", "")];
         assert_eq!(root.post(&format!("/jobs/{id}"), &fields).await.status, 422);
         assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM t").await, "1");
     })
@@ -483,6 +431,14 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
             403
         );
 
+        let mut nameless = support::raw::Raw {
+            socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
+        };
+        nameless.send_bytes(b"GET /login HTTP/1.0\r\n\r\n").await;
+        let mut head = [0; 12];
+        nameless.socket.read_exact(&mut head).await.expect("an answer");
+        assert_eq!(&head, b"HTTP/1.0 421", "in clear, without a Host");
+
         let Some(curl) = support::installed("curl") else {
             println!("skipped the rest: curl is not installed");
             return;
@@ -514,4 +470,13 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
         );
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_shell_completes_flags() {
+    let mut bash = std::process::Command::new("bash");
+    let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(ilmenite jobs --wa); COMP_CWORD=2
+        _ilmenite ilmenite --wa jobs; echo "${COMPREPLY[@]}""#;
+    bash.args(["-c", script, env!("CARGO_BIN_EXE_ilmenite")]);
+    assert_eq!(support::output(bash, 60).await.1.trim(), "--watch");
 }

@@ -128,6 +128,9 @@ pub struct Task {
     /// Only the node of this `local_id` takes part: what the task works on is on its disk.
     #[serde(default)]
     pub only_at: Option<String>,
+    /// Where the world fails it for good, it keeps what it has done and pauses, instead of reverting.
+    #[serde(default)]
+    pub manual_recovery: bool,
     /// Why it reverts or is paused.
     pub error: Option<TaskError>,
     /// What planning is being retried for.
@@ -146,6 +149,11 @@ pub struct Progress {
     pub rows_expected: u64,
     pub object_requests: u64,
     pub object_bytes: u64,
+    /// Of a subtask that reads, and then does the work of later steps itself: what it has written. Not part of `rows` and `bytes`.
+    #[serde(default)]
+    pub rows_written: u64,
+    #[serde(default)]
+    pub bytes_written: u64,
 }
 
 impl Progress {
@@ -157,6 +165,8 @@ impl Progress {
             rows_expected: self.rows_expected.max(other.rows_expected),
             object_requests: self.object_requests.max(other.object_requests),
             object_bytes: self.object_bytes.max(other.object_bytes),
+            rows_written: self.rows_written.max(other.rows_written),
+            bytes_written: self.bytes_written.max(other.bytes_written),
         }
     }
 }
@@ -168,6 +178,8 @@ impl std::ops::AddAssign for Progress {
         self.rows_expected += other.rows_expected;
         self.object_requests += other.object_requests;
         self.object_bytes += other.object_bytes;
+        self.rows_written += other.rows_written;
+        self.bytes_written += other.bytes_written;
     }
 }
 
@@ -226,6 +238,15 @@ impl Subtask {
 }
 
 impl Task {
+    /// Does it wait for somebody's word after this error? What the data or the program is at fault for, nobody can mend meanwhile.
+    pub(crate) fn pauses_for(&self, error: &TaskError) -> bool {
+        match error.class {
+            ErrorClass::Resource => true,
+            ErrorClass::Transient | ErrorClass::Permanent => self.manual_recovery,
+            ErrorClass::User | ErrorClass::Cancelled | ErrorClass::Bug => false,
+        }
+    }
+
     /// May the node take part?
     pub fn takes(&self, service_scope: &str, local_id: &str) -> bool {
         (self.service_scope.is_empty() || self.service_scope == service_scope)

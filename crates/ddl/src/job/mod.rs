@@ -1,17 +1,20 @@
 //! DDL jobs: the durable row of one schema change, its words and its numbers (TiDB's), and where the rows stand.
 
 mod cost;
+mod event;
 mod kind;
 mod rows;
 mod turn;
 
 pub(crate) use cost::BUILD_STEPS;
 pub use cost::BuildCost;
+pub(crate) use event::EVENT_PREFIX;
+pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
-    DroppedTable, Rows, Sweep, delete_range_job, delete_range_key, dropped_key, history_key, job_key,
-    source_key, storage_key, sweep_key,
+    DroppedTable, Rows, SAMPLES_PREFIX, Sweep, delete_range_job, delete_range_key, dropped_key, history_key,
+    job_key, samples_key, source_key, storage_key, sweep_key,
 };
 
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
@@ -155,6 +158,8 @@ pub struct ReorgMeta {
     pub verify: crate::Verify,
     /// When it may be at work; empty: always. See `Window`.
     pub window: String,
+    /// `ilmenite_ddl_manual_recovery`
+    pub manual_recovery: bool,
     /// How often the build was started: a pause too long, or a lost snapshot, starts it anew.
     pub round: u32,
     /// Entries the build ingested, of all its indexes.
@@ -267,6 +272,9 @@ pub struct Job {
     /// `ilmenite_ddl_postpone_publish`: what it builds is to wait for its publish.
     #[serde(default)]
     pub postpones: bool,
+    /// A webhook is told what becomes of it.
+    #[serde(default)]
+    pub announces: bool,
     /// `ilmenite_ddl_undo_hours`, in seconds: how long what it did is to stay undoable.
     #[serde(default)]
     pub undo_seconds: u64,
@@ -345,6 +353,7 @@ impl Job {
         let involving = statement.involving();
         let (schema_name, table_name) = statement.subject();
         let postpones = settings.postpones && statement.adds_index();
+        let announces = settings.announces && !statement.is_about_locks();
         let undo_seconds = if statement.undoes() {
             0
         } else {
@@ -372,6 +381,7 @@ impl Job {
                 target_scope: settings.service_scope.clone(),
                 verify: settings.verify,
                 window: settings.window.clone(),
+                manual_recovery: settings.manual_recovery,
                 round: 0,
                 ingested: 0,
             },
@@ -405,6 +415,7 @@ impl Job {
             paused_ts: Timestamp::ZERO,
             goes_on_at_ms: 0,
             postpones,
+            announces,
             undo_seconds,
             undo: None,
             conflicts: Vec::new(),

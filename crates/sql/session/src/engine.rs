@@ -29,9 +29,11 @@ use crate::guesses::Guesses;
 use crate::known_tables::KnownTables;
 use crate::own_tables::{TablesInUse, remove_abandoned};
 use crate::registry::{Registry, SessionEntry};
+use crate::summary::Summary;
 use crate::table_locks::release_abandoned;
 use crate::user_locks::UserLockTable;
 use crate::variables::Globals;
+use crate::webhook_target::WebhookTarget;
 use crate::written_rows::WrittenRows;
 
 /// How often variables that another node may have set are looked at.
@@ -98,6 +100,7 @@ pub struct Engine {
     pub(crate) known_tables: KnownTables,
     pub(crate) written_rows: Arc<WrittenRows>,
     pub(crate) registry: Registry,
+    pub(crate) summary: Summary,
     /// Run since the start.
     pub(crate) statements: AtomicU64,
     /// By all connections, as long as they are kept.
@@ -165,6 +168,7 @@ impl Engine {
                 known_tables: KnownTables::default(),
                 written_rows: Arc::default(),
                 registry: Registry::default(),
+                summary: Summary::default(),
                 statements: AtomicU64::new(0),
                 prepared_statements: AtomicU64::new(0),
                 user_locks: Arc::default(),
@@ -197,6 +201,8 @@ impl Engine {
                 engine.catalog.answer_calls(answerer);
             }
             tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
+            let sampling = engine.ddl.clone().keep_samples();
+            tokio::spawn(engine.stop.clone().run_until_cancelled_owned(sampling));
             tokio::spawn(auto_analyze::run(Arc::downgrade(&engine), engine.stop.clone()));
             tokio::spawn(crate::memory::watch(Arc::downgrade(&engine), engine.stop.clone()));
             Ok(engine)
@@ -260,6 +266,11 @@ impl Engine {
         self.node.memory.set_limit(wanted.min(most));
         self.ddl
             .set_target_p99_ms(self.globals.number("ilmenite_ddl_target_p99_ms"));
+        self.summary.configure(
+            self.globals.flag("tidb_enable_stmt_summary"),
+            self.globals.number("tidb_stmt_summary_max_stmt_count") as usize,
+            &self.catalog.view(),
+        );
     }
 
     async fn keep_settings(this: std::sync::Weak<Self>, stop: CancellationToken) {
@@ -344,6 +355,12 @@ impl Engine {
     /// What the nodes of this cluster know, and nobody else.
     pub fn secret(&self) -> &str {
         &self.secret
+    }
+
+    /// Who is to be told of schema changes.
+    pub fn webhook(&self) -> Option<WebhookTarget> {
+        // What SET lets through is a target, or empty.
+        WebhookTarget::parse(&self.globals.get("ilmenite_ddl_webhook_url")).ok()
     }
 
     pub fn version(&self) -> &'static str {

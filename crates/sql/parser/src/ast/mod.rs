@@ -26,6 +26,7 @@ pub(crate) use {account::*, backup::*, ddl::*, load::*, name::*, sequence::*, se
 pub struct Parsed {
     /// As written, without the semicolon.
     pub text: Arc<str>,
+    pub digest: crate::digest::Digest,
     pub statement: Statement,
     /// How many `?` it has.
     pub params: usize,
@@ -53,6 +54,8 @@ pub enum Statement {
     /// CANCEL IMPORT JOB.
     CancelImport(i64),
     Explain(Explain),
+    /// RECOMMEND INDEX RUN FOR: the text of a statement.
+    RecommendIndex(String),
     Ddl(Box<Ddl>),
     Show(Box<Show>),
     Admin(Admin),
