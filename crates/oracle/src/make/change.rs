@@ -29,7 +29,7 @@ impl Maker {
     }
 
     /// As a query sees a table without an alias.
-    fn see(&mut self, table: &Table) {
+    pub(super) fn see(&mut self, table: &Table) {
         let seen = table.columns.iter().map(|column| Seen {
             tree: Tree::leaf(Tree::text(format!("{}.{}", table.name, column.name))),
             class: column.ty.class,

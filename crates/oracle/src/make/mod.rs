@@ -7,6 +7,7 @@ mod change;
 mod expression;
 mod from;
 mod functions;
+mod idioms;
 mod matrix;
 mod query;
 mod schema;
@@ -83,6 +84,12 @@ impl Maker {
         while classes.len() > types {
             classes.swap_remove(chance.below(classes.len()));
         }
+        // What most columns are.
+        classes.extend(
+            [Class::Text, Class::Int]
+                .into_iter()
+                .filter(|class| chance.percent(40) && is_on(class)),
+        );
         Maker {
             chance,
             dialect,

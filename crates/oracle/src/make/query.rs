@@ -36,6 +36,9 @@ impl Maker {
     /// A whole statement.
     pub(crate) fn statement(&mut self) -> Made {
         self.begin();
+        if self.may("idiom", 10) {
+            return self.idiom();
+        }
         let depth = *self.chance.pick(&[0, 1, 1, 2, 2, 3]);
         let mut names = Vec::new();
         // What has a name may be read several times.

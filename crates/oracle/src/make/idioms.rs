@@ -1,0 +1,52 @@
+//! Forms that applications write and random trees do not come upon, over random columns: names that mean two things, aggregates of
+//! outer rows, operators without parentheses, ids as strings.
+
+use super::types::Class;
+use super::{Made, Maker, Output};
+use crate::tree::{Kind, Tree};
+
+/// `$t` is a table, `$a` and `$b` are columns of it, `$v` is a value of `$a` as a string, `{}` a condition on its rows.
+const IDIOMS: &[&str] = &[
+    "SELECT $a FROM $t WHERE $a IN (SELECT $a FROM $t WHERE {} ORDER BY NULL)",
+    "SELECT (SELECT COUNT($t.$a)) FROM $t WHERE {}",
+    "SELECT COUNT(*) AS $a FROM $t WHERE {} GROUP BY $t.$a HAVING $a IS NULL",
+    "SELECT $b IS NULL AS $a FROM $t WHERE {} ORDER BY $a IS NULL, 1 LIMIT 3",
+    "SELECT /*+ SET_VAR(sql_select_limit = 1) */ 1 FROM $t WHERE {} LIMIT 3",
+    "SELECT HEX($a) LIKE BINARY '3%' OR {} FROM $t",
+    "SELECT $a FROM $t WHERE $a = $v OR {}",
+    "SELECT $a FROM $t WHERE $a IN (1, $v) OR {}",
+    "SELECT $a FROM $t WHERE {} UNION SELECT $a FROM $t",
+    "SELECT $a FROM $t WHERE $a = (SELECT MAX($a) FROM $t WHERE {})",
+];
+
+impl Maker {
+    pub(super) fn idiom(&mut self) -> Made {
+        let table = self.any_table();
+        let (a, b) = (self.chance.pick(&table.columns), self.chance.pick(&table.columns));
+        let value = a.ty.any_value(&mut self.chance);
+        let value = if value.ends_with('\'') {
+            value
+        } else {
+            format!("'{value}'")
+        };
+        let form = self
+            .chance
+            .pick(IDIOMS)
+            .replace("$t", &table.name)
+            .replace("$a", &a.name)
+            .replace("$b", &b.name)
+            .replace("$v", &value.replace("{}", "{ }"));
+        self.see(&table);
+        let condition = self.condition(0);
+        self.scopes.pop();
+        Made {
+            tree: Tree::form(Kind::Query, &form, vec![condition]),
+            outputs: vec![Output {
+                name: "x0".into(),
+                class: Class::Text,
+                is_loose: true,
+            }],
+            is_ordered: false,
+        }
+    }
+}
