@@ -147,6 +147,8 @@ fn subquery(number: usize, usage: SubqueryUse, args: &[Expr], f: &mut fmt::Forma
                 if negated { "not " } else { "" }
             )
         }
+        // As the bound of a range.
+        SubqueryUse::In { .. } if args.is_empty() => write!(f, "each of subquery#{number}"),
         SubqueryUse::In { negated } => {
             call("", args, f)?;
             write!(f, "{} in (subquery#{number})", not(negated))

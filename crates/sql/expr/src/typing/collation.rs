@@ -13,21 +13,23 @@ struct Derived {
     coercibility: Coercibility,
 }
 
+/// As error 1267 names it.
+fn describe(derived: Derived) -> String {
+    let strength = match derived.coercibility {
+        Coercibility::Explicit => "EXPLICIT",
+        Coercibility::None => "NONE",
+        Coercibility::Implicit => "IMPLICIT",
+        Coercibility::SystemConstant => "SYSCONST",
+        Coercibility::Coercible => "COERCIBLE",
+        Coercibility::Numeric => "NUMERIC",
+        Coercibility::Ignorable => "IGNORABLE",
+    };
+    format!("({},{strength})", derived.collation)
+}
+
 /// MySQL's rules: the stronger side wins; of equals, binary beats text, `_bin` beats the others, and else there is no telling.
 /// That is an error only where they are compared (`to_compare`).
 fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> {
-    let describe = |derived: Derived| {
-        let strength = match derived.coercibility {
-            Coercibility::Explicit => "EXPLICIT",
-            Coercibility::None => "NONE",
-            Coercibility::Implicit => "IMPLICIT",
-            Coercibility::SystemConstant => "SYSCONST",
-            Coercibility::Coercible => "COERCIBLE",
-            Coercibility::Numeric => "NUMERIC",
-            Coercibility::Ignorable => "IGNORABLE",
-        };
-        format!("({},{strength})", derived.collation)
-    };
     let mut best: Option<Derived> = None;
     let mut undecided = None;
     for arg in args {

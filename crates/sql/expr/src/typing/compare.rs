@@ -111,7 +111,7 @@ pub(crate) fn settle_moments(l: &mut Expr, r: &mut Expr) -> Comparer {
 }
 
 /// How BETWEEN compares: all three are moments as soon as a date is among them and no number. Otherwise a column of numbers or
-/// times meets each of two constants by itself, and all three are numbers as soon as one is.
+/// times meets constants each by itself, and all three are numbers as soon as one is.
 pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> Result<(Comparer, Comparer)> {
     let has_number = is_number(x) || is_number(low) || is_number(high);
     let has_date = x.ty.is_time() || low.ty.is_time() || high.ty.is_time();
@@ -128,8 +128,10 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
 
     let by_itself = is_column(x)
         && types::eval_type(&x.ty) != EvalType::String
-        && low.is_constant()
-        && high.is_constant();
+        && (low.is_constant() || high.is_constant())
+        && [&*low, &*high]
+            .iter()
+            .all(|bound| bound.is_constant() || is_number(bound));
 
     let numbers = kinds.iter().filter(|kind| kind.is_number()).count();
     if numbers == 0 && has_date {
