@@ -14,6 +14,8 @@ use crate::{Catalog, keys};
 pub enum Settings {
     Variables,
     Users,
+    /// Hints for statements, under `i/binding/`.
+    Bindings,
 }
 
 impl Settings {
@@ -21,6 +23,7 @@ impl Settings {
         match self {
             Settings::Variables => b"i/var/",
             Settings::Users => b"i/user/",
+            Settings::Bindings => b"i/binding/",
         }
     }
 

@@ -2,6 +2,8 @@
 
 #[path = "clients/charsets.rs"]
 mod charsets;
+#[path = "clients/plans.rs"]
+mod plans;
 mod support;
 
 use bytes::Bytes;

@@ -1,13 +1,15 @@
 //! A running statement: its time, its text, and the means to stop it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use ilmenite_base::lanes::{self, Lane};
 use ilmenite_base::memory::Tracker;
 use ilmenite_base::{clock, off_the_runtime};
 use ilmenite_error::{Error, Result};
+use ilmenite_planner::Planned;
+use ilmenite_types::Datum;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +42,7 @@ pub struct StatementContext {
     pub memory: Arc<Tracker>,
     /// How far it has come, where it writes.
     pub progress: Progress,
+    plan: OnceLock<Weak<RunningPlan>>,
     began: Instant,
     /// When its turn began, from `began` on.
     turn_began_us: AtomicU64,
@@ -108,7 +111,33 @@ fn now() -> jiff::Timestamp {
     jiff::Timestamp::new(now.as_secs() as i64, now.subsec_nanos() as i32).unwrap_or(jiff::Timestamp::MAX)
 }
 
+/// What EXPLAIN FOR CONNECTION shows.
+pub struct RunningPlan {
+    pub plan: Arc<dyn AsRef<Planned> + Send + Sync>,
+    pub params: Vec<Datum>,
+}
+
 impl StatementContext {
+    /// Others see the plan for as long as what this returns is kept. The read of one key is over before anybody could ask.
+    pub fn show_plan<P: AsRef<Planned> + Send + Sync + 'static>(
+        &self,
+        plan: &Arc<P>,
+        params: &[Datum],
+    ) -> Option<Arc<RunningPlan>> {
+        if P::as_ref(plan).reads_one_key() {
+            return None;
+        }
+        let running = Arc::new(RunningPlan {
+            plan: plan.clone(),
+            params: params.to_vec(),
+        });
+        self.plan.set(Arc::downgrade(&running)).ok().map(|()| running)
+    }
+
+    pub fn running_plan(&self) -> Option<Arc<RunningPlan>> {
+        self.plan.get()?.upgrade()
+    }
+
     pub fn new(text: Arc<str>, memory: Arc<Tracker>) -> Self {
         StatementContext {
             now: now(),
@@ -117,6 +146,7 @@ impl StatementContext {
             stop_reason: AtomicU8::new(0),
             memory,
             progress: Progress::default(),
+            plan: OnceLock::new(),
             began: Instant::now(),
             turn_began_us: AtomicU64::new(0),
             turns: AtomicU32::new(0),

@@ -26,6 +26,19 @@ impl Digest {
         lossy(&self.text)
     }
 
+    /// The hash of what stands behind EXPLAIN and its options.
+    pub(crate) fn of_explained(source: &[u8], tokens: &[TokenWithSpan]) -> Option<u64> {
+        use Keyword::{DELETE, DESC, DESCRIBE, EXPLAIN, INSERT, REPLACE, SELECT, UPDATE, WITH};
+        let is_any = |token: &TokenWithSpan, words: &[Keyword]| matches!(&token.token, Token::Word(word) if words.contains(&word.keyword));
+        tokens
+            .first()
+            .filter(|first| is_any(first, &[EXPLAIN, DESC, DESCRIBE]))?;
+        let start = tokens
+            .iter()
+            .position(|token| is_any(token, &[SELECT, WITH, INSERT, REPLACE, UPDATE, DELETE]))?;
+        Some(Digest::of(source, &tokens[start..]).hash)
+    }
+
     pub(crate) fn of(source: &[u8], tokens: &[TokenWithSpan]) -> Digest {
         let mut text = Vec::with_capacity((tokens.len() * 8).min(Digest::TEXT_BYTES));
         let mut at = 0;

@@ -14,6 +14,7 @@
 //!   DELETE or UPDATE may say;
 //! - `create`, `alter`, `view`, with what both are made of (`column`, `index`, `options`); `show`, `admin`, `set`, `account`,
 //!   `password`, `grant`, `role`, `load_data`, `import`: the others, a file each;
+//! - `binding`: hints that are kept for statements; `template`: a text with `?` for its values, without reading it;
 //! - `programs`: what may be said of stored ones, though there are none;
 //! - `ast`: what comes of it; `canonical`: expressions that a table keeps, as text;
 //! - `features`: what of MySQL's grammar is done, refused, or read and ignored with a warning;
@@ -29,6 +30,7 @@ mod admin;
 mod alter;
 mod ast;
 mod backup;
+mod binding;
 mod cache;
 mod canonical;
 mod changes;
@@ -65,6 +67,7 @@ mod set;
 mod show;
 mod statement;
 mod table_lists;
+mod template;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -76,6 +79,7 @@ use std::sync::Arc;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub use ast::{account::*, backup::*, ddl::*, load::*, name::*, sequence::*, set::*, show::*, view::*, *};
+pub use binding::Hints;
 pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
 pub use changes::{is_delete_ignore, with_before};
@@ -90,6 +94,7 @@ pub use lexer::LexMode;
 pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use secrets::{has_secrets, masked};
+pub use template::Template;
 
 /// Texts quoted in syntax errors are cut to this many characters, as MySQL does.
 const MAX_QUOTED_CHARS: usize = 80;
@@ -169,6 +174,7 @@ fn bare(text: Arc<str>, statement: Statement) -> Parsed {
         text,
         statement,
         digest: Digest::default(),
+        explained_digest: None,
         params: 0,
         warnings: Vec::new(),
         max_execution_time_ms: None,
@@ -254,6 +260,7 @@ fn parse_one(
         .collect();
     let rows = values::take_rows(&mut tokens);
     let digest = Digest::of(text, &tokens);
+    let explained_digest = Digest::of_explained(text, &tokens);
     let head = rows
         .end_of_head
         .zip(heads)
@@ -322,6 +329,7 @@ fn parse_one(
         warnings,
         max_execution_time_ms: aside.max_execution_time_ms,
         settings: aside.settings,
+        explained_digest,
         reads_diagnostics: aside.asks_for_counts || is_diagnostic(&statement),
         statement,
     }))

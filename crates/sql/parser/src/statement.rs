@@ -29,6 +29,11 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     {
         return Ok(Statement::Query(query(c, text)?));
     }
+    if matches!(keyword.as_str(), "CREATE" | "DROP" | "SHOW")
+        && let Some(statement) = crate::binding::binding(c, text)?
+    {
+        return Ok(statement);
+    }
     if let Some(name) = features::refused_statement(c, "") {
         return Err(Stop::Error(Error::not_supported_yet(name)));
     }
@@ -118,6 +123,7 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             "traditional" | "row" => ExplainFormat::Row,
             "brief" => ExplainFormat::Brief,
             "tree" => ExplainFormat::Tree,
+            "dot" => ExplainFormat::Dot,
             "json" | "tidb_json" => ExplainFormat::Json,
             "" => return Err(Stop::At(offset)),
             other => return Err(Stop::Error(Error::unknown_explain_format(other))),

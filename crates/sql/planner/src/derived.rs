@@ -8,12 +8,15 @@ use sqlparser::ast::Query;
 use crate::QueryPlan;
 use crate::binder::{Binder, Origin, SourceKind};
 use crate::condition::over_columns;
+use crate::copy::{copied, parts_up_to};
 use crate::query::Asked;
 use crate::select::is_one_select;
 use crate::switches::Optimization;
 
 /// In one statement: planning one again plans all within it again, twice.
 const MAX_PLANNED_AGAIN: usize = 64;
+/// A longer query is planned once, as it stands: it would be copied for each level that it is nested in.
+const MAX_PARTS: usize = 5000;
 
 impl Binder<'_> {
     pub(crate) fn query_in_from(
@@ -31,8 +34,9 @@ impl Binder<'_> {
             .filter(|_| is_one_select(query) && query.order_by.is_none());
         // What has an effect has it for all rows.
         let is_pure = self.volatile_calls == volatile_before && plan.lock.is_none();
-        let origin = (is_pure && !self.env.mode.describing).then(|| Origin {
-            query: query.clone(),
+        let is_kept = is_pure && !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
+        let origin = is_kept.then(|| Origin {
+            query: copied(query),
             around,
             ctes: self.ctes.clone(),
             views: self.views.clone(),

@@ -466,7 +466,7 @@ impl Binder<'_> {
             self.ctes.push(CteDef {
                 name: name.clone(),
                 columns: cte.alias.columns.iter().map(|c| c.name.value.clone()).collect(),
-                query: Arc::new((*cte.query).clone()),
+                query: Arc::new(crate::copy::copied(&cte.query)),
                 visible,
                 shared: times.is_some_and(|times| *times > 1),
                 recursive: with.recursive && refers_to(&*cte.query, name),

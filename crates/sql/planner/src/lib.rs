@@ -32,6 +32,7 @@ mod binder;
 mod bounds;
 mod condition;
 mod context;
+mod copy;
 mod cost;
 mod defaults;
 mod derived;

@@ -1,6 +1,7 @@
 //! Statements planned: the door of this crate.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Comparer, Expr, Op};
 use ilmenite_parser::LoadData;
 use sqlparser::ast::{self, Statement};
 
@@ -9,8 +10,9 @@ use crate::context::{PlanEnv, Star, UsedVariables};
 use crate::dml::{
     DeletePlan, InsertPlan, LoadPlan, UpdatePlan, bind_delete, bind_insert, bind_load, bind_update,
 };
+use crate::guard::visit;
 use crate::query::Asked;
-use crate::{InsertSource, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
+use crate::{InsertSource, Node, NodeKind, Path, QueryPlan, ResultColumn, SubqueryPlan};
 
 /// A statement planned.
 #[derive(Debug)]
@@ -67,6 +69,42 @@ impl Planned {
         };
         let mut tables = targets.iter().map(|target| &target.table.info);
         one_row && self.subqueries().is_empty() && tables.all(|table| table.foreign_keys.is_empty())
+    }
+
+    /// Whether it is the plan for all values that are compared by `=`, assigned or inserted, and does with parameters just what it does
+    /// with literals: it reads one row by a unique key, or none.
+    pub fn suits_any_values(&self) -> bool {
+        let rows = match &self.kind {
+            _ if !self.subqueries().is_empty() => return false,
+            PlannedKind::Insert(plan) => return matches!(plan.source, InsertSource::Values(_)),
+            PlannedKind::Query { plan, .. } => &plan.root,
+            PlannedKind::Update(plan) => &plan.rows,
+            PlannedKind::Delete(plan) => &plan.rows,
+        };
+        // Beside times a literal is judged when it is planned.
+        let is_plain = |condition: &Expr| {
+            matches!(
+                condition.op,
+                Op::CompareInt(_) | Op::Compare(_, Comparer::Int | Comparer::Bytes(_)) | Op::IsNull { .. }
+            ) && condition.args.iter().all(|arg| arg.args.is_empty())
+        };
+        let mut suits = true;
+        visit(rows, &mut |node| {
+            suits &= match &node.kind {
+                NodeKind::Table(scan) => {
+                    let (Path::Table { point, bounds } | Path::Index { point, bounds, .. }) = &scan.path;
+                    *point
+                        && bounds.iter().all(|bound| bound.points() == Some(1))
+                        && scan.filter.iter().all(is_plain)
+                }
+                NodeKind::Project { .. }
+                | NodeKind::Sort { .. }
+                | NodeKind::Limit { .. }
+                | NodeKind::Cut { .. } => true,
+                _ => false,
+            }
+        });
+        suits
     }
 
     /// It writes rows: values that do not fit are errors where the mode is strict.

@@ -37,6 +37,15 @@ impl FromTree {
         }
     }
 
+    /// Takes out all that stands in ON, of a tree of inner joins.
+    pub(crate) fn take_conditions(&mut self, into: &mut Vec<Expr>) {
+        if let FromTree::Join { left, right, on, .. } = self {
+            left.take_conditions(into);
+            right.take_conditions(into);
+            into.append(on);
+        }
+    }
+
     /// SELECT STRAIGHT_JOIN: tables are read in the order in which they stand.
     pub(crate) fn keep_order(&mut self) {
         if let FromTree::Join {

@@ -56,6 +56,8 @@ pub(crate) struct SessionContext {
     pub statement: Arc<StatementContext>,
     /// By which the statement ran, until it has been counted.
     pub plan: Option<Arc<DigestedPlan>>,
+    /// Of the statement that is planned next: by it a binding is found.
+    pub digest: u64,
     /// What the client holds: from one statement to the next (variables, prepared statements), and while one runs.
     pub memory: Arc<Tracker>,
 }
@@ -100,6 +102,7 @@ impl SessionContext {
             client_found_rows: false,
             tls: None,
             plan: None,
+            digest: 0,
             statement: Arc::new(StatementContext::new(Arc::from(""), memory.clone())),
             memory,
             engine,
@@ -113,8 +116,9 @@ impl SessionContext {
         self.sequences.act_as(self.privileges.clone());
     }
 
-    /// A statement begins.
-    pub(crate) fn begin_statement(&mut self, parsed: &Parsed) {
+    /// A statement begins that the client has written as `text`.
+    pub(crate) fn begin_statement(&mut self, parsed: &Parsed, text: &Arc<str>) {
+        self.digest = parsed.explained_digest.unwrap_or(parsed.digest.hash);
         match parsed.reads_diagnostics {
             true => self.warnings.keep(),
             false => self.warnings.clear(),
@@ -123,8 +127,8 @@ impl SessionContext {
         self.warnings.max_kept = self.vars.max_error_count;
         self.warnings.warn_all(&parsed.warnings);
         self.memory.set_quota(self.vars.mem_quota_query_bytes);
-        self.txn.set_statement(parsed.text.clone());
-        self.statement = Arc::new(StatementContext::new(parsed.text.clone(), self.memory.clone()));
+        self.txn.set_statement(text.clone());
+        self.statement = Arc::new(StatementContext::new(text.clone(), self.memory.clone()));
     }
 
     /// As after connecting; the transaction must be over.

@@ -1,8 +1,8 @@
 //! Running one statement: before, dispatch, after.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -92,20 +92,25 @@ impl Session {
         sink: &mut dyn ResultSink,
         more_results: bool,
     ) -> Result<()> {
-        self.around(parsed, more_results, sink, Work::Parsed(parsed, params))
-            .await
+        self.around(
+            (parsed, &parsed.text),
+            more_results,
+            sink,
+            Work::Parsed(parsed, params),
+        )
+        .await
     }
 
     /// What every statement has around it: a fresh statement context, its time limit, accounting, the final OK.
     pub(crate) async fn around(
         &mut self,
-        parsed: &Parsed,
+        (parsed, text): (&Parsed, &Arc<str>),
         more_results: bool,
         sink: &mut dyn ResultSink,
         work: Work<'_>,
     ) -> Result<()> {
         self.ctx.engine.statements.fetch_add(1, Ordering::Relaxed);
-        self.ctx.begin_statement(parsed);
+        self.ctx.begin_statement(parsed, text);
         let unhinted = match &parsed.statement {
             Statement::Query(_) | Statement::QueryInto { .. } if !parsed.settings.is_empty() => {
                 Some(Box::pin(variables::set_by_hints(&mut self.ctx, &parsed.settings)).await)
@@ -183,6 +188,7 @@ impl Session {
         result: &Result<StatementOutcome>,
     ) {
         let plan = self.ctx.plan.take();
+        self.templates.note(plan.as_deref().map(|plan| &plan.planned));
         let (Some(recorder), ctx) = (&mut self.recorder, &self.ctx) else {
             return;
         };
@@ -307,6 +313,7 @@ impl Session {
             Statement::ImportInto(import) => Box::pin(import::import_into(ctx, import, sink)).await,
             Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
             Statement::Explain(explain) => Box::pin(statement::explain(ctx, explain, params, sink)).await,
+            Statement::Binding(binding) => Box::pin(statement::binding(ctx, binding, sink)).await,
             Statement::RecommendIndex(text) => Box::pin(statement::recommend(ctx, text, sink)).await,
             Statement::Ddl(ddl) => {
                 // Temporary tables are no matter of the schema, and end no transaction.

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::account::{self, Account, Accounts, FailedLogins, FastAuth, Login, mandatory_roles};
 use crate::auto_analyze;
+use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
 use crate::decoy::decoy;
 use crate::guesses::Guesses;
@@ -96,6 +97,9 @@ pub struct Engine {
     secret: String,
     pub(crate) globals: Arc<Globals>,
     pub(crate) parses: ParseCache,
+    pub(crate) bindings: arc_swap::ArcSwap<Bindings>,
+    /// Rises when they change: kept plans are made anew.
+    pub(crate) bindings_generation: AtomicU64,
     pub(crate) table_cache: TableCache,
     pub(crate) known_tables: KnownTables,
     pub(crate) written_rows: Arc<WrittenRows>,
@@ -164,6 +168,8 @@ impl Engine {
                 secret,
                 globals,
                 parses: ParseCache::default(),
+                bindings: Default::default(),
+                bindings_generation: AtomicU64::new(0),
                 table_cache: TableCache::default(),
                 known_tables: KnownTables::default(),
                 written_rows: Arc::default(),
@@ -219,6 +225,7 @@ impl Engine {
             .map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()))
             .collect();
         let accounts = Account::load_all(&self.catalog).await?;
+        let bindings = Bindings::load(&self.catalog).await?;
         {
             let mut known = self.known.lock();
             if known.as_of > as_of {
@@ -227,6 +234,10 @@ impl Engine {
             }
             self.globals
                 .load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+            if **self.bindings.load() != bindings {
+                self.bindings.store(Arc::new(bindings));
+                self.bindings_generation.fetch_add(1, Ordering::Release);
+            }
             // What SET let through was readable; what is not names nobody.
             let everyones = mandatory_roles(&self.globals.get("mandatory_roles")).unwrap_or_default();
             let accounts = Accounts::new(accounts, everyones);

@@ -18,6 +18,7 @@ mod admin;
 mod analyze;
 mod auto_analyze;
 mod backup;
+mod bindings;
 mod connection_ids;
 mod context;
 mod ddl_translate;
@@ -48,6 +49,7 @@ mod steering;
 mod storage;
 mod summary;
 mod table_locks;
+mod templates;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

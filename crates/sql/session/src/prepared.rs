@@ -31,6 +31,10 @@ const PLAN_BYTES: u64 = 4 << 10;
 const PLAN_BYTES_A_BYTE: u64 = 50;
 const SMALL_TEXT_BYTES: usize = 4 << 10;
 
+pub(crate) fn plan_bytes(text: &[u8]) -> u64 {
+    PLAN_BYTES + text.len().min(SMALL_TEXT_BYTES) as u64 * PLAN_BYTES_A_BYTE
+}
+
 struct Prepared {
     _counted: Counted,
     statements: Arc<Statements>,
@@ -103,10 +107,7 @@ impl Session {
             | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
             _ => Ok(Prepared {
                 _counted: counted,
-                _held: self
-                    .ctx
-                    .memory
-                    .hold(PLAN_BYTES + text.len().min(SMALL_TEXT_BYTES) as u64 * PLAN_BYTES_A_BYTE)?,
+                _held: self.ctx.memory.hold(plan_bytes(text))?,
                 statements,
                 plan: None,
             }),
@@ -161,7 +162,7 @@ impl Session {
             return self.run(parsed, params, sink, false).await;
         };
         self.around(
-            parsed,
+            (parsed, &parsed.text),
             false,
             sink,
             Work::Prepared(query, &mut prepared.plan, params),
@@ -198,6 +199,7 @@ impl Session {
         let statements = prepared.statements.clone();
         let parsed = &statements[0];
         self.ctx.warnings.warn_all(&parsed.warnings);
+        self.ctx.digest = parsed.digest.hash;
         let result = match &parsed.statement {
             _ if params.len() != parsed.params => Err(Error::wrong_arguments("EXECUTE")),
             Statement::Query(query) => {

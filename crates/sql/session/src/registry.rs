@@ -88,6 +88,10 @@ impl SessionEntry {
         }
     }
 
+    pub(crate) fn statement(&self) -> Option<Arc<StatementContext>> {
+        self.state.lock().statement.clone()
+    }
+
     /// A statement begins.
     pub(crate) fn begin(&self, statement: Arc<StatementContext>, database: &Option<String>) {
         let mut state = self.state.lock();

@@ -9,19 +9,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::account::Login;
 use crate::context::SessionContext;
+use crate::dispatch::Work;
 use crate::engine::Engine;
-use crate::prepared::PreparedStatements;
+use crate::prepared::{PreparedStatements, plan_bytes};
 use crate::privilege::{UserPrivileges, first_roles, reset_roles};
 use crate::registry::SessionEntry;
 use crate::statement::Discard;
 use crate::summary::Recorder;
 use crate::table_locks::{abandon, unlock};
+use crate::templates::{Kept, Templates};
 use crate::tls::TlsClient;
 use crate::variables::check_client_charset;
 use ilmenite_base::memory::Tracker;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, compute_detached};
 use ilmenite_expr::{Coercibility, SqlMode};
+use ilmenite_parser::Template;
 use ilmenite_parser::{Statement, Statements};
 use ilmenite_planner::{Privilege, ResultColumn};
 
@@ -49,6 +52,7 @@ pub struct Session {
     pub(crate) ctx: SessionContext,
     pub(crate) entry: Arc<SessionEntry>,
     pub(crate) prepared: PreparedStatements,
+    pub(crate) templates: Templates,
     /// `None`: its statements are no application's, and are not counted as such.
     pub(crate) recorder: Option<Recorder>,
     /// Of the accounts, when its own was looked up. `None`: it works for the server, and no account limits it.
@@ -90,6 +94,7 @@ impl Session {
             ctx,
             entry: entry.clone(),
             prepared: Default::default(),
+            templates: Templates::default(),
             recorder: Some(Recorder::default()),
             accounts_generation,
             expired_password: None,
@@ -143,6 +148,7 @@ impl Session {
             ctx,
             entry: Arc::new(entry),
             prepared: Default::default(),
+            templates: Templates::default(),
             recorder: None,
             accounts_generation: None,
             expired_password: None,
@@ -339,6 +345,7 @@ impl Session {
         unlock(&mut self.ctx, true).await?;
         self.ctx.drop_all_own().await;
         self.prepared.clear();
+        self.templates = Templates::default();
         self.ctx.reset();
         self.refresh_privileges()?;
         reset_roles(&mut self.ctx)?;
@@ -374,6 +381,64 @@ impl Session {
 
     /// Runs the statements of `text`, one after another until one fails. `multi`: more than one is allowed.
     pub async fn execute(&mut self, text: &[u8], multi: bool, sink: &mut dyn ResultSink) -> Result<()> {
+        let (mode, vars) = (self.ctx.lex_mode(), &self.ctx.vars);
+        // In other character sets a literal is converted, and a parameter is not.
+        let may_keep =
+            vars.keeps_text_plans && mode.charset.is_none() && vars.collation_connection.charset().is_kept();
+        let Some(Template {
+            text: template,
+            values,
+        }) = may_keep.then(|| Template::of(text)).flatten()
+        else {
+            return self.execute_as_written(text, multi, sink).await;
+        };
+        let key = (mode, template);
+        self.templates.suits = Some(false);
+        let mut kept = self.templates.get(&key).and_then(Option::take);
+        let result = if let Some(kept) = &mut kept
+            && let [parsed] = &kept.statements[..]
+            && let Statement::Query(query) = &parsed.statement
+        {
+            let text = String::from_utf8_lossy(text.trim_ascii()).into();
+            self.around(
+                (parsed, &text),
+                false,
+                sink,
+                Work::Prepared(query, &mut kept.plan, &values),
+            )
+            .await
+        } else {
+            self.execute_as_written(text, multi, sink).await
+        };
+        let suits = self.templates.suits.take() == Some(true);
+        match self.templates.get(&key) {
+            Some(place) => *place = kept.filter(|_| suits || result.is_err()),
+            None if suits => {
+                if let Ok(statements) = self.parse(&key.1).await
+                    && let Ok(held) = self.ctx.memory.hold(plan_bytes(&key.1))
+                {
+                    self.templates.add(
+                        key,
+                        Kept {
+                            statements,
+                            plan: None,
+                            held,
+                        },
+                        self.ctx.vars.mem_quota_query_bytes,
+                    );
+                }
+            }
+            None => {}
+        }
+        result
+    }
+
+    async fn execute_as_written(
+        &mut self,
+        text: &[u8],
+        multi: bool,
+        sink: &mut dyn ResultSink,
+    ) -> Result<()> {
         let parsed = self.parse(text).await;
         let parsed = parsed.inspect_err(|error| self.ctx.warnings.only(error))?;
         if parsed.len() > 1 && !multi {

@@ -27,6 +27,8 @@ pub struct Parsed {
     /// As written, without the semicolon.
     pub text: Arc<str>,
     pub digest: crate::digest::Digest,
+    /// Of an EXPLAIN: the digest of the statement that it is about.
+    pub explained_digest: Option<u64>,
     pub statement: Statement,
     /// How many `?` it has.
     pub params: usize,
@@ -56,6 +58,7 @@ pub enum Statement {
     Explain(Explain),
     /// RECOMMEND INDEX RUN FOR: the text of a statement.
     RecommendIndex(String),
+    Binding(BindingStatement),
     Ddl(Box<Ddl>),
     Show(Box<Show>),
     Admin(Admin),
@@ -174,6 +177,8 @@ pub enum ExplainFormat {
     Brief,
     Tree,
     Json,
+    /// For Graphviz.
+    Dot,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -189,4 +194,12 @@ pub enum ExplainTarget {
     Query(Box<sql::Statement>),
     Ddl(Box<Ddl>),
     Connection(u64),
+}
+
+/// With the texts of the statements that it is about.
+#[derive(Debug, Clone, PartialEq)]
+pub enum BindingStatement {
+    Create { original: String, hinted: String },
+    Drop(String),
+    Show,
 }

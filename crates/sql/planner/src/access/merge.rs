@@ -34,11 +34,18 @@ impl Binder<'_> {
         if !self.env.may(Optimization::IndexMerge) {
             return Ok(best);
         }
+        // An OR over one column is several ranges of one path already.
+        let is_bounded = !best.choices[0].path.bounds().is_empty();
+        let is_ranges = |or: &Expr| {
+            let mut columns = Vec::new();
+            self.columns_read(request.level, request.source, or, &mut columns);
+            is_bounded && columns.iter().all(|column| *column == columns[0])
+        };
         let ors = request
             .conditions
             .iter()
             .enumerate()
-            .filter(|(_, or)| matches!(or.op, Op::Or) && !or.is_volatile());
+            .filter(|(_, or)| matches!(or.op, Op::Or) && !or.is_volatile() && !is_ranges(or));
         for (at, _) in ors.take(MAX_ORS) {
             if let Some(merged) = self
                 .by_branches(request, at)?

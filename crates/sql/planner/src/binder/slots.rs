@@ -118,7 +118,17 @@ impl Block {
     /// Is it a column that the name may mean?
     pub(crate) fn is_called(&self, expr: &Expr, name: &ColumnName<'_>) -> bool {
         let Op::Column { slot, .. } = &expr.op else {
-            return false;
+            // What a view computes has its name.
+            return self
+                .sources
+                .iter()
+                .filter(|source| source.is_called(name))
+                .any(|source| match (&source.kind, source.find(name.column)) {
+                    (SourceKind::View { columns }, Some(at)) => {
+                        matches!(&columns[at].0, ViewColumn::Computed(computed) if computed == expr)
+                    }
+                    _ => false,
+                });
         };
         let Some((source, column)) = self.owner(*slot) else {
             return false;

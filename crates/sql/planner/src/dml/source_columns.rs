@@ -62,7 +62,7 @@ impl SourceColumns {
         if self.names.is_empty() {
             return None;
         }
-        let mut query = query.clone();
+        let mut query = crate::copy::copied(query);
         if let SetExpr::Select(select) = query.body.as_mut() {
             let columns = self.names.iter().map(|name| match &name[..] {
                 [column] => Ast::Identifier(column.clone()),

@@ -52,6 +52,17 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
     if let Some(input) = input {
         writer.node(input, &place);
     }
+    match &planned.kind {
+        PlannedKind::Insert(plan) => {
+            if let InsertSource::Values(rows) = &plan.source {
+                writer.meet(rows.iter().flatten().flatten());
+            }
+            let assignments = plan.on_duplicate.iter().flat_map(|plan| &plan.assignments);
+            writer.meet(assignments.map(|assignment| &assignment.value));
+        }
+        PlannedKind::Update(plan) => writer.meet(plan.assignments.iter().map(|assignment| &assignment.value)),
+        PlannedKind::Query { .. } | PlannedKind::Delete(_) => {}
+    }
     writer.apart();
     writer.rows
 }
@@ -159,12 +170,16 @@ impl Writer<'_> {
         )
     }
 
-    fn node(&mut self, node: &Node, place: &Place) {
-        for id in Needs::of(node.exprs()).subqueries {
+    fn meet<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) {
+        for id in Needs::of(exprs).subqueries {
             if !self.in_exprs.contains(&id.0) {
                 self.in_exprs.push(id.0);
             }
         }
+    }
+
+    fn node(&mut self, node: &Node, place: &Place) {
+        self.meet(node.exprs());
         let first = self.rows.len();
         self.operator(node, place);
         // Of one that is not shown its input's row says what it gives.

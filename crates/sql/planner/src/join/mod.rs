@@ -157,8 +157,12 @@ impl Binder<'_> {
         let (mut between, mut late) = (Vec::new(), Vec::new());
         // Whether a subquery finds a table's rows depends on what else is asked of them.
         pending.sort_by_key(|condition| self.is_semi_join(condition));
+        let here = units.iter().fold(0, |here, unit| here | unit.sources);
         for condition in pending {
             let set = self.sources_of(level, &condition);
+            if set & !here != 0 {
+                return Err(Error::bug("a condition on a table that is not joined yet"));
+            }
             let is_late = all_waits && self.is_late(&condition);
             if set == 0 && !self.is_semi_join(&condition) {
                 constants.push(condition);

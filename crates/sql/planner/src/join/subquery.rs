@@ -138,12 +138,14 @@ impl Binder<'_> {
             };
             let block = &mut self.blocks[level];
             block.sources.extend(sources);
-            let right = moving.tree(block, joinable.tree);
+            let mut right = moving.tree(block, joinable.tree);
             let mut on: Vec<Expr> = joinable
                 .conditions
                 .into_iter()
                 .map(|condition| moving.expr(block, condition))
                 .collect();
+            // They may read the rows around, which only this join sees.
+            right.take_conditions(&mut on);
             if let [x] = &condition.args[..] {
                 let selected = moving.expr(block, joinable.selected[0].clone());
                 on.push(ilmenite_expr::comparison(CmpOp::Eq, x.clone(), selected)?);

@@ -1,4 +1,4 @@
-//! A plan as text: the rows of EXPLAIN without the numbers of operators, the plans of the subqueries its expressions name,
+//! A plan as text: the rows of EXPLAIN without the numbers of operators,
 //! and what EXPLAIN leaves out: what is written, locked, and read of variables. Or the key ranges of its one table.
 
 use std::fmt::Write;
@@ -7,11 +7,11 @@ use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_planner::{
     AssignmentPlan, ExplainRow, InsertSource, LoadItem, LoadPlan, Node, NodeKind, Path, Planned, PlannedKind,
-    QueryPlan, SubqueryPlan, TableScan, TableUse, UsedVariables, explain,
+    QueryPlan, TableScan, TableUse, UsedVariables, explain,
 };
 
-pub(crate) fn planned(mut planned: Planned, eval: &EvalContext) -> String {
-    let mut text = rows(&explain(&planned, eval));
+pub(crate) fn planned(planned: &Planned, eval: &EvalContext) -> String {
+    let mut text = rows(&explain(planned, eval));
     match &planned.kind {
         PlannedKind::Query { plan, .. } => query_extras(plan, &mut text),
         PlannedKind::Insert(plan) => {
@@ -64,7 +64,6 @@ pub(crate) fn planned(mut planned: Planned, eval: &EvalContext) -> String {
         }
     }
     variables(&planned.variables, &mut text);
-    subqueries(&mut planned, eval, &mut text);
     text
 }
 
@@ -96,7 +95,10 @@ pub(crate) fn keys(planned: &Planned, eval: &EvalContext) -> Result<String> {
     let PlannedKind::Query { plan, .. } = &planned.kind else {
         panic!("no query");
     };
-    let scan = scan_under(&plan.root);
+    keys_under(&plan.root, eval)
+}
+
+fn keys_of(scan: &TableScan, eval: &EvalContext) -> Result<String> {
     let (name, bounds) = match &scan.path {
         Path::Table { bounds, .. } => ("rows", bounds),
         Path::Index { index, bounds, .. } => {
@@ -118,17 +120,18 @@ pub(crate) fn keys(planned: &Planned, eval: &EvalContext) -> Result<String> {
         let _ = writeln!(text, "{name} [{}, {}){point}", hex(start), hex(end));
     }
     Ok(if text.is_empty() {
-        format!("{name} none")
+        format!("{name} none\n")
     } else {
         text
     })
 }
 
-fn scan_under(node: &Node) -> &TableScan {
+fn keys_under(node: &Node, eval: &EvalContext) -> Result<String> {
     match &node.kind {
-        NodeKind::Table(scan) => scan,
+        NodeKind::Table(scan) => keys_of(scan, eval),
+        NodeKind::IndexMerge(merge) => merge.inputs.iter().map(|input| keys_under(input, eval)).collect(),
         NodeKind::Project { input, .. } | NodeKind::Filter { input, .. } | NodeKind::Limit { input, .. } => {
-            scan_under(input)
+            keys_under(input, eval)
         }
         other => panic!("{other:?} is no read of one table"),
     }
@@ -172,68 +175,15 @@ fn variables(used: &UsedVariables, text: &mut String) {
     }
 }
 
-/// The plans of the subqueries that are named in what was written so far: those of semi joins stand in the tree already.
-fn subqueries(planned: &mut Planned, eval: &EvalContext, text: &mut String) {
-    let all = match &mut planned.kind {
-        PlannedKind::Query { subqueries, .. } => std::mem::take(subqueries),
-        PlannedKind::Insert(plan) => std::mem::take(&mut plan.subqueries),
-        PlannedKind::Update(plan) => std::mem::take(&mut plan.subqueries),
-        PlannedKind::Delete(plan) => std::mem::take(&mut plan.subqueries),
-    };
-    let mut all: Vec<SubqueryPlan> = all;
-    for at in 0..all.len() {
-        let name = format!("subquery#{at}");
-        let named = text
-            .match_indices(&name)
-            .any(|(from, _)| !text[from + name.len()..].starts_with(|c: char| c.is_ascii_digit()));
-        if !named {
-            continue;
-        }
-        let outer: Vec<String> = all[at].outer.iter().map(Expr::to_string).collect();
-        let of = if outer.is_empty() {
-            String::new()
-        } else {
-            format!(" of {}", outer.join(", "))
-        };
-        let volatile = if all[at].volatile { ", volatile" } else { "" };
-        let _ = writeln!(text, "{name}{of}{volatile}:");
-        let nothing = QueryPlan {
-            root: Node {
-                rows: 0.0,
-                kind: NodeKind::Empty,
-            },
-            columns: [].into(),
-            lock: None,
-            lock_keys: 0..0,
-            calc_found_rows: false,
-            calc_limit: None,
-            has_limit: false,
-        };
-        let plan = std::mem::replace(&mut all[at].plan, nothing);
-        let kind = PlannedKind::Query {
-            plan: Box::new(plan),
-            subqueries: std::mem::take(&mut all),
-        };
-        let subquery = Planned {
-            kind,
-            variables: UsedVariables::default(),
-            stars: Vec::new(),
-        };
-        text.push_str(&rows(&explain(&subquery, eval)));
-        if let PlannedKind::Query { subqueries, .. } = subquery.kind {
-            all = subqueries;
-        }
-    }
-}
-
 fn rows(rows: &[ExplainRow]) -> String {
     let ids: Vec<&str> = rows
         .iter()
-        .map(|row| {
-            row.id
-                .trim_end_matches(|c: char| c.is_ascii_digit())
-                .trim_end_matches('_')
-        })
+        .map(
+            |row| match row.id.trim_end_matches(|c: char| c.is_ascii_digit()) {
+                "Subquery#" => &row.id,
+                name => name.trim_end_matches('_'),
+            },
+        )
         .collect();
     let widest = |lengths: &mut dyn Iterator<Item = usize>| lengths.max().unwrap_or(0);
     let id_width = widest(&mut ids.iter().map(|id| id.chars().count()));

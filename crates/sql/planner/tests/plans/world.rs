@@ -196,7 +196,7 @@ impl World {
                 if self.shows_keys {
                     return show::keys(&planned, &eval);
                 }
-                Ok(show::planned(planned, &eval))
+                Ok(show::planned(&planned, &eval))
             }
             Statement::LoadData(load) => {
                 let (plan, variables) = plan_load(self.env(&eval(true)), load)?;
@@ -206,7 +206,7 @@ impl World {
                 let eval = eval(false);
                 let plans = list.iter().map(|expr| {
                     let planned = plan_expression(self.env(&eval), expr)?;
-                    Ok(show::planned(planned, &eval))
+                    Ok(show::planned(&planned, &eval))
                 });
                 plans.collect()
             }

@@ -16,7 +16,7 @@ use crate::ddl_translate::preview;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Measured, OkInfo, Profile, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
-use ilmenite_planner::{ExplainRow, PlanMode, ResultColumn};
+use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
 
 /// EXPLAIN of a query, of DML or of a schema change.
 pub(crate) async fn explain(
@@ -32,6 +32,9 @@ pub(crate) async fn explain(
             explained
         }
         ExplainTarget::Ddl(ddl) if !explain.analyze => explain_change(ctx, ddl, explain.format).await,
+        ExplainTarget::Connection(id) if !explain.analyze => {
+            shown(of_connection(ctx, *id)?, None, explain.format)
+        }
         _ => Err(Error::not_supported_yet("EXPLAIN of this statement")),
     };
     let (columns, rows) = result?;
@@ -106,6 +109,60 @@ async fn explain_inner(
         // As it was planned for running: it may have been planned anew.
         rows = ran.take_plan();
         profile = Some((ran, outcome.affected));
+    }
+    shown(rows, profile, format)
+}
+
+/// The plan that a connection of this node runs; none while it runs no query and no change of rows.
+fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
+    let entry = ctx
+        .engine
+        .registry
+        .get(id)
+        .ok_or_else(|| Error::no_such_thread(id))?;
+    if entry.user != ctx.user {
+        ctx.check(Privilege::Process, "", "")?;
+    }
+    let Some(running) = entry.statement().and_then(|statement| statement.running_plan()) else {
+        return Ok(Vec::new());
+    };
+    Ok(ilmenite_planner::explain(
+        (*running.plan).as_ref(),
+        &eval_context(ctx, false, &running.params),
+    ))
+}
+
+const BRANCHES: [char; 5] = ['│', '├', '└', '─', ' '];
+
+/// For Graphviz: an arrow from each operator to its inputs.
+fn as_dot(rows: &[ExplainRow]) -> String {
+    let mut text = "digraph plan {\n".to_owned();
+    // From the root down to the operator before, each with how far it is indented.
+    let mut above: Vec<(usize, usize)> = Vec::new();
+    for (at, row) in rows.iter().enumerate() {
+        let id = row.id.trim_start_matches(BRANCHES);
+        let indent = row.id.len() - id.len();
+        above.retain(|(other, _)| *other < indent);
+        text += &format!(
+            "  n{at} [label={:?}]\n",
+            format!("{id}\n{} rows\n{}", row.rows, row.access).trim_end()
+        );
+        text.extend(above.last().map(|(_, parent)| format!("  n{parent} -> n{at}\n")));
+        above.push((indent, at));
+    }
+    text + "}"
+}
+
+fn shown(
+    mut rows: Vec<ExplainRow>,
+    profile: Option<(Arc<Profile>, u64)>,
+    format: ExplainFormat,
+) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
+    if format == ExplainFormat::Dot {
+        return Ok((
+            vec![text_column("dot contents")],
+            vec![vec![text_datum(as_dot(&rows))]],
+        ));
     }
     if format == ExplainFormat::Brief {
         // Without the numbers that tell operators of one kind apart.
@@ -214,7 +271,6 @@ fn close<'r>(open: &mut Vec<(usize, Operator<'r>)>, roots: &mut Vec<Operator<'r>
 }
 
 fn as_json(rows: &[ExplainRow], profile: Option<&(Arc<Profile>, u64)>) -> Result<String> {
-    const BRANCHES: [char; 5] = ['│', '├', '└', '─', ' '];
     // The operators from the first one down to the last that was read, each with how far it is indented.
     let mut open: Vec<(usize, Operator<'_>)> = Vec::new();
     let mut roots = Vec::new();

@@ -5,6 +5,7 @@
 //! the statements around it; `import` makes rows for IMPORT INTO. `views` is what views are made of, `definitions` what
 //! columns a table made of a query has.
 
+mod binding;
 mod definitions;
 mod eval_context;
 mod evaluate;
@@ -35,6 +36,7 @@ use plan::{access, is_dml, plan};
 use run::run_planned;
 use tables::StatementTables;
 
+pub(crate) use binding::binding;
 pub(crate) use definitions::column_definitions;
 pub(crate) use evaluate::{evaluate, evaluate_variable};
 pub(crate) use explain::{Discard, explain};
@@ -72,6 +74,7 @@ async fn run_fresh(
     let eval = eval_context(ctx, is_dml(statement), params);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);
+    let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
     ctx.plan = Some(plan);
     result

@@ -1,6 +1,6 @@
 //! A statement's plan, as the session asks for it.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LONG_BYTES, compute_aside};
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{PlanEnv, PlanMode, Planned};
@@ -42,10 +42,28 @@ pub(super) async fn plan(
     if tables.rows_since(ctx.txn.mode(&ctx.vars)) > read_ts.0 {
         return Err(Error::table_changed());
     }
-    let plan = || {
+    let plan_of = |statement: &Statement| {
         let view = PlanView::new(ctx, tables);
-        let env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);
-        ilmenite_planner::plan(env, statement)
+        ilmenite_planner::plan(
+            PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode),
+            statement,
+        )
+    };
+    let plan = || {
+        let bindings = ctx.engine.bindings.load();
+        if let Some(hints) = bindings
+            .hints(ctx.database.as_deref(), ctx.digest)
+            .filter(|_| !mode.describing)
+        {
+            let mut hinted = statement.clone();
+            hints.exchange(&mut hinted);
+            match plan_of(&hinted) {
+                // An index that is gone must not stop an application that never named it.
+                Err(error) if error.code == code::key_does_not_exist => eval.warn(error),
+                planned => return planned,
+            }
+        }
+        plan_of(statement)
     };
     if ctx.statement.text.len() > LONG_BYTES {
         return compute_aside(plan).await;

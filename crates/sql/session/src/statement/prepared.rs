@@ -2,6 +2,7 @@
 
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ilmenite_catalog::Pinned;
@@ -63,6 +64,8 @@ impl ParamType {
 struct Settings {
     database: Option<String>,
     sql_mode: u64,
+    bindings: u64,
+    div_precision_increment: u8,
     switches: Switches,
     collation: Collation,
     utf8mb4_collation: Collation,
@@ -77,6 +80,8 @@ impl Settings {
             database: ctx.database.clone(),
             sql_mode: ctx.vars.sql_mode.0,
             switches: ctx.vars.switches,
+            bindings: ctx.engine.bindings_generation.load(Ordering::Acquire),
+            div_precision_increment: ctx.vars.div_precision_increment,
             collation: ctx.vars.collation_connection,
             utf8mb4_collation: ctx.vars.utf8mb4_collation,
             accounts: ctx.engine.accounts_generation(),
@@ -88,6 +93,8 @@ impl Settings {
         self.database == ctx.database
             && self.sql_mode == ctx.vars.sql_mode.0
             && self.switches == ctx.vars.switches
+            && self.bindings == ctx.engine.bindings_generation.load(Ordering::Acquire)
+            && self.div_precision_increment == ctx.vars.div_precision_increment
             && self.collation == ctx.vars.collation_connection
             && self.utf8mb4_collation == ctx.vars.utf8mb4_collation
             && self.accounts == ctx.engine.accounts_generation()
@@ -169,6 +176,7 @@ async fn run_inner(
     }
     let work = ctx.txn.statement(&ctx.vars, access(ctx, statement)).await?;
     let plan = plan_again(ctx, statement, kept, tables, &eval, work.read_ts).await?;
+    let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
     ctx.plan = Some(plan);
     result

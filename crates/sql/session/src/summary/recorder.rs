@@ -21,6 +21,12 @@ pub(crate) struct DigestedPlan {
     pub digest: u64,
 }
 
+impl AsRef<Planned> for DigestedPlan {
+    fn as_ref(&self) -> &Planned {
+        &self.planned
+    }
+}
+
 impl DigestedPlan {
     pub(crate) fn new(planned: Planned) -> Arc<Self> {
         let digest = planned.digest();

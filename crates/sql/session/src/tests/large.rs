@@ -3,7 +3,7 @@
 use super::{numbers, ok, rows};
 use crate::testing::Node;
 
-/// F274, F291. A window function once gave no rows at all where its partition took an eighth of the quota, or 16 MiB.
+/// F274, F276, F281, F291. A window function once gave no rows at all where its partition took an eighth of the quota, or 16 MiB.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_quota_changes_no_answer() {
     let node = Node::open().await;

@@ -25,5 +25,12 @@ async fn queries_nest_as_deep_and_unions_are_as_long_as_in_mysql() {
         assert_eq!(rows(s, &nested(60, around)).await, ["1"]);
         assert_eq!(fails(s, &nested(70, around)).await, 1473);
     }
+    // Whatever is left of the stack where a query is copied.
+    let sum = format!("SELECT 1{} AS a", " + 0".repeat(400));
+    for depth in 0..20 {
+        let inner = format!("WITH c AS ({sum}) SELECT a FROM c");
+        let query = (0..depth).fold(inner, |inner, _| forms[0](inner));
+        assert_eq!(rows(s, &format!("{query} WHERE a = 1")).await, ["1"]);
+    }
     node.stop().await;
 }

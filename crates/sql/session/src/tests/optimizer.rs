@@ -82,6 +82,26 @@ const STOP_EARLY: &[(&str, usize)] = &[
 /// What looks like those, and would be wrong if done so.
 const LOOK_ALIKE: &[(&str, usize)] = &[
     (
+        "SELECT id FROM few WHERE (SELECT 1 FROM few x WHERE x.id = few.id AND few.a = 9) IS NULL",
+        3,
+    ),
+    (
+        "SELECT few.id FROM few LEFT JOIN t ON t.id = few.a WHERE 4 IN (t.b, few.id)",
+        1,
+    ),
+    (
+        "SELECT few.id FROM few LEFT JOIN sums ON sums.a = few.a WHERE few.a <=> NULL AND s IS NULL",
+        1,
+    ),
+    (
+        "SELECT few.id FROM few LEFT JOIN t ON t.id = few.a JOIN few x ON x.a <=> t.id",
+        6,
+    ),
+    (
+        "SELECT id FROM few WHERE EXISTS (SELECT 1 FROM few x JOIN few y ON y.id = x.id AND few.id = 1)",
+        1,
+    ),
+    (
         "SELECT * FROM (SELECT id FROM t ORDER BY id LIMIT 3) d WHERE id > 1",
         1,
     ),
@@ -150,7 +170,7 @@ async fn few_rows_are_read_for_few() {
     node.stop().await;
 }
 
-/// F262, F270, F271, F272, F290, F294.
+/// F262, F263, F265, F266, F267, F268, F270, F271, F272, F283, F290, F294, F296.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_optimisation_changes_an_answer() {
     let node = Node::open().await;
@@ -170,6 +190,8 @@ async fn no_optimisation_changes_an_answer() {
         assert_eq!(answers[0], answers[1], "{sql}");
         assert_eq!(answers[0].len(), *count, "{sql}");
     }
+    let within = "WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT id FROM few WHERE id IN (SELECT n FROM r)) SELECT * FROM r";
+    assert_eq!(fails(on, within).await, 3577);
     node.stop().await;
 }
 

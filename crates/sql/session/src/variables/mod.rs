@@ -131,6 +131,8 @@ pub(crate) struct TypedVars {
     pub guards: Guards,
     /// `optimizer_switch`
     pub switches: Switches,
+    /// `tidb_enable_non_prepared_plan_cache`
+    pub keeps_text_plans: bool,
     /// `completion_type`
     pub completion: Completion,
     /// Between the parts of one packet.
@@ -185,6 +187,7 @@ impl TypedVars {
             utf8mb4_collation: Collation::by_name(&value("default_collation_for_utf8mb4"))
                 .unwrap_or(Collation::UTF8MB4_BIN),
             slow_statement_ms: number("ilmenite_slow_statement_ms"),
+            keeps_text_plans: flag("tidb_enable_non_prepared_plan_cache"),
             switches: switches(&value("optimizer_switch")),
             guards: Guards {
                 safe_updates: flag("sql_safe_updates"),

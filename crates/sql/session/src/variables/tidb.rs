@@ -74,7 +74,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     both("tidb_enable_mutation_checker", Bool, "ON").no_effect(),
     both("tidb_enable_new_cost_interface", Bool, "ON").no_effect(),
     both("tidb_enable_new_only_full_group_by_check", Bool, "OFF").no_effect(),
-    both("tidb_enable_non_prepared_plan_cache", Bool, "OFF").no_effect(),
+    both("tidb_enable_non_prepared_plan_cache", Bool, "ON"),
     both("tidb_enable_non_prepared_plan_cache_for_dml", Bool, "OFF").no_effect(),
     both("tidb_enable_noop_variables", Bool, "ON").no_effect(),
     both("tidb_enable_null_aware_anti_join", Bool, "ON").no_effect(),

@@ -1,0 +1,105 @@
+//! Bindings, as TiDB has them: hints for statements whose text nobody can change.
+//!
+//! `CREATE GLOBAL BINDING FOR statement USING statement`, `DROP GLOBAL BINDING FOR statement`, `SHOW GLOBAL BINDINGS`.
+
+use std::ops::ControlFlow;
+
+use ilmenite_error::Error;
+use sqlparser::ast::{
+    self as sql, OptimizerHint, Query, SetExpr, TableFactor, TableIndexHints, VisitMut, VisitorMut,
+};
+
+use crate::ast::{BindingStatement, Statement};
+use crate::cursor::{Cursor, Parse, Stop};
+use crate::lexer::lossy;
+
+/// `None`: another statement begins here.
+pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {
+    let is_at = |c: &Cursor, at| c.peek_word_at(at, "BINDING") || c.peek_word_at(at, "BINDINGS");
+    let statement = if c.words(&["SHOW", "GLOBAL", "BINDINGS"]) {
+        BindingStatement::Show
+    } else if c.words(&["DROP", "GLOBAL", "BINDING", "FOR"]) {
+        BindingStatement::Drop(piece(c, text))
+    } else if c.words(&["CREATE", "GLOBAL", "BINDING", "FOR"]) {
+        let original = piece(c, text);
+        c.expect_word("USING")?;
+        BindingStatement::Create {
+            original,
+            hinted: piece(c, text),
+        }
+    } else if is_at(c, 1) || (is_at(c, 2) && c.peek_word_at(1, "SESSION")) {
+        return Err(Stop::Error(Error::not_supported_yet(
+            "bindings that are not GLOBAL",
+        )));
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(Statement::Binding(statement)))
+}
+
+/// The text up to the end, or to a USING before another statement.
+fn piece(c: &mut Cursor, text: &[u8]) -> String {
+    let start = c.offset();
+    let verbs = ["SELECT", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
+    let is_next = |c: &Cursor| c.peek_word("USING") && verbs.iter().any(|verb| c.peek_word_at(1, verb));
+    while !c.at_end() && !is_next(c) {
+        c.parser.advance_token();
+    }
+    lossy(&text[start..c.offset()]).trim().to_owned()
+}
+
+/// The hints of a statement: of each of its SELECTs and of each of its tables, in their order.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Hints {
+    of_selects: Vec<Vec<OptimizerHint>>,
+    of_tables: Vec<Vec<TableIndexHints>>,
+}
+
+impl Hints {
+    /// Puts these in the place of the statement's own, and gives those.
+    pub fn exchange(&self, statement: &mut sql::Statement) -> Hints {
+        let mut exchange = Exchange {
+            given: self,
+            taken: Hints::default(),
+        };
+        let _ = statement.visit(&mut exchange);
+        exchange.taken
+    }
+}
+
+struct Exchange<'h> {
+    given: &'h Hints,
+    taken: Hints,
+}
+
+fn exchange<T: Clone>(own: &mut Vec<T>, given: &[Vec<T>], taken: &mut Vec<Vec<T>>) {
+    let given = given.get(taken.len()).cloned().unwrap_or_default();
+    taken.push(std::mem::replace(own, given));
+}
+
+impl VisitorMut for Exchange<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let mut open = vec![&mut *query.body];
+        while let Some(body) = open.pop() {
+            match body {
+                SetExpr::Select(select) => exchange(
+                    &mut select.optimizer_hints,
+                    &self.given.of_selects,
+                    &mut self.taken.of_selects,
+                ),
+                SetExpr::SetOperation { left, right, .. } => open.extend([&mut **left, &mut **right]),
+                _ => {}
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { index_hints, .. } = factor {
+            exchange(index_hints, &self.given.of_tables, &mut self.taken.of_tables);
+        }
+        ControlFlow::Continue(())
+    }
+}

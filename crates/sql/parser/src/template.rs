@@ -1,0 +1,154 @@
+//! Texts that differ only in values, as one text with `?` and those values: what a client that prepares would have sent.
+//!
+//! This is no lexer. It knows plain numbers and strings where they are all that is compared, assigned or inserted, and gives up at
+//! anything that could change how the text is read: comments, escapes, double quotes, variables.
+
+use bytes::Bytes;
+use ilmenite_types::Datum;
+
+/// Longer texts are lists, whose lengths vary.
+const MAX_TEXT_BYTES: usize = 4 << 10;
+/// A BIGINT holds all of these.
+const MAX_DIGITS: usize = 18;
+
+#[derive(Debug, PartialEq)]
+pub struct Template {
+    pub text: Vec<u8>,
+    pub values: Vec<Datum>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Part {
+    /// Values there name columns, or say what the plan is.
+    Other,
+    Set,
+    Where,
+    Values,
+}
+
+impl Template {
+    /// Of a SELECT, INSERT, UPDATE or DELETE that has such values.
+    pub fn of(text: &[u8]) -> Option<Template> {
+        let verb = token(text.trim_ascii_start())?;
+        if text.len() > MAX_TEXT_BYTES || !is_any(verb, &["SELECT", "INSERT", "UPDATE", "DELETE"]) {
+            return None;
+        }
+        let mut template = Template {
+            text: Vec::with_capacity(text.len()),
+            values: Vec::new(),
+        };
+        let (mut rest, mut part, mut depth, mut before) = (text, Part::Other, 0, &b""[..]);
+        while !rest.is_empty() {
+            let this = token(rest)?;
+            rest = &rest[this.len()..];
+            let is_place = match part {
+                Part::Where => before == b"=",
+                Part::Set => before == b"=" && depth == 0,
+                Part::Values => matches!(before, b"(" | b",") && depth == 1,
+                Part::Other => false,
+            };
+            match (is_place && ends_value(rest)).then(|| value(this)).flatten() {
+                Some(value) => {
+                    template.text.push(b'?');
+                    template.values.push(value);
+                }
+                None => template.text.extend_from_slice(this),
+            }
+            match this {
+                b"(" => depth += 1,
+                b")" => depth -= 1,
+                [space] if space.is_ascii_whitespace() => continue,
+                _ if depth > 0 || before == b"." => {}
+                _ if is_any(this, &["WHERE"]) => part = Part::Where,
+                _ if is_any(this, &["SET"]) => part = Part::Set,
+                _ if is_any(this, &["VALUES"]) && template.values.is_empty() => part = Part::Values,
+                _ if is_any(this, &["ON", "GROUP", "HAVING", "ORDER", "LIMIT", "SELECT"]) => {
+                    part = Part::Other
+                }
+                _ => {}
+            }
+            before = this;
+        }
+        (!template.values.is_empty()).then_some(template)
+    }
+}
+
+fn is_any(token: &[u8], words: &[&str]) -> bool {
+    words
+        .iter()
+        .any(|word| token.eq_ignore_ascii_case(word.as_bytes()))
+}
+
+/// The word, quoted text or other byte that stands first.
+fn token(text: &[u8]) -> Option<&[u8]> {
+    let in_word = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
+    let len = match text {
+        [] | [b'"' | b'#' | b'@' | b'?' | b'\\', ..] | [b'-', b'-', ..] | [b'/', b'*', ..] => return None,
+        [quote @ (b'\'' | b'`'), rest @ ..] => {
+            let end = rest.iter().position(|byte| byte == quote || *byte == b'\\')?;
+            (rest[end] == *quote).then_some(end + 2)?
+        }
+        _ => text.iter().take_while(in_word).count().max(1),
+    };
+    Some(&text[..len])
+}
+
+/// Nothing that follows belongs to what stands before it.
+fn ends_value(rest: &[u8]) -> bool {
+    let rest = rest.trim_ascii_start();
+    rest.is_empty()
+        || token(rest)
+            .is_some_and(|next| is_any(next, &[",", ")", ";", "AND", "WHERE", "ORDER", "LIMIT", "FOR"]))
+}
+
+fn value(token: &[u8]) -> Option<Datum> {
+    let text = std::str::from_utf8(token).ok()?;
+    match token {
+        [b'\'', string @ .., b'\''] => Some(Datum::Bytes(Bytes::copy_from_slice(string))),
+        _ => text
+            .parse()
+            .ok()
+            .filter(|_| token.len() <= MAX_DIGITS)
+            .map(Datum::Int),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_plain_values_in_plain_places_are_taken_out() {
+        let of = |text: &str| {
+            Template::of(text.as_bytes()).map(|template| String::from_utf8(template.text).unwrap())
+        };
+        for (text, template) in [
+            (
+                "SELECT a = 1, 'x' FROM t1 WHERE `a=1` = 5 AND (b='?') LIMIT 1",
+                "SELECT a = 1, 'x' FROM t1 WHERE `a=1` = ? AND (b=?) LIMIT 1",
+            ),
+            (
+                "update t set a='it''s', b=1.5, c=1e3, d=x'00', e=1+1, f=(g=1) where id=7;",
+                "update t set a='it''s', b=1.5, c=1e3, d=x'00', e=1+1, f=(g=1) where id=?;",
+            ),
+            (
+                "INSERT t (a) VALUES (1, -2, f(3), 'a' 'b', '', 9223372036854775808)",
+                "INSERT t (a) VALUES (?, -2, f(3), 'a' 'b', ?, 9223372036854775808)",
+            ),
+        ] {
+            assert_eq!(of(text).as_deref(), Some(template));
+        }
+        for rest in [
+            "'a\\'' AND b=1",
+            "1 -- AND b=1",
+            "1 /* */",
+            "\"a\" AND b=1",
+            "@v AND b=1",
+            "? AND b=1",
+            "'open",
+        ] {
+            assert_eq!(of(&format!("DELETE FROM t WHERE a={rest}")), None, "{rest}");
+        }
+        assert_eq!(of("SET a=1"), None);
+    }
+}

@@ -1,0 +1,60 @@
+//! Hints that are kept for statements, by current database and digest, for all nodes.
+
+use std::collections::BTreeMap;
+
+use ilmenite_catalog::{Catalog, Settings};
+use ilmenite_error::Result;
+use ilmenite_parser::{Hints, LexMode, Statement, parse_single};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Binding {
+    pub database: String,
+    pub digest: u64,
+    /// Normalized.
+    pub original: String,
+    pub hinted: String,
+    /// Those of `hinted`; `None`: this version cannot read it, and plans without.
+    #[serde(skip)]
+    pub hints: Option<Hints>,
+}
+
+/// As it is stored.
+pub(crate) fn name(database: &str, digest: u64) -> String {
+    format!("{digest:016x}/{}", database.to_lowercase())
+}
+
+#[derive(Debug, PartialEq, Default)]
+pub(crate) struct Bindings(pub BTreeMap<String, Binding>);
+
+impl Bindings {
+    pub(crate) async fn load(catalog: &Catalog) -> Result<Bindings> {
+        let mut all = BTreeMap::new();
+        for (name, row) in catalog.settings(Settings::Bindings).await? {
+            let Ok(mut binding) = serde_json::from_slice::<Binding>(&row) else {
+                tracing::warn!(
+                    name,
+                    "a binding cannot be read; its statement is planned without it"
+                );
+                continue;
+            };
+            if let Ok(Statement::Query(mut hinted)) =
+                parse_single(binding.hinted.as_bytes(), LexMode::default()).map(|parsed| parsed.statement)
+            {
+                binding.hints = Some(Hints::default().exchange(&mut hinted));
+            }
+            all.insert(name, binding);
+        }
+        Ok(Bindings(all))
+    }
+
+    pub(crate) fn hints(&self, database: Option<&str>, digest: u64) -> Option<&Hints> {
+        if self.0.is_empty() {
+            return None;
+        }
+        self.0
+            .get(&name(database.unwrap_or_default(), digest))?
+            .hints
+            .as_ref()
+    }
+}
