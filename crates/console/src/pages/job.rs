@@ -233,11 +233,14 @@ fn blocker_table(id: i64, blockers: &Answer, visitor: &Visitor) -> Markup {
                     @for blocker in blockers.rows() {
                         @let connection = blocker.text("CONNECTION_ID");
                         tr {
-                            td.number { (connection) }
+                            // 0: a node that is behind, which has nothing to kill.
+                            td.number { @if connection != "0" { (connection) } }
                             td { (blocker.text("USER")) }
                             td { code { (blocker.text("STATEMENT")) } }
                             td.number { @if let Some(age) = blocker.number("AGE_SECONDS") { (parts::span(age)) } }
-                            td { (running::kill_button(visitor, connection, false, &format!("/jobs/{id}"))) }
+                            td { @if connection != "0" {
+                                (running::kill_button(visitor, connection, false, &format!("/jobs/{id}")))
+                            } }
                         }
                     }
                 }
