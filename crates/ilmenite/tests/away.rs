@@ -16,6 +16,7 @@ use support::cluster::{
 };
 use support::load::{Load, Pace, TABLE, create, passes};
 use support::{admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
+use tokio_util::task::AbortOnDropHandle;
 
 const ROWS: i64 = 3000;
 /// What the jobs of a round may take after a store went, or after PD came back.
@@ -81,13 +82,14 @@ impl Trial {
             Away::Store(store_id) => {
                 self.regions.leave_out(store_id);
                 take_store_away(&address, store_id).await;
+                let elections =
+                    AbortOnDropHandle::new(tokio::spawn(keep_electing(address.clone(), store_id)));
                 let ended = self.jobs_end(last_job).await;
                 while began.elapsed() < lasts {
-                    // Regions that were split at that moment may have been led by it.
-                    elect_without(&address, store_id).await;
                     self.build_again(changes[0]).await;
                     tokio::time::sleep(Duration::from_secs(60).min(lasts)).await;
                 }
+                drop(elections);
                 bring_stores_back(&address).await;
                 self.regions.leave_out(0);
                 ended
@@ -172,6 +174,14 @@ impl Trial {
             assert!(passes(&error) && error.to_string().contains("PD"), "{error}");
             tokio::time::sleep(Duration::from_secs(10)).await;
         }
+    }
+}
+
+/// A region that is split off during an election is still led by the store that is away, and pretended stores have no raft to end that.
+async fn keep_electing(address: String, store_id: u64) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        elect_without(&address, store_id).await;
     }
 }
 
