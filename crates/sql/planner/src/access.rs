@@ -255,7 +255,7 @@ impl<'a> Access<'a> {
         let point = points && key.unique;
         let in_one = key.index.is_some_and(IndexInfo::is_global);
         let in_pieces = self.partitions.as_ref().filter(|_| !in_one);
-        let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(self.request.order, point));
+        let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(self.request.order, point, reverse));
         // Points go through their entries straight to the rows.
         let (index_filter, filter) = if key.index.is_some() && !covering && !point {
             residual

@@ -247,17 +247,17 @@ impl PartitionedScan {
     }
 
     /// Do rows come in this order when one partition is read after the other, each in that order? `points`: by keys of single rows.
-    pub(crate) fn keeps(&self, order: &WantedOrder, points: bool) -> bool {
+    /// `reverse`: the last partition comes first. By a descending key that is not where the order is descending.
+    pub(crate) fn keeps(&self, order: &WantedOrder, points: bool, reverse: bool) -> bool {
         if self.reads_one() || (points && self.by_handle.is_some()) {
             return true;
         }
         let columns = self.partitioner.columns();
-        let same_way = order.windows(2).all(|two| two[0].1 == two[1].1) || columns.len() == 1;
         let begins_so = columns
             .iter()
             .zip(order)
-            .all(|(column, (wanted, _))| column == wanted);
-        self.partitioner.is_in_order() && same_way && begins_so
+            .all(|(column, wanted)| *wanted == (*column, reverse));
+        self.partitioner.is_in_order() && begins_so
     }
 
     /// Is it one partition, whichever?
