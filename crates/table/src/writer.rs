@@ -261,7 +261,7 @@ impl TableWriter {
         Ok(outcomes)
     }
 
-    /// All keys are locked in one request.
+    /// The keys of all rows are locked together.
     async fn apply_at_once(
         &self,
         txn: &mut Transaction,

@@ -89,6 +89,24 @@ impl TableWriter {
                 entries.filter(|entry| entry.present && entry.distinct && self.indexes[pair.index].unique);
             keys.extend(needed.map(|entry| encoded.key_bytes(entry)));
         }
+        // Rows before their unique keys, which sort first: else who waits for a row holds keys that its holder needs to change it.
+        if txn.mode() == TxnMode::Pessimistic && self.indexes.iter().any(|index| index.unique) {
+            let old = encoded
+                .entries()
+                .iter()
+                .step_by(self.stride())
+                .filter(|entry| entry.present);
+            let rows = read_current(
+                txn,
+                old.map(|entry| encoded.key_bytes(entry)).collect(),
+                options,
+                true,
+            )
+            .await?;
+            keys.retain(|key| rows.keys.binary_search(key).is_err());
+            let others = read_current(txn, keys, options, true).await?;
+            return Ok(others.with(rows.keys.into_iter().zip(rows.values)));
+        }
         // A transaction without locks sees one snapshot: what the statement has read of it is not read again.
         if locks || options.for_update_ts != txn.read_ts() {
             return read_current(txn, keys, options, locks).await;
@@ -97,7 +115,7 @@ impl TableWriter {
         read.dedup_by(|a, b| a.0 == b.0);
         keys.retain(|key| read.binary_search_by(|(known, _)| known.cmp(key)).is_err());
         let others = read_current(txn, keys, options, locks).await?;
-        Ok(others.with(read))
+        Ok(others.with(read.into_iter().map(|(key, value)| (key, Some(value)))))
     }
 }
 
@@ -132,8 +150,7 @@ pub(super) struct Current {
 
 impl Current {
     /// Besides others: no key is in both.
-    fn with(self, read: Vec<(Bytes, Bytes)>) -> Current {
-        let read = read.into_iter().map(|(key, value)| (key, Some(value)));
+    fn with(self, read: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Current {
         let mut all: Vec<_> = self.keys.into_iter().zip(self.values).chain(read).collect();
         all.sort_unstable();
         let (keys, values) = all.into_iter().unzip();

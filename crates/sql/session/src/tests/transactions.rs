@@ -377,3 +377,29 @@ async fn what_was_looked_at_stays_locked() {
     assert_eq!(rows(b, "SELECT v FROM t WHERE id = 2").await, ["12"]);
     node.stop().await;
 }
+
+/// What mappers do to save an object.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_waits_for_a_row_holds_none_of_its_unique_keys() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let b = &mut node.session();
+    ok(a, "CREATE TABLE t (id INT PRIMARY KEY, u INT UNIQUE, v INT)").await;
+    ok(a, "INSERT INTO t VALUES (1, 7, 1)").await;
+    for (waiting, left) in [
+        ("UPDATE t SET v = v * 10 WHERE u = 7", "20"),
+        ("UPDATE t SET v = v * 10, u = 8 WHERE v > 0", "210"),
+        ("DELETE FROM t WHERE u = 8", "NULL"),
+    ] {
+        ok(a, "BEGIN").await;
+        ok(a, "SELECT * FROM t FOR UPDATE").await;
+        tokio::join!(ok(b, waiting), async {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            ok(a, "UPDATE t SET v = v + 1 WHERE id = 1").await;
+            ok(a, "COMMIT").await;
+        });
+        assert_eq!(rows(a, "SELECT MAX(v) FROM t").await, [left]);
+    }
+    ok(a, "ADMIN CHECK TABLE t").await;
+    node.stop().await;
+}
