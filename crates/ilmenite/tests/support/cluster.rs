@@ -206,11 +206,19 @@ impl RegionChaos {
                 let mut done = 0;
                 let mut refused = String::new();
                 while !stop.load(Ordering::Relaxed) {
-                    tokio::time::sleep(Duration::from_millis(rng.random_range(pause_ms.clone()))).await;
-                    match trouble(&address, table_id, away.load(Ordering::Relaxed), &mut rng).await {
-                        Ok(()) => done += 1,
-                        Err(e) => refused = e,
-                    }
+                    let tried = trouble(&address, table_id, away.load(Ordering::Relaxed), &mut rng).await;
+                    // What was refused is no deed: a short round may have room for one or two only.
+                    let pause_ms = match tried {
+                        Ok(()) => {
+                            done += 1;
+                            rng.random_range(pause_ms.clone())
+                        }
+                        Err(e) => {
+                            refused = e;
+                            pause_ms.start.min(50)
+                        }
+                    };
+                    tokio::time::sleep(Duration::from_millis(pause_ms)).await;
                 }
                 assert!(done > 0, "no region was touched: {refused}");
                 done
