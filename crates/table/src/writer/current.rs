@@ -91,18 +91,13 @@ impl TableWriter {
         }
         // Rows before their unique keys, which sort first: else who waits for a row holds keys that its holder needs to change it.
         if txn.mode() == TxnMode::Pessimistic && self.indexes.iter().any(|index| index.unique) {
-            let old = encoded
-                .entries()
-                .iter()
-                .step_by(self.stride())
-                .filter(|entry| entry.present);
-            let rows = read_current(
-                txn,
-                old.map(|entry| encoded.key_bytes(entry)).collect(),
-                options,
-                true,
-            )
-            .await?;
+            let of_rows = encoded.entries().chunks_exact(self.stride());
+            // The old row's key; and the new one's, unless nobody else can have it.
+            let of_rows = of_rows.flat_map(|entries| &entries[..2 - usize::from(self.generated_handle)]);
+            let of_rows = of_rows
+                .filter(|entry| entry.present)
+                .map(|entry| encoded.key_bytes(entry));
+            let rows = read_current(txn, of_rows.collect(), options, true).await?;
             keys.retain(|key| rows.keys.binary_search(key).is_err());
             let others = read_current(txn, keys, options, true).await?;
             return Ok(others.with(rows.keys.into_iter().zip(rows.values)));

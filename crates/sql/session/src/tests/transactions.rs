@@ -389,6 +389,11 @@ async fn who_waits_for_a_row_holds_none_of_its_unique_keys() {
     for (waiting, left) in [
         ("UPDATE t SET v = v * 10 WHERE u = 7", "20"),
         ("UPDATE t SET v = v * 10, u = 8 WHERE v > 0", "210"),
+        (
+            "INSERT INTO t VALUES (1, 8, 0) ON DUPLICATE KEY UPDATE v = v * 10",
+            "2110",
+        ),
+        ("REPLACE INTO t VALUES (1, 8, 5)", "5"),
         ("DELETE FROM t WHERE u = 8", "NULL"),
     ] {
         ok(a, "BEGIN").await;
