@@ -305,6 +305,12 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     let (x_is_number, y_is_number) = (is_number(&x), is_number(&y));
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
+    // Nor is 1 the year 2001.
+    let as_number = |side: Expr| match side.ty.tp {
+        TypeCode::Year if x_is_number && y_is_number => cast::implicit(side, types::uint(4)),
+        _ => side,
+    };
+    let (x, y) = (as_number(x), as_number(y));
     let y = match kinds {
         (EvalType::String, EvalType::Time) => cast::to_text(y),
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),

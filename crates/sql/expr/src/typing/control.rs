@@ -40,10 +40,10 @@ pub(crate) fn coalesce(args: Vec<Expr>, name: &str) -> Result<Expr> {
 pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
     let coercibility = a.coercibility;
     let kept = match a.ty.tp {
-        // It gives a year and bits as numbers.
+        // It gives a year and bits as numbers, and members as texts.
         TypeCode::Year => cast::implicit(a.clone(), types::uint(4)),
         TypeCode::Bit => cast::implicit(a.clone(), types::uint(a.ty.flen)),
-        _ => a.clone(),
+        _ => cast::members_to_text(a.clone()),
     };
     let ty = types::without_key_flags(&kept.ty);
     let comparer = compare::settle(&mut a, &mut b, "nullif")?;
