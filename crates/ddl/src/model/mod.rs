@@ -14,6 +14,7 @@
 //! The search must find the hole when reconciling is left out, when the barrier is, and when rows are not written: otherwise it
 //! proves nothing.
 
+mod afterwards;
 mod memory;
 mod tables;
 mod tests;
@@ -295,16 +296,17 @@ impl Search {
                 if slot > 0 && world.open[0].is_none() {
                     break;
                 }
-                for handle in HANDLES {
-                    actions.push(Action::Statement(slot, Statement::Delete(handle)));
-                    for value in self.model.values() {
-                        actions.push(Action::Statement(slot, Statement::Insert(handle, value)));
-                        actions.push(Action::Statement(slot, Statement::Update(handle, value)));
-                    }
-                }
+                let statements = HANDLES.into_iter().flat_map(|of| self.statements_about(of));
+                actions.extend(statements.map(|statement| Action::Statement(slot, statement)));
             }
         }
         actions
+    }
+
+    fn statements_about(&self, handle: i64) -> Vec<Statement> {
+        let writes = |value| [Statement::Insert(handle, value), Statement::Update(handle, value)];
+        let writes = self.model.values().into_iter().flat_map(writes);
+        writes.chain([Statement::Delete(handle)]).collect()
     }
 
     fn resume(&self, open: Option<&Open>) -> Transaction {
@@ -547,11 +549,8 @@ impl Search {
             let key = ilmenite_codec::key::record_key(self.table.id, Handle::Int(handle).as_ref());
             // Where keys are no column's any more, a new row has one that no other has.
             let is_taken = !self.public.table().has_clustered_key() && state.memory.newest(&key).is_some();
-            let mut statements = vec![Statement::Delete(handle)];
-            for value in self.model.values() {
-                statements.push(Statement::Update(handle, value));
-                statements.extend((!is_taken).then_some(Statement::Insert(handle, value)));
-            }
+            let mut statements = self.statements_about(handle);
+            statements.retain(|statement| !(is_taken && matches!(statement, Statement::Insert(..))));
             for statement in statements {
                 *self.memory.state.lock() = state.clone();
                 let mut txn = self.resume(None);

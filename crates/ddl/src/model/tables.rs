@@ -6,7 +6,9 @@ use ilmenite_table::TableWriter;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::{Beside, Model, Value};
-use crate::schema::{begin_alter, build_table, change_row_keys, leaves_clustered_key, publish_alter};
+use crate::schema::{
+    begin_alter, build_table, change_row_keys, keep_dropped, leaves_clustered_key, publish_alter,
+};
 use crate::statement::{AlterAction, CreateTable, IndexPart, IndexSpec};
 
 pub(super) fn table() -> TableInfo {
@@ -104,6 +106,30 @@ pub(super) fn altered(model: Model, before: &TableInfo) -> (TableInfo, TableInfo
     change_row_keys(&mut after, leaves_clustered_key(before, &preview), &subjobs);
     publish_alter(&mut after, &subjobs).unwrap();
     (building, after)
+}
+
+/// Being built, postponed, public; and of an index that can be kept: dropped, back again.
+pub(super) fn versions(model: Model) -> Vec<TableInfo> {
+    let (building, public) = altered(model, &table());
+    let mut postponed = building.clone();
+    postponed.indexes[0].building_job = None;
+    assert_ne!(postponed, building);
+    let mut versions = vec![building, postponed, public];
+    if !model.unique {
+        let (id, name) = (versions[0].indexes[0].id, Name::new("i"));
+        let drop = AlterAction::DropIndex {
+            name: name.clone(),
+            if_exists: false,
+        };
+        for (job, action) in (2..).zip([drop, AlterAction::RestoreIndex { id, name }]) {
+            let mut table = versions[versions.len() - 1].clone();
+            let (mut subjobs, _) = begin_alter(&mut table, job, &[action], "+00:00").unwrap();
+            publish_alter(&mut table, &subjobs).unwrap();
+            keep_dropped(&mut table, &mut subjobs, job, u64::MAX);
+            versions.push(table);
+        }
+    }
+    versions
 }
 
 /// As DML completes it for the table of the writer.

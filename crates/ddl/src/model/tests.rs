@@ -1,5 +1,6 @@
 //! What is searched, and what must be found.
 
+use super::tables::versions;
 use super::{Beside, Model, Search, Stats};
 
 fn depth(default: u32) -> u32 {
@@ -114,4 +115,25 @@ fn without_writing_rows_the_hole_is_found() {
         .expect("the hole must be found");
         assert!(error.contains("PUBLISHED WRONG"), "{error}");
     }
+}
+
+#[test]
+fn an_index_stays_exact_while_it_is_postponed_completed_dropped_and_brought_back() {
+    for unique in [false, true] {
+        let model = Model { unique, ..UNIQUE };
+        let committed = Search::new(model).afterwards(&versions(model)).unwrap();
+        assert!(committed > 100, "{committed}");
+    }
+}
+
+#[test]
+fn without_writing_to_a_kept_index_the_hole_is_found() {
+    let model = Model {
+        unique: false,
+        ..UNIQUE
+    };
+    let mut versions = versions(model);
+    assert_eq!(versions[3].kept_indexes.drain(..).count(), 1);
+    let error = Search::new(model).afterwards(&versions).unwrap_err();
+    assert!(error.contains("PUBLISHED WRONG"), "{error}");
 }

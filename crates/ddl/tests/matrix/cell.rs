@@ -112,6 +112,8 @@ axis! {
         Referring = "referring",
         /// An index that was dropped, and kept, is one of the table's again.
         Restored = "restored",
+        /// A unique index is built, waits, and is published by ADMIN COMPLETE.
+        Postponed = "postponed",
     }
 }
 

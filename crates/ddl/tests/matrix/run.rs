@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::cell::{Action, Cell, Kind};
 use crate::common::Node;
-use crate::world::{World, cancel_if_asked, open, request, undisturbed, write_meanwhile};
+use crate::world::{World, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
 
 /// An error that passes comes so often.
 const PASSING: u64 = 2;
@@ -215,7 +215,7 @@ async fn disturbed(world: &World, cell: &Cell) -> Ended {
         };
         let _ = submitted.send(Some(id));
         let cancelling = cancel_if_asked(node, id, cell.scenario);
-        let over = node.wait(id);
+        let over = outcome(node, id, cell.scenario.kind);
         tokio::pin!(over);
         let result = tokio::select! {
             result = &mut over => result,
@@ -372,7 +372,7 @@ async fn kill(world: &mut World, cell: &Cell) -> Ended {
     world.open().await;
     let id = world.newest_job().await;
     let result = if id > world.last_job {
-        world.node().wait(id).await
+        outcome(world.node(), id, cell.scenario.kind).await
     } else {
         // It was not submitted when the process died. Whoever asked for it asks again.
         undisturbed(world.node(), world.dir.path(), cell.scenario).await

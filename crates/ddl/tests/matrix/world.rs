@@ -239,7 +239,7 @@ pub(crate) async fn open(directory: &Path, sync: bool) -> Node {
 pub(crate) fn request(node: &Node, directory: &Path, scenario: Scenario) -> JobRequest {
     let actions = match scenario.kind {
         Kind::Plain => vec![add(key("i", &["b", "a"]))],
-        Kind::Unique | Kind::Cancelled => vec![add(unique("i", &["b", "id"]))],
+        Kind::Unique | Kind::Cancelled | Kind::Postponed => vec![add(unique("i", &["b", "id"]))],
         Kind::Duplicate => vec![add(unique("i", &["b"]))],
         Kind::Narrowed => vec![modify(varchar("b", WIDTH - 1))],
         Kind::Rewritten => vec![modify(varchar("a", 20)), add(key("i", &["a"]))],
@@ -259,7 +259,10 @@ pub(crate) fn request(node: &Node, directory: &Path, scenario: Scenario) -> JobR
             add(key("i", &["a"])),
         ],
     };
-    let mut settings = JobSettings::default();
+    let mut settings = JobSettings {
+        postpones: scenario.kind == Kind::Postponed,
+        ..Default::default()
+    };
     // Otherwise in the node's own directory.
     if scenario.size == Size::Large || scenario.kind == Kind::Unique {
         let bucket = directory.join("bucket");
@@ -323,7 +326,7 @@ pub(crate) async fn undisturbed(
         let ran = match node.ddl.submit(request(node, directory, scenario)).await {
             Ok(id) => {
                 cancel_if_asked(node, id, scenario);
-                node.wait(id).await
+                outcome(node, id, scenario.kind).await
             }
             Err(error) => Err(error),
         };
@@ -334,6 +337,29 @@ pub(crate) async fn undisturbed(
         ran = work => ran,
         never = writing => match never {},
     }
+}
+
+/// Waits for the job. One that is postponed gets ADMIN COMPLETE once its client is let go, until that is taken or there is no need.
+pub(crate) async fn outcome(
+    node: &Node,
+    id: JobId,
+    kind: Kind,
+) -> ilmenite_ddl::Result<ilmenite_ddl::JobOutcome> {
+    let is_over = async || {
+        node.ddl
+            .job_details(id)
+            .await
+            .unwrap()
+            .unwrap()
+            .state
+            .is_finished()
+    };
+    while kind == Kind::Postponed && !is_over().await {
+        drop(node.wait(id).await);
+        node.ddl.complete(&[id]).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    node.wait(id).await
 }
 
 /// ADMIN CANCEL in the middle of reading the table, if it is that kind. Tells whether it was taken.
