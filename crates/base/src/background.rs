@@ -5,7 +5,7 @@
 //! long without a pause offers the processor several thousand times a second, and sleeps for a moment while statements come.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::pacing::ALL;
@@ -46,6 +46,14 @@ static STATEMENTS: AtomicU64 = AtomicU64::new(0);
 
 /// What background threads may have of the time, in thousandths.
 static SHARE: AtomicU32 = AtomicU32::new(ALL);
+
+/// One that can be held back has had a turn.
+static HAS_WORKED: AtomicBool = AtomicBool::new(false);
+
+/// Whether one has, since the last call, which only one may make.
+pub fn has_worked() -> bool {
+    HAS_WORKED.swap(false, Ordering::Relaxed)
+}
 
 /// From now on background threads rest so long after each turn that they have this share of the time, in thousandths. Those of the
 /// engine do not: commits wait for them.
@@ -162,7 +170,11 @@ fn held_for(worked: Duration, share: u32) -> Duration {
 #[cold]
 fn end_turn(turn: Turn, worked: Duration) {
     let share = SHARE.load(Ordering::Relaxed);
-    if share < ALL && turn.patience == PATIENCE && URGENT.get() == 0 {
+    let may_be_held = turn.patience == PATIENCE && URGENT.get() == 0;
+    if may_be_held {
+        HAS_WORKED.store(true, Ordering::Relaxed);
+    }
+    if may_be_held && share < ALL {
         std::thread::sleep(held_for(worked, share));
         TURNS.set(Some(Turn {
             since: Instant::now(),

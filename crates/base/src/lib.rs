@@ -1,7 +1,7 @@
 //! What every crate needs of the process it runs in, and nothing of a database: the clock and chance ([`clock`], [`rng`]),
 //! waking those who wait for a change ([`Notifier`]), what to do about an error ([`ErrorClass`]) and how often to try
 //! again ([`RetryPolicy`]), threads whose work may wait ([`background`]) and how much they may do ([`pacing`]), work that must not make others wait
-//! ([`off_the_runtime`], [`lanes`]), who holds how much memory ([`memory`]), metrics ([`metrics`]), and what no text may show ([`redact`]).
+//! ([`off_the_runtime`], [`lanes`]), who holds how much memory ([`memory`]), how busy the machine is ([`processors`]), metrics ([`metrics`]), and what no text may show ([`redact`]).
 
 mod aside;
 pub mod background;
@@ -12,6 +12,7 @@ pub mod memory;
 pub mod metrics;
 mod notifier;
 pub mod pacing;
+pub mod processors;
 pub mod redact;
 mod retry;
 pub mod rng;

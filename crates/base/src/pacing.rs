@@ -1,7 +1,7 @@
 //! How much background work may do, so that statements keep to a target: judged by how long they take.
 //!
-//! Where they take too long it gets less by a share, where they do not it gets more by a step: so it finds the most that is borne,
-//! and stays near it. While nobody can tell how they fare it is careful; and it always gets on, since load may have other causes.
+//! Its share of the time is multiplied by how far they are from the target: so it finds the most that is borne, and stays near it.
+//! It begins with care, and so it goes on while nobody can tell how they fare; and it always gets on, since load may have other causes.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -10,14 +10,15 @@ use std::time::Duration;
 pub const ALL: u32 = 1000;
 const LEAST: f64 = 0.03;
 const CAREFUL: f64 = 0.25;
-const STEP: f64 = 0.05;
-/// What it keeps at least of what it had.
-const KEEPS: f64 = 0.5;
-/// Below this share of the target there is room for more.
-const COMFORT: f64 = 0.8;
+/// Of the target: half of the whiles are worse than what is aimed at.
+const AIM: f64 = 0.95;
+/// From one while to the next the share is multiplied by so much at least, and at most.
+const FALL: f64 = 0.5;
+const RISE: f64 = 1.25;
 
-/// Four classes of times for each doubling of microseconds: they are known to a fifth.
-const CLASSES: usize = 4 * 30;
+/// Classes of times for each doubling of microseconds: they are known to a sixteenth.
+const STEPS: usize = 16;
+const CLASSES: usize = STEPS * 28;
 
 static TOOK: [AtomicU32; CLASSES] = [const { AtomicU32::new(0) }; CLASSES];
 
@@ -28,14 +29,14 @@ pub fn note_took(time: Duration) {
 }
 
 fn class_of(time: Duration) -> usize {
-    let micros = time.as_micros().clamp(4, u128::from(u32::MAX)) as usize;
-    let doublings = micros.ilog2() as usize - 2;
-    doublings * 4 + (micros >> doublings) % 4
+    let micros = time.as_micros().clamp(STEPS as u128, u128::from(u32::MAX)) as usize;
+    let doublings = (micros / STEPS).ilog2() as usize;
+    doublings * STEPS + (micros >> doublings) % STEPS
 }
 
 /// What all times of the class are shorter than.
 fn bound_of(class: usize) -> Duration {
-    Duration::from_micros((5 + class as u64 % 4) << (class / 4))
+    Duration::from_micros(((STEPS + 1 + class % STEPS) as u64) << (class / STEPS))
 }
 
 /// How long the statements of this process took in a while.
@@ -96,19 +97,22 @@ impl Default for Governor {
 }
 
 impl Governor {
-    /// After each while: the share from now on, in thousandths.
-    pub fn judge(&mut self, load: Load, target: Duration) -> u32 {
-        let target = target.as_secs_f64();
+    /// After each while. `has_worked`: otherwise the while tells nothing of what is borne.
+    pub fn judge(&mut self, load: Load, target: Duration, has_worked: bool) {
         let share = match load {
+            Load::Idle => 1.0,
+            Load::P99(took) if has_worked => {
+                let room = AIM * target.as_secs_f64() / took.as_secs_f64().max(1e-6);
+                self.share * room.clamp(FALL, RISE)
+            }
+            Load::P99(_) => CAREFUL,
             Load::Unknown => self.share.min(CAREFUL),
-            Load::Idle => self.share + 2.0 * STEP,
-            Load::P99(took) => match target / took.as_secs_f64().max(1e-6) {
-                part if part < 1.0 => self.share * part.max(KEEPS),
-                part if part * COMFORT > 1.0 => self.share + STEP,
-                _ => self.share,
-            },
         };
         self.share = share.clamp(LEAST, 1.0);
+    }
+
+    /// In thousandths.
+    pub fn share(&self) -> u32 {
         (self.share * f64::from(ALL)).round() as u32
     }
 }
@@ -118,14 +122,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_known_to_a_fifth() {
+    fn times_are_known_to_a_sixteenth() {
         for micros in [
             1,
-            4,
-            5,
-            7,
-            8,
-            9,
+            16,
+            17,
+            31,
+            32,
+            33,
             100,
             1_000,
             12_345,
@@ -135,7 +139,7 @@ mod tests {
             let time = Duration::from_micros(micros);
             let bound = bound_of(class_of(time));
             assert!(
-                bound > time && bound <= time * 5 / 4 + Duration::from_micros(5),
+                bound > time && bound <= time * 17 / 16 + Duration::from_micros(17),
                 "{time:?}, {bound:?}"
             );
         }
@@ -155,28 +159,32 @@ mod tests {
         let target = Duration::from_millis(5);
         let takes = |share: u32| Duration::from_micros(2_000 + 20 * u64::from(share));
         let mut governor = Governor::default();
+        let mut judged = |load, has_worked| {
+            governor.judge(load, target, has_worked);
+            governor.share()
+        };
         let (mut share, mut shares, mut missed) = (0, 0, 0);
         for second in 0..200 {
-            share = governor.judge(Load::P99(takes(share)), target);
+            share = judged(Load::P99(takes(share)), true);
             if second >= 20 {
                 shares += share;
-                missed += u32::from(takes(share) > target * 5 / 4);
+                missed += u32::from(takes(share) > target);
             }
         }
         // 150 would hold it exactly.
-        assert!((110..=160).contains(&(shares / 180)), "{}", shares / 180);
+        assert!((110..=150).contains(&(shares / 180)), "{}", shares / 180);
         assert_eq!(missed, 0);
 
-        for _ in 0..20 {
-            share = governor.judge(Load::Idle, target);
-        }
-        assert_eq!(share, ALL, "nobody is in need of the time");
-        assert!(
-            governor.judge(Load::Unknown, target) <= ALL / 4,
-            "no word, no haste"
+        assert_eq!(judged(Load::Idle, true), ALL, "nobody is in need of the time");
+        assert_eq!(judged(Load::Unknown, true), ALL / 4, "no word, no haste");
+        judged(Load::Idle, false);
+        assert_eq!(
+            judged(Load::P99(target / 9), false),
+            ALL / 4,
+            "it begins with care"
         );
         for _ in 0..100 {
-            share = governor.judge(Load::P99(Duration::from_secs(9)), target);
+            share = judged(Load::P99(Duration::from_secs(9)), true);
         }
         assert!(share >= 30, "it gets on, whatever there is");
     }

@@ -24,7 +24,7 @@ use crate::local::Local;
 use crate::mdl::TransactionPins;
 use crate::meta::MetaReader;
 use crate::metrics::METRICS;
-use crate::node::{Addresses, NodePace, node_number, running_nodes};
+use crate::node::{Addresses, NodeHealth, NodePace, node_number, running_nodes};
 use crate::owner::Ownership;
 use crate::pins::{Blocker, OpenTransaction, Watch};
 use crate::sync::{Asked, Follower};
@@ -99,6 +99,7 @@ pub struct Catalog {
     pub(crate) addresses: Mutex<Addresses>,
     pub(crate) service_scope: Mutex<String>,
     pub(crate) pace: Mutex<NodePace>,
+    pub(crate) health: Mutex<NodeHealth>,
     pub(crate) local: Arc<Local>,
     pub(crate) owner: Ownership,
     pub(crate) auto_ids: AutoIdTable,
@@ -165,6 +166,7 @@ impl Catalog {
             }),
             service_scope: Mutex::new(config.service_scope.clone()),
             pace: Mutex::default(),
+            health: Mutex::default(),
             local: Arc::new(Local::new(node_id, config.clock.clone(), config.alone)),
             owner: Ownership::new(),
             auto_ids: AutoIdTable::default(),

@@ -49,7 +49,7 @@ pub use locks::{ALL_TABLES, LockHolder, LockMode, PrivateTable, ReadOnly, Sessio
 pub use mdl::{Pinned, TransactionPins};
 pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff};
 pub use model::*;
-pub use node::{NODE_NUMBERS, NodeInfo, NodePace};
+pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodePace};
 pub use owner::{OwnerInfo, OwnerTerm};
 pub use pins::{Blocker, OpenTransaction, UsedTable};
 pub use settings::{Settings, SettingsMark};

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{
     Check, CommitOptions, Durability, Error as StoreError, ScanOptions, StoreRef, Timestamp, Transaction,
-    TxnMode, run_txn,
+    TxnMode, Usage, run_txn,
 };
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +99,27 @@ pub struct NodeInfo {
     /// As of the last renewal.
     #[serde(default)]
     pub pace: NodePace,
+    #[serde(default)]
+    pub health: NodeHealth,
+}
+
+/// How a node is, for people: nothing rests on it. `None`: it does not know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeHealth {
+    /// Of its machine's processors, whoever uses them.
+    pub busy_percent: Option<u8>,
+    pub memory_bytes: Option<u64>,
+    pub memory_limit_bytes: Option<u64>,
+    /// What builds have taken of `ilmenite_ddl_memory_budget`, and that.
+    pub build_bytes: u64,
+    pub build_budget_bytes: u64,
+    /// Of a store in its own process.
+    pub store: Option<Usage>,
+    /// What the last renewal of its lease took, a read and a commit.
+    pub store_micros: Option<u64>,
+    /// Requests to object storage that had to be repeated, since its start.
+    pub object_retries: u64,
 }
 
 /// How statements fare on a node, and builds because of that while they are held to a target.
@@ -161,6 +182,17 @@ impl Catalog {
         if at_once {
             self.renew_now.notify_one();
         }
+    }
+
+    /// Shows to other nodes with the next renewal. What is of the store is known here.
+    pub fn show_health(&self, health: NodeHealth) {
+        let store = self.store.usage();
+        let mut shown = self.health.lock();
+        *shown = NodeHealth {
+            store,
+            store_micros: shown.store_micros,
+            ..health
+        };
     }
 
     /// Can there be no other node?
@@ -249,6 +281,7 @@ impl Catalog {
             lease_end,
             process: PROCESS.clone(),
             pace: *self.pace.lock(),
+            health: *self.health.lock(),
         }
     }
 
@@ -343,8 +376,10 @@ impl Catalog {
     pub(crate) async fn keep_lease(&self) -> Duration {
         let lease = self.config.lease;
         let failed = if self.is_live() {
+            let began = tokio::time::Instant::now();
             match self.renew().await {
                 Ok(()) => {
+                    self.health.lock().store_micros = Some(began.elapsed().as_micros() as u64);
                     self.waking.shown();
                     return lease / 3;
                 }

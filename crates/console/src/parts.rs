@@ -32,6 +32,11 @@ pub(crate) fn size(bytes: f64) -> String {
     format!("{number:.digits$} {}", units[unit])
 }
 
+/// `12.3 MiB of 1.0 GiB`
+pub(crate) fn part_of(bytes: f64, limit_bytes: f64) -> String {
+    format!("{} of {}", size(bytes), size(limit_bytes))
+}
+
 /// `2 min 5 s`
 pub(crate) fn span(seconds: f64) -> String {
     let whole = seconds.max(0.0) as u64;

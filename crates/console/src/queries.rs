@@ -66,7 +66,7 @@ pub(crate) fn conflicts(id: i64) -> String {
 
 pub(crate) fn subtasks(id: i64) -> String {
     format!(
-        "SELECT s.*, IFNULL(c.INSTANCE, s.NODE) AS ADDRESS, UNIX_TIMESTAMP(s.START_TIME) AS BEGAN, \
+        "SELECT s.*, IFNULL(c.INSTANCE, s.NODE) AS ADDRESS, c.BUILD_BYTES, c.BUILD_BUDGET_BYTES, UNIX_TIMESTAMP(s.START_TIME) AS BEGAN, \
          UNIX_TIMESTAMP(IFNULL(s.END_TIME, NOW(6))) AS ENDED FROM information_schema.ddl_subtasks s \
          LEFT JOIN information_schema.cluster_info c ON c.NODE = s.NODE WHERE s.JOB_ID = {id} \
          ORDER BY s.START_TIME DESC"
@@ -105,6 +105,15 @@ pub(crate) fn index_usage(database: &str) -> String {
         "SELECT TABLE_NAME, INDEX_NAME, SUM(QUERY_TOTAL) AS QUERY_TOTAL, MAX(LAST_ACCESS_TIME) AS LAST_ACCESS_TIME, \
          MAX(COUNTED_SINCE) AS COUNTED_SINCE FROM information_schema.cluster_tidb_index_usage \
          WHERE TABLE_SCHEMA = {database} GROUP BY TABLE_NAME, INDEX_NAME ORDER BY 1, 2"
+    )
+}
+
+/// The hottest first.
+pub(crate) fn hot_ranges(database: &str) -> String {
+    let database = quoted(database);
+    format!(
+        "SELECT *, TIMESTAMPDIFF(MINUTE, `MINUTE`, NOW()) AS MINUTES_AGO FROM information_schema.hot_ranges \
+         WHERE TABLE_SCHEMA = {database} ORDER BY ROWS_WRITTEN DESC"
     )
 }
 

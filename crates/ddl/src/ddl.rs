@@ -14,7 +14,7 @@ use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::import::MakeRows;
 use crate::job::{Job, JobState, Rows, Stage};
-use crate::pacer::Pacer;
+use crate::pacer::{Pace, Pacer};
 use crate::statement::{AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, TableName, Undo};
 use crate::validate::ValidateKind;
 use crate::worker::Preview;
@@ -53,12 +53,12 @@ pub struct DdlConfig {
 /// Schema changes on one node.
 pub struct Ddl {
     pub(crate) worker: Arc<Worker>,
-    pub(crate) pacer: Arc<Pacer>,
 }
 
 impl Ddl {
     pub fn start(config: DdlConfig) -> Arc<Ddl> {
         let worker = Arc::new(Worker {
+            pacer: Pacer::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
             ended: Default::default(),
             rows: Rows::new(config.store.clone()),
@@ -74,18 +74,20 @@ impl Ddl {
             synced: Default::default(),
             version_lock: Default::default(),
         });
-        let pacer = Pacer::new(worker.catalog.clone());
-        tokio::spawn(pacer.clone().run(worker.stop.clone()));
         tokio::spawn(worker.clone().run());
         tokio::spawn(worker.clone().run_reaper());
         tokio::spawn(worker.clone().run_sweeper());
-        Arc::new(Ddl { worker, pacer })
+        Arc::new(Ddl { worker })
     }
 
-    /// `ilmenite_ddl_target_p99_ms`: builds on this node leave statements so much of its time that of a hundred not more than one
-    /// takes longer; 0: they take what statements leave.
-    pub fn set_target_p99_ms(&self, target_ms: u64) {
-        self.pacer.set_target_ms(target_ms);
+    /// Looks how statements and the machine fare, and holds builds to their pace, until the node stops.
+    pub async fn keep_pace(self: Arc<Self>) {
+        self.worker.pacer.run(self.worker.stop.clone()).await;
+    }
+
+    /// Holds this node's builds to it, within a second.
+    pub fn set_pace(&self, pace: Pace) {
+        self.worker.pacer.set(pace);
     }
 
     /// Stops working on jobs; where each stands is in the store. Waits for steps under way, at most `timeout`.

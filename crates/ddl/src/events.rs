@@ -60,7 +60,7 @@ impl Ddl {
             );
             found.insert((row.job_id, EventKind::Blocked), reason);
         }
-        if let Some(reason) = self.pacer.reason().await {
+        if let Some(reason) = self.worker.pacer.reason().await {
             let live = self.worker.live.lock();
             let builds = live
                 .keys()

@@ -7,7 +7,7 @@
 //! - `import`: a table filled from files;
 //! - `validate`: looking at all rows, where a rule is new to a table;
 //! - `window`, `pacer`: when builds may be at work, and how much;
-//! - `events`: what a webhook is told; `samples`: how fast builds were, over time;
+//! - `events`: what a webhook is told; `progress`: how far builds are; `samples`: how fast they were, over time;
 //! - `ddl`, `view`: the face.
 //!
 //! Knows nothing of sessions or of the protocol.
@@ -25,6 +25,7 @@ mod job;
 #[cfg(test)]
 mod model;
 mod pacer;
+mod progress;
 mod samples;
 pub mod schema;
 mod statement;
@@ -40,13 +41,16 @@ pub use events::Delays;
 pub use ids::JobId;
 pub use import::{FileText, ImportInto, MakeRows, SourceFile, TakeRows, directory_of_files, find_files};
 pub use job::{
-    BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta, Stage,
+    BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta,
+    Stage, VerifiedIndex,
 };
+pub use pacer::Pace;
+pub use progress::JobProgress;
 pub use samples::{JobSample, JobSamples};
 pub use statement::*;
-pub use view::{BlockerRow, ConflictRow, JobProgress, JobRow, SubtaskRow};
+pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::Window;
-pub use worker::{BuildEstimate, EstimatedIndex, Preview, Work};
+pub use worker::{BuildEstimate, EstimatedIndex, Preview, RowsKnown, Work};
 
 /// Names a failpoint; `return` makes the step fail as a store that is out of reach would, `return(permanent)` for good.
 pub(crate) fn failpoint(name: &'static str) -> Result<()> {

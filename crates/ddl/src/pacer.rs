@@ -1,75 +1,105 @@
-//! Holds this node's builds to what statements bear, on all nodes: `ilmenite_ddl_target_p99_ms`.
+//! Holds this node's builds to what statements bear, on all nodes (`ilmenite_ddl_target_p99_ms`), or to a share of the time
+//! (`ilmenite_ddl_max_time_percent`); and tells other nodes how this one is.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ilmenite_base::background;
 use ilmenite_base::pacing::{ALL, Governor, Latencies, Load};
-use ilmenite_catalog::{Catalog, NodeInfo, NodePace};
+use ilmenite_base::processors::Busy;
+use ilmenite_base::{background, memory};
+use ilmenite_catalog::{Catalog, NodeHealth, NodeInfo, NodePace};
+use ilmenite_sort::MemoryBudget;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Result;
 
-/// From one judgement to the next.
+/// From one look at statements to the next; and while builds are held to a target.
 const ROUND: Duration = Duration::from_secs(1);
-/// Of fewer statements no hundredth is known: more rounds are taken together, up to so many.
-const MIN_STATEMENTS: u64 = 100;
-const MAX_ROUNDS: u32 = 5;
-/// Fewer within them hinder nobody.
-const FEW_STATEMENTS: u64 = 10;
+const HOLDING_ROUND: Duration = Duration::from_millis(250);
+/// Of fewer statements no hundredth is known: more rounds are taken together, for so long at most.
+const MIN_STATEMENTS: u64 = 500;
+const MAX_WHILE: Duration = Duration::from_secs(3);
+/// Fewer within it hinder nobody.
+const FEW_STATEMENTS: u64 = 6;
 /// Others' word is waited for so long.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// A share that changes by more is shown to other nodes at once.
 const NEWS: u32 = ALL / 5;
 
+/// What the builds of a node are held to.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Pace {
+    /// Of a hundred statements not more than one is to take longer. `None`: builds take what statements leave.
+    pub target_p99: Option<Duration>,
+    /// Of the time, for each of their threads.
+    pub max_percent: u32,
+}
+
 pub(crate) struct Pacer {
     catalog: Arc<Catalog>,
-    /// 0: builds are not held.
-    target_ms: AtomicU64,
+    memory: MemoryBudget,
+    pace: Mutex<Pace>,
+    /// See `BuildCost::load`.
+    load: Mutex<f64>,
 }
 
 impl Pacer {
-    pub(crate) fn new(catalog: Arc<Catalog>) -> Arc<Pacer> {
+    pub(crate) fn new(catalog: Arc<Catalog>, memory: MemoryBudget) -> Arc<Pacer> {
+        let pace = Pace {
+            target_p99: None,
+            max_percent: 100,
+        };
         Arc::new(Pacer {
             catalog,
-            target_ms: AtomicU64::new(0),
+            memory,
+            pace: Mutex::new(pace),
+            load: Mutex::new(0.0),
         })
     }
 
-    pub(crate) fn set_target_ms(&self, target_ms: u64) {
-        self.target_ms.store(target_ms, Ordering::Relaxed);
+    pub(crate) fn set(&self, pace: Pace) {
+        *self.pace.lock() = pace;
     }
 
-    fn target(&self) -> Option<Duration> {
-        let target_ms = self.target_ms.load(Ordering::Relaxed);
-        (target_ms > 0).then(|| Duration::from_millis(target_ms))
+    /// What statements and their clients took of the processors when no build ran last.
+    pub(crate) fn load(&self) -> f64 {
+        *self.load.lock()
     }
 
     /// Statements are measured with or without a target: a build's history shows how they fared beside it.
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut meter = Meter::default();
-        let mut governor: Option<Governor> = None;
+    pub(crate) async fn run(&self, stop: CancellationToken) {
+        let (mut meter, mut governor, mut busy) = (Meter::default(), Governor::default(), Busy::from_now());
+        let (mut own, mut has_worked, mut held_to) = (Load::Idle, false, ALL);
         loop {
+            let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(ROUND) => {}
+                () = tokio::time::sleep(round) => {}
             }
-            let target = self.target();
-            if target.is_none() && governor.take().is_some() {
-                background::hold_to(ALL);
-                self.catalog.show_pace(NodePace::default(), true);
+            let (pace, has_just_worked) = (*self.pace.lock(), background::has_worked());
+            has_worked |= has_just_worked;
+            let (statements, judged) = meter.round(round);
+            self.note_health(busy.share(), statements, has_just_worked);
+            if let Some(load) = judged {
+                own = load;
+                match pace.target_p99 {
+                    Some(target) => governor.judge(self.of_all_nodes(own).await, target, has_worked),
+                    None => governor = Governor::default(),
+                }
+                has_worked = false;
             }
-            match (meter.round(), target) {
-                (Some(own), Some(target)) => self.hold(governor.get_or_insert_default(), own, target).await,
-                (Some(own), None) => self.catalog.show_pace(pace(own, 0), false),
-                (None, _) => {}
+            let borne = pace.target_p99.map_or(ALL, |_| governor.share());
+            let share = borne.min(pace.max_percent * ALL / 100);
+            if std::mem::replace(&mut held_to, share) != share {
+                background::hold_to(share);
             }
+            self.show(own, share, pace.target_p99);
         }
     }
 
-    async fn hold(&self, governor: &mut Governor, own: Load, target: Duration) {
+    async fn of_all_nodes(&self, own: Load) -> Load {
         let catalog = &self.catalog;
         // A store that this node has to itself has no others' statements.
         let others = match catalog.is_alone() {
@@ -79,12 +109,34 @@ impl Pacer {
                 _ => Err(()),
             },
         };
-        let share = governor.judge(worst(own, others, catalog.node_id()), target);
-        background::hold_to(share);
-        let (shown, pace) = (catalog.node_info().pace, pace(own, share));
-        let is_over = |pace: NodePace| u128::from(pace.p99_micros) > target.as_micros();
-        let is_news = is_over(pace) != is_over(shown) || pace.share.abs_diff(shown.share) > NEWS;
-        catalog.show_pace(pace, is_news);
+        worst(own, others, catalog.node_id())
+    }
+
+    fn show(&self, own: Load, share: u32, target: Option<Duration>) {
+        let (shown, pace) = (self.catalog.node_info().pace, pace(own, share));
+        let is_over = |pace: NodePace| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
+        let has_changed = shown.share > 0 && pace.share.abs_diff(shown.share) > NEWS;
+        self.catalog
+            .show_pace(pace, is_over(pace) != is_over(shown) || has_changed);
+    }
+
+    /// After a round in which so many statements ended.
+    fn note_health(&self, busy: Option<f64>, statements: u64, has_worked: bool) {
+        if statements <= FEW_STATEMENTS {
+            *self.load.lock() = 0.0;
+        } else if !has_worked {
+            *self.load.lock() = busy.unwrap_or(0.0);
+        }
+        let budget = self.memory.status();
+        self.catalog.show_health(NodeHealth {
+            busy_percent: busy.map(|share| (share * 100.0).round() as u8),
+            memory_bytes: memory::resident_bytes(),
+            memory_limit_bytes: memory::limit(),
+            build_bytes: budget.held_bytes,
+            build_budget_bytes: budget.limit_bytes,
+            object_retries: ilmenite_sort::object_retries(),
+            ..NodeHealth::default()
+        });
     }
 
     /// Of all nodes: this one's as it is, the others' as of the last renewal of their leases.
@@ -97,22 +149,24 @@ impl Pacer {
 
     /// Why builds are not faster, for people: `held to 40 %: …`. `None`: they are not held.
     pub(crate) async fn reason(&self) -> Option<String> {
-        let target = self.target()?;
+        let pace = *self.pace.lock();
+        let by_hand = || format!("held to {} %: ilmenite_ddl_max_time_percent", pace.max_percent);
+        let by_hand = (pace.max_percent < 100).then(by_hand);
+        let Some(target) = pace.target_p99 else {
+            return by_hand;
+        };
         let paces = self.paces().await.ok()?;
-        let share = paces
-            .iter()
-            .map(|pace| pace.share)
-            .filter(|share| *share > 0)
-            .min()?;
-        let p99_micros = paces.iter().map(|pace| pace.p99_micros).max()?;
-        (share < ALL).then(|| {
-            format!(
-                "held to {} %: p99 of statements {:.1} ms, target {} ms",
-                share * 100 / ALL,
-                p99_micros as f64 / 1000.0,
-                target.as_millis()
-            )
-        })
+        let shares = paces.iter().map(|pace| pace.share).filter(|share| *share > 0);
+        let (share, p99_micros) = shares.min().zip(paces.iter().map(|pace| pace.p99_micros).max())?;
+        if share >= pace.max_percent * ALL / 100 {
+            return by_hand;
+        }
+        Some(format!(
+            "held to {} %: p99 of statements {:.2} ms, target {} ms",
+            share * 100 / ALL,
+            p99_micros as f64 / 1000.0,
+            target.as_micros() as f64 / 1000.0
+        ))
     }
 }
 
@@ -120,23 +174,24 @@ impl Pacer {
 #[derive(Default)]
 struct Meter {
     latencies: Latencies,
-    rounds: u32,
+    gathered_for: Duration,
 }
 
 impl Meter {
-    /// `None`: too few have ended yet to tell.
-    fn round(&mut self) -> Option<Load> {
+    /// How many have ended in a round of that length, and how they fare. `None`: too few yet to tell.
+    fn round(&mut self, round: Duration) -> (u64, Option<Load>) {
+        let before = self.latencies.statements();
         self.latencies.gather();
-        self.rounds += 1;
+        self.gathered_for += round;
         let statements = self.latencies.statements();
-        if statements < MIN_STATEMENTS && self.rounds < MAX_ROUNDS {
-            return None;
-        }
-        let p99 = std::mem::take(self).latencies.p99();
-        Some(match statements < FEW_STATEMENTS {
-            true => Load::Idle,
-            false => Load::P99(p99),
-        })
+        let load = (statements >= MIN_STATEMENTS || self.gathered_for >= MAX_WHILE).then(|| {
+            let p99 = std::mem::take(self).latencies.p99();
+            match statements < FEW_STATEMENTS {
+                true => Load::Idle,
+                false => Load::P99(p99),
+            }
+        });
+        (statements - before, load)
     }
 }
 

@@ -14,10 +14,11 @@ use crate::ddl::Ddl;
 use crate::error::Result;
 use crate::ids::JobId;
 use crate::job::{SAMPLES_PREFIX, samples_key};
-use crate::view::JobProgress;
+use crate::progress::JobProgress;
 
 const LOOK: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 120;
+const ERROR_BYTES_MAX: usize = 256;
 
 /// A while of a build. Times are the store's, in milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -30,6 +31,9 @@ pub struct JobSample {
     pub bytes: u64,
     /// The worst of any node; 0: hardly a statement came.
     pub p99_micros: u64,
+    /// The last that was being tried again meanwhile, or its beginning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 impl JobSample {
@@ -39,6 +43,7 @@ impl JobSample {
             rows: self.rows + later.rows,
             bytes: self.bytes + later.bytes,
             p99_micros: self.p99_micros.max(later.p99_micros),
+            error: later.error.or(self.error),
             ..later
         }
     }
@@ -110,12 +115,13 @@ impl Ddl {
         let ids: Vec<JobId> = self.worker.live.lock().keys().copied().collect();
         let mut look = Look::new();
         for job_id in ids {
-            let Some(now) = self.job(job_id).await?.and_then(|job| job.progress) else {
+            let Some((Some(now), retry)) = self.job(job_id).await?.map(|job| (job.progress, job.retry))
+            else {
                 continue;
             };
             let end_ms = self.worker.store.timestamp().await?.millis();
             if let Some((start_ms, before)) = last.get(&job_id) {
-                let paces = self.pacer.paces().await?;
+                let paces = self.worker.pacer.paces().await?;
                 let mut samples = self.samples_of(job_id).await?.unwrap_or(JobSamples {
                     job_id,
                     ..JobSamples::default()
@@ -127,6 +133,10 @@ impl Ddl {
                     rows: now.rows_handled.saturating_sub(before.rows_handled),
                     bytes: now.bytes.saturating_sub(before.bytes),
                     p99_micros: paces.iter().map(|pace| pace.p99_micros).max().unwrap_or(0),
+                    error: retry.map(|retry| {
+                        let message = retry.error.message;
+                        message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
+                    }),
                 });
                 let mut change = Change::default();
                 change.put(samples_key(job_id), encode(&samples)?);

@@ -4,12 +4,13 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
 use ilmenite_codec::key::index_range;
 use ilmenite_store::{KeyRange, Timestamp};
-use ilmenite_task::{Progress, RetryStatus, StepProgress, TaskState, TaskStatus};
+use ilmenite_task::{Bottleneck, RetryStatus, TaskStatus};
 
 use crate::ddl::Ddl;
 use crate::error::Result;
 use crate::ids::JobId;
-use crate::job::{BUILD_STEPS, BuildCost, Job, JobState, JobType, Stage};
+use crate::job::{BuildCost, Job, JobState, JobType, Stage, VerifiedIndex};
+use crate::progress::JobProgress;
 use crate::statement::Verify;
 
 /// One row of ADMIN SHOW DDL JOBS. Times are store timestamps; `None`: not yet.
@@ -31,6 +32,8 @@ pub struct JobRow {
     pub query: String,
     /// Of running builds.
     pub progress: Option<JobProgress>,
+    /// Why such a one is not faster.
+    pub bottleneck: Option<&'static str>,
     /// Why the job failed, or is being rolled back.
     pub error: Option<String>,
     pub error_class: Option<ErrorClass>,
@@ -41,24 +44,7 @@ pub struct JobRow {
     /// What building its indexes was thought to take, and what it took.
     pub estimated: Option<BuildCost>,
     pub taken: Option<BuildCost>,
-}
-
-/// How far a build is.
-#[derive(Debug, Clone, PartialEq)]
-pub struct JobProgress {
-    pub phase: &'static str,
-    /// 0 to 100; does not go back, unless the build begins anew.
-    pub percent: f64,
-    pub rows: u64,
-    /// Rows and entries that all its steps have handled, each as often as it was.
-    pub rows_handled: u64,
-    pub rows_per_second: f64,
-    pub bytes: u64,
-    pub object_requests: u64,
-    /// Seconds; `None` while nobody knows.
-    pub eta_seconds: Option<f64>,
-    pub subtasks: u32,
-    pub subtasks_done: u32,
+    pub verified: Vec<VerifiedIndex>,
 }
 
 /// One row of information_schema.ddl_blockers.
@@ -86,26 +72,6 @@ pub struct SubtaskRow {
     pub task_key: String,
     pub step: &'static str,
     pub subtask: ilmenite_task::Subtask,
-}
-
-/// What the steps of a build have of the whole, in percent, where no build has told yet.
-const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
-
-/// A job's phases in order, with their share of its time, in percent.
-fn phases(job: &Job) -> Vec<(&'static str, f64)> {
-    if job.validates && !job.adds_index() {
-        // It only looks at the rows there are.
-        return vec![("validate", 100.0)];
-    }
-    let expected = job.estimated.map(|cost| cost.step_seconds);
-    let shares = expected
-        .filter(|steps| steps.iter().sum::<f64>() > 0.0)
-        .unwrap_or(SHARES);
-    let all: f64 = shares.iter().sum();
-    BUILD_STEPS
-        .into_iter()
-        .zip(shares.map(|share| 100.0 * share / all))
-        .collect()
 }
 
 impl Ddl {
@@ -260,16 +226,30 @@ impl Ddl {
             Vec::new()
         };
         let now = self.worker.store.timestamp().await?;
-        let progress = (!tasks.is_empty()).then(|| self.progress(job, &tasks, now));
+        let progress = JobProgress::of(job, &tasks, now);
         let retry = job.retry.clone().or_else(|| {
             let active = tasks.iter().filter(|t| !t.task.state.is_final());
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
         });
-        let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by);
+        let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
         comments.extend(self.undo_comment(job, now).await?);
-        if progress.is_some() && job.state == JobState::Running {
-            comments.extend(self.pacer.reason().await);
-        }
+        let bottleneck = match (&progress, job.state) {
+            (Some(_), JobState::Running) => {
+                let of_tasks = tasks.iter().find_map(|task| task.bottleneck);
+                match self.worker.pacer.reason().await {
+                    // Whatever else it waits for is held back as it is.
+                    Some(reason) => {
+                        comments.push(reason);
+                        Some("pacing")
+                    }
+                    None => {
+                        comments.extend(of_tasks.map(|by| format!("bound by {}", by.as_str())));
+                        of_tasks.map(Bottleneck::as_str)
+                    }
+                }
+            }
+            _ => None,
+        };
         let comments = comments.join(", ");
         let time = |ts: Timestamp| (ts != Timestamp::ZERO).then_some(ts);
         let parent = JobRow {
@@ -288,12 +268,14 @@ impl Ddl {
             comments,
             query: job.query.clone(),
             progress,
+            bottleneck,
             error: job.error.as_ref().map(|e| e.to_string()),
             error_class: job.error.as_ref().map(|e| e.class()),
             retry,
             is_subjob: false,
             estimated: job.estimated,
             taken: job.taken,
+            verified: job.verified.clone(),
         };
         let children = if job.kind == JobType::MultiSchemaChange {
             &job.subjobs[..]
@@ -317,6 +299,8 @@ impl Ddl {
             is_subjob: true,
             estimated: None,
             taken: None,
+            verified: Vec::new(),
+            bottleneck: None,
             ..parent.clone()
         });
         let rows_of_children: Vec<JobRow> = rows_of_children.collect();
@@ -365,88 +349,6 @@ impl Ddl {
         }
         Ok(Some(text))
     }
-
-    fn progress(&self, job: &Job, tasks: &[TaskStatus], now: Timestamp) -> JobProgress {
-        let steps: Vec<&StepProgress> = tasks.iter().flat_map(|t| &t.steps).collect();
-        let current = tasks
-            .iter()
-            .rev()
-            .find_map(|t| t.step_name().filter(|_| !t.task.state.is_final()));
-        let phase = current.unwrap_or(match job.stage {
-            Stage::Validate | Stage::Validating => "validate",
-            Stage::Backfill => "read-index",
-            Stage::Barrier | Stage::Reconcile => "reconcile",
-            Stage::Verify => "verify",
-            Stage::RollingBack => "rollback",
-            _ => "publish",
-        });
-        let mut percent = 0.0;
-        let mut reached = false;
-        for (name, share) in phases(job) {
-            if name == phase {
-                reached = true;
-                if let Some(step) = steps.iter().find(|s| s.name == name) {
-                    percent += share * done(step);
-                }
-                break;
-            }
-            percent += share;
-        }
-        if !reached {
-            percent = if phase == "rollback" { 0.0 } else { 100.0 };
-        }
-        let mut shown = percent;
-        if let Some(live) = self.worker.live.lock().get(&job.id) {
-            let mut status = live.status.lock();
-            status.percent = status.percent.max(percent);
-            shown = status.percent;
-        }
-        let of = |name: &str| {
-            steps
-                .iter()
-                .find(|s| s.name == name)
-                .map_or(Progress::default(), |s| s.progress)
-        };
-        let rows = of("read-index").rows.max(of("validate").rows);
-        let mut sum = Progress::default();
-        for step in &steps {
-            sum += step.progress;
-        }
-        let began_ms = tasks.first().map_or(0, |t| t.task.create_time_ms);
-        let seconds = now.millis().saturating_sub(began_ms) as f64 / 1000.0;
-        let current_rows = of(phase).rows;
-        let phase_seconds = match tasks.iter().rev().find(|t| t.task.state == TaskState::Running) {
-            Some(t) => {
-                now.millis()
-                    .saturating_sub(t.task.start_time_ms.unwrap_or(began_ms)) as f64
-                    / 1000.0
-            }
-            None => seconds,
-        };
-        JobProgress {
-            phase,
-            percent: shown,
-            rows,
-            rows_per_second: if phase_seconds > 0.0 {
-                current_rows as f64 / phase_seconds
-            } else {
-                0.0
-            },
-            rows_handled: sum.rows + sum.rows_written,
-            bytes: sum.bytes + sum.bytes_written,
-            object_requests: sum.object_requests,
-            eta_seconds: (1.0..100.0)
-                .contains(&shown)
-                .then(|| seconds * (100.0 - shown) / shown),
-            subtasks: steps.iter().map(|s| s.subtasks).sum(),
-            subtasks_done: steps.iter().map(|s| s.succeeded).sum(),
-        }
-    }
-}
-
-/// Of a step, from 0 to 1.
-fn done(step: &StepProgress) -> f64 {
-    step.done / f64::from(step.subtasks.max(1))
 }
 
 /// Jobs that must have ended before this one begins.
@@ -475,6 +377,7 @@ fn comments(
     retry: Option<&RetryStatus>,
     blockers: &[BlockerRow],
     blocked_by: &[JobId],
+    now: Timestamp,
 ) -> Vec<String> {
     let mut parts: Vec<String> = Vec::new();
     if job.is_reorg() {
@@ -506,11 +409,11 @@ fn comments(
     }
     if let Some(retry) = retry {
         parts.push(format!(
-            "last error: {} ({}), attempt {}, next try {}",
+            "last error: {} ({}), attempt {}, next try in {} s",
             retry.error.message,
             retry.error.class.as_str(),
             retry.attempts,
-            Timestamp::from_millis(retry.next_try_ms).millis()
+            retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
         ));
     }
     for row in blockers.iter().filter(|b| b.job_id == job.id) {

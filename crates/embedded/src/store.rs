@@ -292,6 +292,15 @@ impl Store for EmbeddedStore {
         self.core.check_space(Purpose::Data).is_ok()
     }
 
+    fn usage(&self) -> Option<ilmenite_store::Usage> {
+        let db = &self.core.keyspaces.db;
+        Some(ilmenite_store::Usage {
+            cache_bytes: db.cache_size(),
+            cache_limit_bytes: db.cache_capacity(),
+            disk_free_bytes: crate::space::free_bytes(&self.core.path).ok()?,
+        })
+    }
+
     async fn set_gc_hold(&self, hold: GcHold) -> Result<()> {
         let row = GcHoldRow {
             id: hold.id,

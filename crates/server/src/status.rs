@@ -100,6 +100,8 @@ pub(crate) fn job_json(job: &JobRow) -> serde_json::Value {
         "comments": job.comments,
         "query": job.query,
         "error": job.error,
+        "bottleneck": job.bottleneck,
+        "verified": job.verified,
         "is_subjob": job.is_subjob,
         "estimated": job.estimated.as_ref().map(cost_json),
         "taken": job.taken.as_ref().map(cost_json),
@@ -129,6 +131,8 @@ fn cost_json(cost: &BuildCost) -> serde_json::Value {
         "index_bytes": cost.bytes,
         "objects": cost.objects,
         "object_requests": cost.requests,
+        "object_bytes": cost.object_bytes,
+        "step_seconds": cost.step_seconds,
         "seconds": Some(cost.seconds).filter(|seconds| *seconds > 0.0),
     })
 }

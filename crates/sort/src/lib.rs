@@ -41,7 +41,7 @@ pub use duplicates::{Duplicate, DuplicatePolicy, Duplicates, MAX_DUPLICATE_SAMPL
 pub use error::{Error, Result, StorageErrorKind};
 pub use forecast::{Forecast, Unsorted, stored_share};
 pub use merge::{Merge, MergeOptions, MergeOutput, merge_fan_in, merge_runs};
-pub use metrics::{Op, RequestStats, register_metrics};
+pub use metrics::{Op, RequestStats, object_retries, register_metrics};
 pub use plan::{Decision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
 pub use reader::read_footer;
 pub use retry::{RetryEvent, RetryObserver};

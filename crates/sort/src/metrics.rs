@@ -220,6 +220,11 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     metrics
 });
 
+/// Requests of this process to object storage that had to be repeated.
+pub fn object_retries() -> u64 {
+    METRICS.retries.get()
+}
+
 /// Makes the metrics appear, as zeroes, before the first use of object storage.
 pub fn register_metrics() {
     LazyLock::force(&METRICS);

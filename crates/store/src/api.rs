@@ -291,6 +291,14 @@ pub struct GcHold {
     pub ts: Timestamp,
 }
 
+/// What an engine uses of its machine, for people.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    pub cache_bytes: u64,
+    pub cache_limit_bytes: u64,
+    pub disk_free_bytes: u64,
+}
+
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     /// A timestamp to read at: everything acknowledged before the call is visible at it, nothing committed after
@@ -387,6 +395,11 @@ pub trait Store: Send + Sync + 'static {
     /// Does it take more data? Where that is known before some are refused.
     fn has_room(&self) -> bool {
         true
+    }
+
+    /// `None`: the engine is not in this process.
+    fn usage(&self) -> Option<Usage> {
+        None
     }
 
     /// Can no other process have this store open? Then whoever used it before is gone.

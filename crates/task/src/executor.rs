@@ -24,8 +24,9 @@ use crate::retry::next_retry;
 use crate::rows::Rows;
 use crate::{Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
-/// How often a running subtask's progress is written.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+/// A running subtask's progress is written after a tenth of its age, within these bounds: a short one is seen to move, too.
+const MIN_HEARTBEAT: Duration = Duration::from_millis(100);
+const MAX_HEARTBEAT: Duration = Duration::from_secs(1);
 /// Tries to write how a subtask ended; after that its row says `running` here, and the next round takes it back.
 const FINISH: RetryPolicy = RetryPolicy {
     max_attempts: 10,
@@ -393,7 +394,7 @@ impl Executor {
     ) {
         let reported = Arc::new(Mutex::new(Reported {
             progress: subtask.progress,
-            retry: None,
+            ..Reported::default()
         }));
         let context = SubtaskContext {
             task,
@@ -411,13 +412,12 @@ impl Executor {
             Some(background) => background.start(body),
             None => tokio::spawn(body),
         };
-        let mut ticks = tokio::time::interval(HEARTBEAT);
-        ticks.tick().await;
         let result = loop {
+            let pause = (started.elapsed() / 10).clamp(MIN_HEARTBEAT, MAX_HEARTBEAT);
             tokio::select! {
                 biased;
                 result = &mut work => break result,
-                _ = ticks.tick() => self.heartbeat(&reported, running).await,
+                () = tokio::time::sleep(pause) => self.heartbeat(&reported, running).await,
             }
         };
         let result = match result {
@@ -444,13 +444,18 @@ impl Executor {
     }
 
     async fn heartbeat(&self, reported: &Mutex<Reported>, running: &Running) {
-        let (progress, retrying) = {
-            let reported = reported.lock();
-            (reported.progress, reported.retry.clone())
+        let (progress, retrying, bottleneck) = {
+            let mut reported = reported.lock();
+            (
+                reported.progress,
+                reported.retry.clone(),
+                reported.time.bottleneck(),
+            )
         };
         let written = running.claim.write(Durability::Relaxed, |s| {
             s.progress = s.progress.at_least(progress);
             s.retrying = retrying.clone();
+            s.bottleneck = Some(bottleneck);
         });
         match written.await {
             Ok(()) => {}

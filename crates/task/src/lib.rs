@@ -19,6 +19,7 @@
 #![deny(clippy::iter_over_hash_type)]
 
 mod background;
+mod bottleneck;
 mod error;
 mod executor;
 mod handle;
@@ -30,6 +31,7 @@ mod rows;
 mod scheduler;
 mod tasks;
 
+pub use bottleneck::Bottleneck;
 pub use error::{Error, Result};
 pub use executor::Place;
 pub use handle::SubtaskHandle;

@@ -3,6 +3,8 @@
 use ilmenite_base::ErrorClass;
 use serde::{Deserialize, Serialize};
 
+use crate::Bottleneck;
+
 pub type TaskId = u64;
 
 /// Where a task is. Flow: pending → running → succeed; running → reverting → reverted; any active → cancelling →
@@ -154,6 +156,9 @@ pub struct Progress {
     pub rows_written: u64,
     #[serde(default)]
     pub bytes_written: u64,
+    /// What `rows_written` will be at the end, should it come to that.
+    #[serde(default)]
+    pub writes_expected: u64,
 }
 
 impl Progress {
@@ -167,6 +172,7 @@ impl Progress {
             object_bytes: self.object_bytes.max(other.object_bytes),
             rows_written: self.rows_written.max(other.rows_written),
             bytes_written: self.bytes_written.max(other.bytes_written),
+            writes_expected: self.writes_expected.max(other.writes_expected),
         }
     }
 }
@@ -180,6 +186,7 @@ impl std::ops::AddAssign for Progress {
         self.object_bytes += other.object_bytes;
         self.rows_written += other.rows_written;
         self.bytes_written += other.bytes_written;
+        self.writes_expected += other.writes_expected;
     }
 }
 
@@ -205,6 +212,9 @@ pub struct Subtask {
     pub retry: Option<RetryStatus>,
     /// What the running attempt itself is retrying just now (an object request, an ingest).
     pub retrying: Option<RetryStatus>,
+    /// As of its last heartbeat.
+    #[serde(default)]
+    pub bottleneck: Option<Bottleneck>,
     pub start_time_ms: Option<u64>,
     pub end_time_ms: Option<u64>,
 }
@@ -231,6 +241,7 @@ impl Subtask {
             error: None,
             retry: None,
             retrying: None,
+            bottleneck: None,
             start_time_ms: None,
             end_time_ms: None,
         }

@@ -10,6 +10,7 @@ use ilmenite_store::rows::{Change, Stored, encode};
 use ilmenite_store::{Check, Durability, StoreRef, Transaction};
 use tokio_util::sync::CancellationToken;
 
+use crate::Bottleneck;
 use crate::error::{Error, Result};
 use crate::executor::{Executor, Place};
 use crate::kind::TaskKind;
@@ -68,6 +69,8 @@ pub struct StepProgress {
     pub running: u32,
     /// How much of it is done, in subtasks: of a running one by its rows, where it is known how many there will be.
     pub done: f64,
+    /// When its first subtask began.
+    pub start_time_ms: Option<u64>,
     pub progress: Progress,
 }
 
@@ -79,6 +82,8 @@ pub struct TaskStatus {
     pub steps: Vec<StepProgress>,
     /// What is being retried just now, of planning, of a subtask or inside one: the one with most attempts.
     pub retry: Option<RetryStatus>,
+    /// That of most of the subtasks that run.
+    pub bottleneck: Option<Bottleneck>,
 }
 
 impl TaskStatus {
@@ -370,6 +375,7 @@ impl Tasks {
                 succeeded: 0,
                 running: 0,
                 done: 0.0,
+                start_time_ms: None,
                 progress: Progress::default(),
             })
             .collect();
@@ -380,6 +386,7 @@ impl Tasks {
                 step.succeeded += (subtask.state == SubtaskState::Succeed) as u32;
                 step.running += (subtask.state == SubtaskState::Running) as u32;
                 step.done += done(subtask);
+                step.start_time_ms = step.start_time_ms.into_iter().chain(subtask.start_time_ms).min();
                 step.progress += subtask.progress;
             }
             for candidate in [&subtask.retry, &subtask.retrying].into_iter().flatten() {
@@ -388,19 +395,24 @@ impl Tasks {
                 }
             }
         }
-        TaskStatus { task, steps, retry }
+        let running = subtasks.iter().filter(|s| s.value.state == SubtaskState::Running);
+        let bottlenecks: Vec<_> = running.filter_map(|s| s.value.bottleneck).collect();
+        TaskStatus {
+            task,
+            steps,
+            retry,
+            bottleneck: Bottleneck::most_of(&bottlenecks),
+        }
     }
 }
 
 /// From 0 to 1.
 fn done(subtask: &Subtask) -> f64 {
-    let Progress {
-        rows, rows_expected, ..
-    } = subtask.progress;
-    match (subtask.state, rows_expected) {
+    let of = &subtask.progress;
+    match (subtask.state, of.rows_expected + of.writes_expected) {
         (SubtaskState::Succeed, _) => 1.0,
         (_, 0) => 0.0,
-        _ => (rows as f64 / rows_expected as f64).min(1.0),
+        (_, expected) => ((of.rows + of.rows_written) as f64 / expected as f64).min(1.0),
     }
 }
 

@@ -171,6 +171,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "How often indexes were used",
         |f| one(queries::index_usage(f.get("database"))),
     ),
+    get(
+        "/databases/{database}/hot-ranges",
+        "Rows written, by range of keys and minute",
+        |f| one(queries::hot_ranges(f.get("database"))),
+    ),
     get("/statements", "Digests by total time, in nanoseconds", |_| {
         one(queries::DIGESTS)
     }),

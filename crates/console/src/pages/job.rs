@@ -81,11 +81,16 @@ impl Page for Job {
                     h2 { "Over time" }
                     (parts::list(Some(samples), "", charts))
                 }
+                @if let Ok(samples) = samples { (error_history(samples)) }
                 @if is_live && job.get("PHASE").is_some() {
                     h2 { "Who works on it" }
                     (parts::list(Some(subtasks), "No subtask has begun.", timeline))
                 }
                 (costs(job))
+                @if let Some(verified) = job.get("VERIFIED") {
+                    h2 { "Equal in table and index" }
+                    @for index in verified.split("; ") { p { code { (index) } } }
+                }
             }
         })
     }
@@ -147,6 +152,7 @@ fn facts(job: Row<'_>) -> Markup {
     let facts = [
         ("Rows", number("ROW_COUNT", parts::count)),
         ("Rows a second", number("ROWS_PER_SECOND", parts::count)),
+        ("Not faster for", job.get("BOTTLENECK").map(|by| html! { (by) })),
         ("Read and written", number("BYTES", parts::size)),
         ("Took", number("ELAPSED_SECONDS", parts::span)),
         ("Schema state", Some(html! { (job.text("SCHEMA_STATE")) })),
@@ -186,6 +192,7 @@ fn costs(job: Row<'_>) -> Markup {
             "OBJECT_REQUESTS",
             parts::count,
         ),
+        ("Price", "EST_PRICE", "PRICE", |price| format!("{price:.4}")),
         ("Time", "EST_SECONDS", "ELAPSED_SECONDS", parts::span),
     ];
     let known = |column| job.number(column).filter(|number| *number > 0.0);
@@ -214,6 +221,19 @@ fn costs(job: Row<'_>) -> Markup {
                 }
             }
         }))
+    }
+}
+
+/// What was tried again, each time from when on.
+fn error_history(samples: &Answer) -> Markup {
+    let mut errors: Vec<Row<'_>> = samples.rows().collect();
+    errors.dedup_by_key(|sample| sample.get("ERROR"));
+    errors.retain(|sample| sample.get("ERROR").is_some());
+    html! {
+        @if !errors.is_empty() {
+            h2 { "What held it up" }
+            @for sample in errors { p.notice { (parts::time(sample.text("START_TIME"))) ": " (sample.text("ERROR")) } }
+        }
     }
 }
 

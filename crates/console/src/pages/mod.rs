@@ -2,6 +2,7 @@
 
 mod change;
 mod charts;
+mod heat;
 mod job;
 mod jobs;
 mod login;

@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::change::address;
+use super::heat::heat_map;
 use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
@@ -51,6 +52,7 @@ impl Page for Tables {
                 queries::first(SHOWN + 1, &queries::tables(database)),
                 queries::indexes(database),
                 queries::index_usage(database),
+                queries::hot_ranges(database),
             ]),
         }
     }
@@ -81,7 +83,11 @@ impl Page for Tables {
                 let answer = |at: usize| answers.answers.get(at).and_then(|answer| answer.as_ref().ok());
                 self.table(tables, answer(2), answer(3))
             }))
-            @for error in answers.answers.iter().skip(2).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
+            @for error in answers.answers.iter().skip(2).take(2).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
+            @if let Some(cells) = answers.answers.get(4) {
+                h2 { "Where rows are written" }
+                (parts::list(Some(cells), "None was in the last half hour.", heat_map))
+            }
         }
     }
 

@@ -71,17 +71,23 @@ fn band(node: &str, bars: &mut [Bar<'_>], first: f64, seconds: f64) -> Markup {
         .iter()
         .filter_map(|bar| bar.subtask.number("ROW_COUNT"))
         .sum();
-    let running = bars
-        .iter()
-        .filter(|bar| bar.subtask.get("END_TIME").is_none())
-        .count();
+    let running = || bars.iter().filter(|bar| bar.subtask.get("END_TIME").is_none());
+    let speed =
+        |bar: &Bar<'_>| bar.subtask.number("ROW_COUNT").unwrap_or(0.0) / (bar.ended - bar.began).max(0.1);
+    let (rows_per_second, running) = (running().map(speed).sum::<f64>(), running().count());
+    let of_node = |column| bars.first().and_then(|bar| bar.subtask.number(column));
+    let memory = of_node("BUILD_BYTES").zip(of_node("BUILD_BUDGET_BYTES"));
     let height = lanes as f64 * (HEIGHT + GAP);
     let x = |time: f64| (time - first) / seconds * WIDTH;
     html! {
         figure.node {
             figcaption {
                 strong { (node) } " "
-                span.dim { (running) " at work, " (bars.len() - running) " done; " (parts::count(rows)) " rows" }
+                span.dim {
+                    (running) " at work, " (bars.len() - running) " done; " (parts::count(rows)) " rows"
+                    @if running > 0 { ", " (parts::count(rows_per_second)) " a second" }
+                    @if let Some((held, budget)) = memory { "; builds hold " (parts::part_of(held, budget)) }
+                }
             }
             svg viewBox=(format!("0 0 {WIDTH} {height}")) height=(height) preserveAspectRatio="none" role="img" aria-label=(format!("Subtasks of {node} over time")) {
                 @for bar in bars.iter() {

@@ -8,7 +8,7 @@ use ilmenite_catalog::IndexId;
 use ilmenite_codec::{index_range, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
 use ilmenite_table::{Piece, cut_range, note_range};
-use ilmenite_task::{Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
+use ilmenite_task::{Bottleneck, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -94,11 +94,15 @@ impl TaskKind for FinishKind {
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let meta: BuildMeta = parse(&context.task.meta)?;
-        match context.subtask.step {
-            RECONCILE_STEP => reconcile::run(&self.0, &context, &meta).await,
-            VERIFY_STEP => verify::run(&self.0, &context, &meta).await,
-            step => Err(DdlError::bug(format!("finish has no step {step}")).into()),
-        }
+        let work = async {
+            match context.subtask.step {
+                RECONCILE_STEP => reconcile::run(&self.0, &context, &meta).await,
+                VERIFY_STEP => verify::run(&self.0, &context, &meta).await,
+                step => Err(DdlError::bug(format!("finish has no step {step}")).into()),
+            }
+        };
+        // Neither has anything else to wait for.
+        context.report.waiting_for(Bottleneck::Store, work).await
     }
 
     /// It leaves nothing: notes go with the job.

@@ -8,7 +8,7 @@ use ilmenite_catalog::IndexId;
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, partition_prefix_len};
 use ilmenite_sort::{Merge, MergeOptions, ObjectStorage, Op, RetryEvent, RetryObserver};
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch};
-use ilmenite_task::{Progress, RetryStatus, SubtaskContext, SubtaskHandle, TaskError};
+use ilmenite_task::{Bottleneck, Progress, RetryStatus, SubtaskContext, SubtaskHandle, TaskError};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -58,12 +58,7 @@ pub(super) async fn run_merge(
     let meta = &meta.clone().of_partition(part.partition);
     let storage = observed(engine.storage(meta).await?, context);
     let budget = engine.slot_budget_bytes();
-    let _memory = engine
-        .config
-        .memory
-        .acquire(budget, &context.cancel)
-        .await
-        .map_err(sort_error)?;
+    let _memory = engine.take_memory(budget, context).await?;
     let subtask = &context.subtask;
     let prefix = engine.run_prefix(context.task.id, subtask.step, subtask.ordinal, subtask.attempt);
     let expected = part.runs.iter().map(|r| r.entries()).sum();
@@ -77,6 +72,7 @@ pub(super) async fn run_merge(
         &context.cancel,
         |so_far| report(context, &storage, so_far, expected),
     );
+    let merging = context.report.waiting_for(Bottleneck::ObjectStorage, merging);
     let merged = merging.await.map_err(sort_error)?;
     fail_on_duplicates(meta, part.index_id, &merged.duplicates)?;
     Ok(value(&MergeOutput {
@@ -95,12 +91,7 @@ pub(super) async fn run(
     let meta = &meta.clone().of_partition(part.partition);
     let storage = observed(engine.storage(meta).await?, context);
     let budget = engine.slot_budget_bytes();
-    let _memory = engine
-        .config
-        .memory
-        .acquire(budget, &context.cancel)
-        .await
-        .map_err(sort_error)?;
+    let _memory = engine.take_memory(budget, context).await?;
     let options = MergeOptions {
         budget_bytes: merge_budget_bytes(budget),
         batch_bytes: BATCH_BYTES,
@@ -115,7 +106,13 @@ pub(super) async fn run(
     let ingesting = Ingesting::begin(engine, context, meta, range).await?;
     let mut ingesting = ingesting.counting(meta, part.index_id)?;
     let mut batch = KvBatch::new();
-    while merge.next_batch(&mut batch).await.map_err(sort_error)? {
+    loop {
+        let next = context
+            .report
+            .waiting_for(Bottleneck::ObjectStorage, merge.next_batch(&mut batch));
+        if !next.await.map_err(sort_error)? {
+            break;
+        }
         // Nothing of it becomes visible when a duplicate turns up.
         fail_on_duplicates(meta, part.index_id, merge.duplicates())?;
         ingesting.write(&batch).await?;
@@ -226,7 +223,8 @@ impl<'a> Ingesting<'a> {
     }
 
     pub(crate) async fn write(&mut self, batch: &KvBatch) -> Result<(), TaskError> {
-        if self.context.cancel.is_cancelled() {
+        let context = self.context;
+        if context.cancel.is_cancelled() {
             return Err(cancelled());
         }
         loop {
@@ -237,21 +235,22 @@ impl<'a> Ingesting<'a> {
             let Some(wait) = self.settings.limiter.take(batch.bytes() as u64) else {
                 break;
             };
-            let cancelled_meanwhile = async {
-                tokio::select! {
-                    biased;
-                    _ = self.context.cancel.cancelled() => true,
-                    _ = tokio::time::sleep(wait) => false,
-                }
-            };
-            if cancelled_meanwhile.await {
-                return Err(cancelled());
+            let rest = context
+                .report
+                .waiting_for(Bottleneck::WriteSpeed, tokio::time::sleep(wait));
+            context
+                .cancel
+                .run_until_cancelled(rest)
+                .await
+                .ok_or_else(cancelled)?;
+        }
+        let written = async {
+            match self.meta.copies_rows() {
+                true => self.write_by_prefix(batch).await,
+                false => self.ingest.write(batch).await.map_err(store_error),
             }
-        }
-        match self.meta.copies_rows() {
-            true => self.write_by_prefix(batch).await?,
-            false => self.ingest.write(batch).await.map_err(store_error)?,
-        }
+        };
+        context.report.waiting_for(Bottleneck::Store, written).await?;
         self.entries += batch.len() as u64;
         if let Some(columns) = &self.columns {
             for (at, (key, _)) in batch.iter().enumerate() {
@@ -290,7 +289,11 @@ impl<'a> Ingesting<'a> {
         if self.context.cancel.is_cancelled() {
             return Err(cancelled());
         }
-        let ingested = self.ingested + self.ingest.finish().await.map_err(store_error)?.entries;
+        let finished = self
+            .context
+            .report
+            .waiting_for(Bottleneck::Store, self.ingest.finish());
+        let ingested = self.ingested + finished.await.map_err(store_error)?.entries;
         if ingested != self.entries {
             let text = format!("{ingested} entries ingested of {} written", self.entries);
             return Err(crate::DdlError::bug(text).into());

@@ -50,9 +50,10 @@ use std::time::Duration;
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::Catalog;
-use ilmenite_sort::{MemoryBudget, ObjectStorage};
+use ilmenite_sort::{MemoryBudget, MemoryGrant, ObjectStorage};
 use ilmenite_store::StoreRef;
 use ilmenite_table::Limiter;
+use ilmenite_task::{Bottleneck, SubtaskContext, TaskError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -177,6 +178,17 @@ impl Backfill {
     /// The memory of one slot.
     pub(crate) fn slot_budget_bytes(&self) -> u64 {
         self.config.memory.share(self.config.slots as usize)
+    }
+
+    /// Of the budget, as soon as it has so much.
+    pub(crate) async fn take_memory(
+        &self,
+        bytes: u64,
+        context: &SubtaskContext,
+    ) -> std::result::Result<MemoryGrant, TaskError> {
+        let taken = self.config.memory.acquire(bytes, &context.cancel);
+        let taken = context.report.waiting_for(Bottleneck::MemoryBudget, taken);
+        taken.await.map_err(meta::sort_error)
     }
 
     /// Where a build's runs are. The URI is read from its own row each time: no node remembers it.

@@ -10,7 +10,7 @@ use ilmenite_codec::{HandleRef, IndexEncoder};
 use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use ilmenite_table::{Copier, Extension};
-use ilmenite_task::{Progress, SubtaskContext, TaskError};
+use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
@@ -40,8 +40,7 @@ pub(super) async fn run(
     let least = RunSorter::min_budget_bytes(&storage) as u64;
     let (at_once, per_index) = sorters(engine.slot_budget_bytes(), meta.index_ids.len(), least);
     let needed = per_index * at_once as u64 + SCAN_BYTES;
-    let acquire = engine.config.memory.acquire(needed, &context.cancel);
-    let _memory = acquire.await.map_err(sort_error)?;
+    let _memory = engine.take_memory(needed, context).await?;
 
     let reading = Reading {
         engine,
@@ -57,6 +56,8 @@ pub(super) async fn run(
     };
     let mut progress = Progress {
         rows_expected: part.rows,
+        // What is read by one subtask alone is ingested by it, where it fits.
+        writes_expected: u64::from(part.whole) * part.rows * meta.index_ids.len() as u64,
         ..Progress::default()
     };
     if let (Some(file), Some(import)) = (part.file, &meta.import) {
@@ -158,7 +159,12 @@ impl<'a> ReadPass<'a> {
             .map_err(store_error)?;
         let mut rows = 0;
         let mut batch = KvBatch::new();
-        while scan.next_batch(&mut batch).await.map_err(store_error)? {
+        let report = &self.of.context.report;
+        loop {
+            let next = report.waiting_for(Bottleneck::Store, scan.next_batch(&mut batch));
+            if !next.await.map_err(store_error)? {
+                break;
+            }
             if self.of.context.cancel.is_cancelled() {
                 return Err(cancelled());
             }
@@ -166,7 +172,9 @@ impl<'a> ReadPass<'a> {
             if let Some(look) = &mut look {
                 look.at(&mut batch).await?;
             }
-            self.sort(&batch).await?;
+            report
+                .waiting_for(Bottleneck::ObjectStorage, self.sort(&batch))
+                .await?;
             rows += batch.len() as u64;
             progress.rows = progress.rows.max(rows);
             self.report(*progress);
@@ -263,7 +271,12 @@ impl<'a> ReadPass<'a> {
         let mut failure: Option<BuildFailure> = None;
         let mut all = Vec::with_capacity(self.ids.len());
         for (&index_id, sorter) in self.ids.iter().zip(std::mem::take(&mut self.sorters)) {
-            let sorted = sorter.finish().await.map_err(sort_error)?;
+            let sorted = self
+                .of
+                .context
+                .report
+                .waiting_for(Bottleneck::ObjectStorage, sorter.finish());
+            let sorted = sorted.await.map_err(sort_error)?;
             if !sorted.duplicates.is_empty() {
                 add_duplicates(self.of.meta, index_id, &sorted.duplicates, &mut failure)?;
             }

@@ -29,7 +29,8 @@ const MAX_INGEST_BYTES: u64 = 1 << 30;
 
 /// What one subtask ingests of an index of `total_bytes`; no less than `least_bytes`, unless there is no more.
 pub fn ingest_target_bytes(total_bytes: u64, slots: u32, least_bytes: u64) -> u64 {
-    (total_bytes / u64::from(slots.max(1)))
+    total_bytes
+        .div_ceil(u64::from(slots.max(1)))
         .max(least_bytes)
         .min(MAX_INGEST_BYTES)
 }

@@ -18,8 +18,12 @@ pub struct BuildCost {
     /// On object storage; what is sorted on a disk of the node's own has none.
     pub objects: u64,
     pub requests: u64,
+    /// To it and from it.
+    pub object_bytes: u64,
     /// How much there is to do, in seconds of a thread on some machine: with it builds of different size are compared.
     pub work_seconds: f64,
+    /// What statements and their clients took of the processors before it began, from 0 to 1.
+    pub load: f64,
     /// During which subtasks of each step were at work. All of them 0: not known.
     pub step_seconds: [f64; BUILD_STEPS.len()],
     /// Of the whole change, without waiting for its turn; 0: not known.

@@ -220,6 +220,9 @@ pub struct Job {
     pub estimated: Option<BuildCost>,
     #[serde(default)]
     pub taken: Option<BuildCost>,
+    /// What was found equal in the table and in each new index.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verified: Vec<VerifiedIndex>,
     /// The snapshot the build reads and ingests at; 0: not taken, or given up.
     #[serde(rename = "snapshot_ver", default)]
     pub snapshot: Timestamp,
@@ -306,6 +309,14 @@ impl Undoable {
 
 fn utc() -> String {
     "+00:00".into()
+}
+
+/// The count and the sum of hashes of its entries, which the table's rows call for and the index has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifiedIndex {
+    pub name: String,
+    pub entries: u64,
+    pub hash: String,
 }
 
 /// A value that two rows have under a unique key.
@@ -396,6 +407,7 @@ impl Job {
             row_count: 0,
             estimated: None,
             taken: None,
+            verified: Vec::new(),
             snapshot: Timestamp::ZERO,
             start_ts: now,
             real_start_ts: Timestamp::ZERO,

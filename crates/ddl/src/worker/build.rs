@@ -20,7 +20,7 @@ use crate::backfill::meta::{
     READ_STEP, ReadOutput, VERIFY_STEP, parse, value,
 };
 use crate::error::DdlError;
-use crate::job::{Conflict, Job, JobState, Stage, Sweep, hold_job, hold_prefix, sweep_key};
+use crate::job::{Conflict, Job, JobState, Stage, Sweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 use crate::statement::{DdlStatement, Verify};
 
 /// How often to look whether the node a task depends on is still there.
@@ -397,6 +397,7 @@ impl Worker {
         };
         let meta: BuildMeta = parse(&task.meta)?;
         let outputs: Vec<FinishOutput> = self.outputs(&task, VERIFY_STEP).await?;
+        next.verified.clear();
         for &id in &meta.index_ids {
             let mut sides = [EntryDigest::default(); 2];
             for output in &outputs {
@@ -410,6 +411,12 @@ impl Worker {
             if table != index {
                 return Err(self.inconsistency(&meta, id, table, index).await.into());
             }
+            next.verified
+                .extend((meta.verify == Verify::Full).then(|| VerifiedIndex {
+                    name: meta.index_name(id),
+                    entries: index.entries,
+                    hash: format!("{:032x}", index.sum),
+                }));
         }
         self.add_taken_by_finish(next, &task).await?;
         Ok(Action::Publish)

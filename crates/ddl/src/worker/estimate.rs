@@ -3,28 +3,26 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
-use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle, decode_table_id, record_range};
-use ilmenite_sort::{Forecast, RunSorter, Unsorted, after_key};
-use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
-use ilmenite_table::{Copier, Extension, IndexCodec, Piece, cut_range};
+use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
+use ilmenite_sort::{Forecast, RunSorter, Unsorted};
+use ilmenite_store::{KeyRange, Region};
+use ilmenite_table::{Piece, cut_range};
 
 use super::Worker;
 use super::rates::Rates;
+use super::sample::{RowsKnown, Sample};
 use crate::backfill::StorageAt;
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
-use crate::error::{DdlError, Result};
+use crate::error::Result;
 use crate::job::{BuildCost, Job};
 use crate::statement::Verify;
 
-/// A table with no more rows is read as a whole.
-const SAMPLE_ROWS: u64 = 8192;
-/// Of others, places that the sample is from, and rows of each.
-const PLACES: u64 = 32;
-const PLACE_ROWS: usize = 256;
 /// A build does not wait longer for being estimated.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Nor for more rows to be counted; who asks beforehand does.
+const COUNTED_FOR_BUILDS: u64 = 20_000;
+pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 
 /// What work costs a thread, in nanoseconds: only how these compare matters. Rows are read for the build and for its verification.
 const ROW_NANOS: f64 = 500.0;
@@ -37,6 +35,7 @@ const VERIFIED_SHARE: f64 = 0.3;
 #[derive(Debug, Clone, PartialEq)]
 pub struct BuildEstimate {
     pub cost: BuildCost,
+    pub rows_known: RowsKnown,
     pub indexes: Vec<EstimatedIndex>,
     /// What is sorted goes through object storage.
     pub through_storage: bool,
@@ -57,6 +56,8 @@ pub struct EstimatedIndex {
     pub entries: u64,
     /// Of keys and values, as they are written.
     pub bytes: u64,
+    /// By which share that may be off, for being of a sample.
+    pub error: f64,
     /// What object storage has for each byte of it.
     stored_share: f64,
 }
@@ -90,7 +91,9 @@ impl Worker {
                 true => self.rows.storage_uri(job.id).await?,
                 false => None,
             };
-            self.estimate(job, table, uri.as_deref()).await.map(Some)
+            self.estimate(job, table, uri.as_deref(), COUNTED_FOR_BUILDS)
+                .await
+                .map(Some)
         };
         let error = match tokio::time::timeout(PATIENCE, estimating).await {
             Ok(Ok(estimate)) => return estimate.map(|estimate| estimate.cost),
@@ -119,6 +122,7 @@ impl Worker {
         job: &Job,
         table: &TableInfo,
         uri: Option<&str>,
+        countable: u64,
     ) -> Result<BuildEstimate> {
         let workers = self.workers(job).await?;
         let mut parts = Vec::new();
@@ -138,18 +142,13 @@ impl Worker {
         let added: Vec<IndexId> = job.subjobs.iter().filter_map(|s| s.added_index()).collect();
         let indexes: Vec<&IndexInfo> = table.indexes.iter().filter(|i| added.contains(&i.id)).collect();
         let mut sample = Sample::new(table, &indexes)?;
-        let rows = match self.fill(&mut sample, &parts).await? {
-            true => sample.rows,
-            false => {
-                let stored: u64 = parts.iter().map(|part| part.stored).sum();
-                let known = ilmenite_stats::read(&self.store, &[table.id])
-                    .await?
-                    .pop()
-                    .flatten();
-                let rows = known.map_or(stored, |known| known.rows_now(stored as f64) as u64);
-                rows.max(sample.rows)
-            }
+        let regions: Vec<&Region> = parts.iter().flat_map(|part| &part.regions).collect();
+        let is_whole = self.fill(&mut sample, &regions).await?;
+        let (rows, rows_known) = match is_whole {
+            true => (sample.rows, RowsKnown::Counted),
+            false => self.count_rows(table, &regions, countable).await?,
         };
+        let rows = rows.max(sample.rows);
         let of_all = |n: u64| (u128::from(n) * u128::from(rows) / u128::from(sample.rows.max(1))) as u64;
         let names = indexes.iter().map(|index| Some(index.name.original.clone()));
         let mut estimated = Vec::new();
@@ -162,14 +161,17 @@ impl Worker {
                 name,
                 entries: of_all(entries.keys.len() as u64),
                 bytes: of_all(entries.bytes),
+                error: if is_whole { 0.0 } else { entries.error() },
                 stored_share,
             });
         }
         let mut estimate = BuildEstimate {
             indexes: estimated,
+            rows_known,
             cost: BuildCost {
                 rows,
                 row_bytes: of_all(sample.row_bytes),
+                load: self.pacer.load(),
                 ..BuildCost::default()
             },
             through_storage: job.reorg.use_cloud_storage,
@@ -244,9 +246,11 @@ impl Worker {
         estimate.threads = workers.threads.min(subtasks.max(ranges) as u32).max(1);
         if through_storage {
             (cost.objects, cost.requests) = (sorted.objects, sorted.requests);
+            // There and back.
+            cost.object_bytes = 2 * sorted.stored_bytes;
         }
         cost.work_seconds = work_seconds(cost, job.reorg.verify) / f64::from(estimate.threads);
-        if let Some((steps, seconds)) = rates.predict(through_storage, cost.work_seconds) {
+        if let Some((steps, seconds)) = rates.predict(through_storage, cost.work_seconds, cost.load) {
             let speed = job.reorg.max_write_speed;
             let limited = match speed {
                 0 => 0.0,
@@ -285,75 +289,6 @@ impl Worker {
         (workers.slots, workers.threads) = (workers.slots.max(1), workers.threads.max(1));
         Ok(workers)
     }
-
-    /// Reads the sample. `true`: it is the whole table.
-    async fn fill(&self, sample: &mut Sample, parts: &[Part]) -> Result<bool> {
-        let ts = self.store.timestamp().await?;
-        let stored: u64 = parts.iter().map(|part| part.stored).sum();
-        let regions = parts.iter().flat_map(|part| &part.regions);
-        if stored <= SAMPLE_ROWS {
-            let mut left = 2 * SAMPLE_ROWS as usize;
-            for region in regions {
-                left -= self.read(sample, region.range.clone(), ts, left).await?.0;
-                if left == 0 {
-                    return Ok(false);
-                }
-            }
-            return Ok(true);
-        }
-        let apart = stored.div_ceil(PLACES);
-        let mut before = 0;
-        for region in regions {
-            let end = before + region.approximate_keys;
-            let places = end.div_ceil(apart) - before.div_ceil(apart);
-            before = end;
-            if places == 0 {
-                continue;
-            }
-            let occupied = self.backfill.occupied_range(&region.range, ts).await;
-            let Some(mut rest) = occupied.map_err(|e| DdlError::Internal {
-                class: e.class,
-                message: e.message,
-            })?
-            else {
-                continue;
-            };
-            for place in spread(&rest, places) {
-                rest.start = rest.start.max(place);
-                if rest.is_empty() {
-                    break;
-                }
-                let (_, last) = self.read(sample, rest.clone(), ts, PLACE_ROWS).await?;
-                rest.start = last.map_or(rest.end.clone(), |last| after_key(&last));
-            }
-        }
-        Ok(false)
-    }
-
-    /// Adds so many rows of the range, at most. Returns their number, and the last one's key.
-    async fn read(
-        &self,
-        sample: &mut Sample,
-        range: KeyRange,
-        ts: Timestamp,
-        limit: usize,
-    ) -> Result<(usize, Option<Bytes>)> {
-        let options = ScanOptions {
-            limit,
-            ..ilmenite_table::stored_scan_options()
-        };
-        let mut scan = self.store.scan(range, ts, options)?;
-        let (mut batch, mut rows, mut last) = (KvBatch::new(), 0, None);
-        while scan.next_batch(&mut batch).await? {
-            sample.add(&batch)?;
-            rows += batch.len();
-            last = batch
-                .len()
-                .checked_sub(1)
-                .map(|at| Bytes::copy_from_slice(batch.key(at)));
-        }
-        Ok((rows, last))
-    }
 }
 
 fn work_seconds(cost: &BuildCost, verify: Verify) -> f64 {
@@ -364,128 +299,4 @@ fn work_seconds(cost: &BuildCost, verify: Verify) -> f64 {
         Verify::Sort | Verify::Off => 0.0,
     };
     (read + written + verified) / 1e9
-}
-
-/// Keys at even distances in the range, taken as numbers.
-fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
-    let (first, last) = (&range.start[..], &range.end[..]);
-    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-    let number = |key: &[u8]| {
-        let mut bytes = [0; 8];
-        let rest = &key[common..];
-        let len = rest.len().min(8);
-        bytes[..len].copy_from_slice(&rest[..len]);
-        u64::from_be_bytes(bytes)
-    };
-    let (from, to) = (number(first), number(last));
-    let key = |place: u64| {
-        let way = u128::from(to.saturating_sub(from)) * u128::from(place) / u128::from(places);
-        let number = (from + way as u64).to_be_bytes();
-        Bytes::from([&first[..common], &number].concat())
-    };
-    std::iter::once(range.start.clone())
-        .chain((1..places).map(key))
-        .collect()
-}
-
-/// What the rows that were read have in each index, and behind those as copies.
-struct Sample {
-    extension: Extension,
-    codecs: Vec<IndexCodec>,
-    copier: Option<Copier>,
-    rows: u64,
-    row_bytes: u64,
-    entries: Vec<Entries>,
-}
-
-/// Of one index.
-#[derive(Default, Clone)]
-struct Entries {
-    keys: Vec<(Vec<u8>, Vec<u8>)>,
-    bytes: u64,
-}
-
-impl Entries {
-    fn add(&mut self, key: &[u8], value: &[u8]) {
-        self.keys.push((key.to_vec(), value.to_vec()));
-        self.bytes += (key.len() + value.len()) as u64;
-    }
-
-    /// Sorted without so much of each key.
-    fn stored_share(&mut self, prefix: usize) -> Result<f64> {
-        // Without what they begin with, which differs between partitions.
-        self.keys
-            .sort_unstable_by(|(a, _), (b, _)| a[prefix..].cmp(&b[prefix..]));
-        let sorted = self.keys.iter().map(|(key, value)| (&key[prefix..], &value[..]));
-        Ok(ilmenite_sort::stored_share(sorted)?)
-    }
-}
-
-impl Sample {
-    fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
-        let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
-        let codecs = indexes.iter().map(|index| IndexCodec::new(table, index));
-        let copier = Copier::of(table)?;
-        Ok(Sample {
-            extension: Extension::for_indexes(table, &ids)?,
-            codecs: codecs.collect::<std::result::Result<_, _>>()?,
-            entries: vec![Entries::default(); indexes.len() + usize::from(copier.is_some())],
-            copier,
-            rows: 0,
-            row_bytes: 0,
-        })
-    }
-
-    fn add(&mut self, batch: &KvBatch) -> Result<()> {
-        let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
-        for (at, codec) in self.codecs.iter().enumerate() {
-            let mut encoder = codec.encoder()?;
-            for (record, row) in batch.iter() {
-                encoder.set_table(decode_table_id(record).unwrap_or_default());
-                let handle = decode_record_handle(record)?;
-                let row = self.extension.extend(row, handle, &mut extended)?;
-                if !self.extension.has(at) {
-                    continue;
-                }
-                let mut entries = encoder.entries(row, handle)?;
-                while entries.next(&mut key, &mut value)?.is_some() {
-                    self.entries[at].add(&key, &value);
-                }
-            }
-        }
-        if let (Some(copier), Some(entries)) = (&mut self.copier, self.entries.last_mut()) {
-            let mut copies = KvBatch::new();
-            for (record, row) in batch.iter() {
-                let from = decode_table_id(record).unwrap_or_default();
-                let row = Bytes::copy_from_slice(row);
-                copier.copy(from, &row, decode_record_handle(record)?, &mut copies)?;
-            }
-            copies.iter().for_each(|(key, value)| entries.add(key, value));
-        }
-        self.rows += batch.len() as u64;
-        self.row_bytes += batch.bytes() as u64;
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn places_of_a_sample_are_spread_over_the_keys() {
-        let key = |id: u64| [b"t1_r", &id.to_be_bytes()[..]].concat();
-        let range = KeyRange::new(key(1_000), key(2_000));
-        let places = spread(&range, 4);
-        assert_eq!(places[0], range.start);
-        for (place, id) in places.iter().zip([1_000, 1_250, 1_500, 1_750]) {
-            // Longer than a key, perhaps: then it is just behind it.
-            assert!(
-                place[..] >= key(id)[..] && place[..] < key(id + 1)[..],
-                "{place:?} for {id}"
-            );
-        }
-        let one = KeyRange::new(key(5), after_key(&key(5)));
-        assert!(spread(&one, 3).iter().all(|place| *place >= one.start));
-    }
 }

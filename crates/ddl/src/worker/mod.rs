@@ -26,6 +26,7 @@ mod preview;
 mod rates;
 mod reap;
 mod row_keys;
+mod sample;
 mod step;
 mod submit;
 mod taken;
@@ -34,6 +35,7 @@ mod validate;
 
 pub use estimate::{BuildEstimate, EstimatedIndex};
 pub use preview::{Preview, Work};
+pub use sample::RowsKnown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,6 +63,7 @@ pub(crate) struct Worker {
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
     pub backfill: Arc<crate::backfill::Backfill>,
+    pub pacer: Arc<crate::pacer::Pacer>,
     pub rows: Rows,
     pub retry: RetryPolicy,
     pub poll: Duration,
@@ -93,8 +96,6 @@ pub(crate) struct LiveStatus {
     pub seen: JobState,
     /// Whom the job's wait is for.
     pub blockers: Vec<ilmenite_catalog::Blocker>,
-    /// The highest percentage shown so far: progress never goes back.
-    pub percent: f64,
 }
 
 impl Live {

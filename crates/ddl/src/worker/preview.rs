@@ -1,10 +1,11 @@
 //! What a schema change would do. Its first step is made in a transaction that nobody commits: so whatever it would be refused
 //! for is found, and nothing is changed.
 
+use ilmenite_catalog::TableId;
 use ilmenite_store::{Transaction, TxnMode};
 
 use super::Worker;
-use super::estimate::BuildEstimate;
+use super::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
 use super::names::Names;
 use super::step::Step;
 use crate::error::Result;
@@ -27,8 +28,10 @@ pub enum Work {
 pub struct Preview {
     pub kind: JobType,
     pub work: Work,
-    /// The table that changes, if it is one that is there.
-    pub table_id: Option<ilmenite_catalog::TableId>,
+    /// Those that it is about, and that are there.
+    pub tables: Vec<TableId>,
+    /// It passes so many at least; all nodes are waited for after each.
+    pub schema_versions: u32,
     /// What going through the rows takes; `None`: only the schema changes.
     pub build: Option<BuildEstimate>,
     pub warnings: Vec<JobWarning>,
@@ -53,16 +56,32 @@ impl Worker {
             Work::Schema => None,
             _ => Some(step.own_table().await?.1),
         };
+        let mut schema_versions = match step.job.stage {
+            Stage::Finish | Stage::Dropping => 1,
+            // Write-only, write-reorganization, public.
+            Stage::DeleteOnly => 4,
+            _ => 2,
+        };
+        while step.job.stage == Stage::Dropping {
+            step.drop_further().await?;
+            schema_versions += 1;
+        }
+        let view = self.catalog.view();
+        let tables = job.involving.iter().flat_map(|involved| match &involved.table {
+            Some(name) => Vec::from_iter(view.table(&involved.schema, name)),
+            None => Vec::from_iter(view.tables(&involved.schema)),
+        });
         let mut preview = Preview {
             kind: job.kind,
             work,
-            table_id: Some(job.table_id).filter(|id| *id != 0),
+            tables: tables.map(|table| table.id).collect(),
+            schema_versions,
             build: None,
             warnings: job.warnings.clone(),
         };
         if let Some(table) = table {
             let uri = Some(&*settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
-            preview.build = Some(self.estimate(&job, &table, uri).await?);
+            preview.build = Some(self.estimate(&job, &table, uri, COUNTED_ON_REQUEST).await?);
         }
         Ok(preview)
     }

@@ -10,11 +10,19 @@ use crate::job::{BUILD_STEPS, Job, JobState};
 
 const KEY: &[u8] = b"i/ddl/rates";
 /// Builds that are remembered.
-const MAX_BUILDS: usize = 16;
+const MAX_BUILDS: usize = 48;
 /// What a build counts for each one that came after it.
-const WEIGHT_BY_AGE: f64 = 0.8;
+const WEIGHT_BY_AGE: f64 = 0.95;
 /// A change takes so much beside its build, at most: longer were transactions in its way, or a pause.
-const MAX_BESIDE_SECONDS: f64 = 2.0;
+const MAX_BESIDE_SECONDS: f64 = 0.5;
+/// Times are known to the millisecond.
+const LEAST_BESIDE_SECONDS: f64 = 0.001;
+/// What a build takes however little there is to do: subtasks are claimed, files are made and synced.
+const FIXED_SECONDS: f64 = 0.02;
+/// However busy statements keep the machine, a build has this share of it.
+const LEAST_SHARE: f64 = 0.15;
+/// A difference in load by so much counts as one in size by the factor e.
+const LOAD_STEP: f64 = 0.1;
 
 type Steps = [f64; BUILD_STEPS.len()];
 
@@ -30,6 +38,13 @@ struct Build {
     work_seconds: f64,
     step_seconds: Steps,
     beside_seconds: f64,
+    #[serde(default)]
+    load: f64,
+}
+
+/// What so much work would take beside so much load, if builds here were as fast as those that `work_seconds` is reckoned by.
+fn supposed_seconds(work_seconds: f64, load: f64) -> f64 {
+    (FIXED_SECONDS + work_seconds) / (1.0 - load).max(LEAST_SHARE)
 }
 
 impl Rates {
@@ -75,27 +90,34 @@ impl Rates {
     }
 
     /// What so much work will take: of each step, and of all. `None`: no build has told yet.
-    pub(super) fn predict(&self, through_storage: bool, work_seconds: f64) -> Option<(Steps, f64)> {
-        let beside = self.of_kind(through_storage).map(|build| build.beside_seconds);
-        // Everything but the least of it was a wait for somebody.
-        let beside = beside.min_by(f64::total_cmp)?;
+    pub(super) fn predict(
+        &self,
+        through_storage: bool,
+        work_seconds: f64,
+        load: f64,
+    ) -> Option<(Steps, f64)> {
         if work_seconds <= 0.0 {
-            return Some(([0.0; BUILD_STEPS.len()], beside));
+            let beside = self.of_kind(through_storage).map(|build| build.beside_seconds);
+            return Some((Steps::default(), beside.min_by(f64::total_cmp)?));
         }
-        let (mut weights, mut log_rate, mut shares) = (0.0, 0.0, Steps::default());
+        let (mut weights, mut log_rate, mut log_beside, mut shares) = (0.0, 0.0, 0.0, Steps::default());
         for (age, build) in self.of_kind(through_storage).enumerate() {
             let seconds: f64 = build.step_seconds.iter().sum();
-            // Builds of about the same size tell most.
-            let distance = (build.work_seconds / work_seconds).ln();
-            let weight = WEIGHT_BY_AGE.powi(age as i32) / (1.0 + distance * distance);
+            // Builds of about the same size, beside about the same load, tell most.
+            let distance = (build.work_seconds / work_seconds)
+                .ln()
+                .hypot((build.load - load) / LOAD_STEP);
+            let weight = WEIGHT_BY_AGE.powi(age as i32) / (1.0 + distance * distance).powi(2);
             weights += weight;
-            log_rate += weight * (seconds / build.work_seconds).ln();
+            log_rate += weight * (seconds / supposed_seconds(build.work_seconds, build.load)).ln();
+            log_beside += weight * build.beside_seconds.max(LEAST_BESIDE_SECONDS).ln();
             for (share, step) in shares.iter_mut().zip(build.step_seconds) {
                 *share += weight * step / seconds;
             }
         }
-        let seconds = work_seconds * (log_rate / weights).exp();
-        Some((shares.map(|share| seconds * share / weights), beside + seconds))
+        let seconds = supposed_seconds(work_seconds, load) * (log_rate / weights).exp();
+        let all = seconds + (log_beside / weights).exp();
+        (weights > 0.0).then(|| (shares.map(|share| seconds * share / weights), all))
     }
 }
 
@@ -114,6 +136,7 @@ impl Build {
             work_seconds: estimated.work_seconds * grown,
             step_seconds: taken.step_seconds,
             beside_seconds: (taken.seconds - seconds).clamp(0.0, MAX_BESIDE_SECONDS),
+            load: estimated.load,
         })
     }
 }
@@ -128,24 +151,30 @@ mod tests {
             work_seconds,
             step_seconds: [seconds / 2.0, 0.0, seconds / 4.0, 0.0, seconds / 4.0],
             beside_seconds: 0.05,
+            load: 0.0,
         }
     }
 
     #[test]
     fn time_follows_from_the_last_builds_of_the_kind_and_of_the_size() {
         let mut rates = Rates::default();
-        assert_eq!(rates.predict(false, 1.0), None, "nothing is made up");
-        rates.add(build(1.0, 2.0));
-        let (steps, seconds) = rates.predict(false, 10.0).unwrap();
+        assert_eq!(rates.predict(false, 1.0, 0.0), None, "nothing is made up");
+        rates.add(build(1.0 - FIXED_SECONDS, 2.0));
+        let (steps, seconds) = rates.predict(false, 10.0 - FIXED_SECONDS, 0.0).unwrap();
         assert!((seconds - 20.05).abs() < 1e-9, "{seconds}");
         assert!((steps[0] - 10.0).abs() < 1e-9 && steps[1] == 0.0, "{steps:?}");
-        assert_eq!(rates.predict(true, 1.0), None, "another kind tells nothing");
-        assert_eq!(rates.predict(false, 0.0).unwrap().1, 0.05);
+        assert_eq!(rates.predict(true, 1.0, 0.0), None, "another kind tells nothing");
+        assert_eq!(rates.predict(false, 0.0, 0.0).unwrap().1, 0.05);
+        let (_, beside_load) = rates.predict(false, 10.0 - FIXED_SECONDS, 0.5).unwrap();
+        assert!(
+            (beside_load - 40.05).abs() < 1e-9,
+            "half of the machine is left: {beside_load}"
+        );
         // Large ones are slower here: what is near counts more.
         for _ in 0..3 {
             rates.add(build(1000.0, 4000.0));
         }
-        let of = |work: f64| rates.predict(false, work).unwrap().1 / work;
+        let of = |work: f64| rates.predict(false, work, 0.0).unwrap().1 / work;
         assert!(of(1000.0) > 3.7 && of(1.0) < 2.7, "{}, {}", of(1000.0), of(1.0));
         for _ in 0..100 {
             rates.add(build(1.0, 1.0));

@@ -52,6 +52,7 @@ impl Worker {
             }
             if meta.use_cloud_storage {
                 cost.requests += subtask.progress.object_requests;
+                cost.object_bytes += subtask.progress.object_bytes;
             }
         }
         add_steps(&mut cost, task, &subtasks);

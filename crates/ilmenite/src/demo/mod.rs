@@ -25,7 +25,7 @@ use crate::serve::Node;
 
 const WRITERS: u32 = 6;
 const READERS: u32 = 2;
-/// What the application does before the first index is added, to compare with.
+/// What the application does before the first index is added, to compare with; and after the last, when it has them all to keep up.
 const WARM_UP: Duration = Duration::from_secs(3);
 const QUERY: &str = "SELECT COUNT(*), SUM(l_extendedprice) FROM lineitem WHERE l_partkey BETWEEN 700 AND 702";
 /// The same as it was answered before there was an index for it.
@@ -52,6 +52,10 @@ pub(crate) struct DemoArgs {
     /// [default: a directory, by file://]
     #[arg(long, value_name = "URI")]
     cloud_storage_uri: Option<String>,
+
+    /// Hold builds back, so that of a hundred statements not more than one takes longer than so many times what it took before
+    #[arg(long, value_name = "TIMES")]
+    target_p99: Option<f64>,
 
     /// Show the console in a browser: the schema changes as they run
     #[arg(long)]
@@ -94,7 +98,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
     if args.open {
         show_in_browser(&format!("http://{}/", node.server.status_address()));
     }
-    let result = Demo::new(&node, args.rows).run(&uri).await;
+    let result = Demo::new(&node, args.rows).run(&uri, args.target_p99).await;
     node.stop().await;
     result
 }
@@ -144,7 +148,7 @@ impl<'a> Demo<'a> {
         Conn::new(self.opts.clone()).await.map_err(|e| e.to_string())
     }
 
-    async fn run(&self, uri: &str) -> Result<(), String> {
+    async fn run(&self, uri: &str, target_p99: Option<f64>) -> Result<(), String> {
         println!("Ilmenite {} is listening:", env!("CARGO_PKG_VERSION"));
         println!(
             "  mysql -h 127.0.0.1 -P {} -u root test",
@@ -172,16 +176,21 @@ impl<'a> Demo<'a> {
         println!("{WRITERS} writers and {READERS} readers are at work on it.\n");
         let warm_up = Instant::now();
         tokio::time::sleep(WARM_UP).await;
+        if let Some(times) = target_p99 {
+            hold_builds(&mut conn, times).await?;
+        }
         let started = Instant::now();
         for ddl in INDEXES {
             println!("{ddl}");
             self.alter(ddl, &load).await?;
         }
         let ended = Instant::now();
-        let (quiet, busy) = (load.latencies(warm_up, started), load.latencies(started, ended));
+        tokio::time::sleep(WARM_UP).await;
+        let periods = [(warm_up, started), (started, ended), (ended, Instant::now())];
+        let periods = periods.map(|(from, to)| (load.latencies(from, to), to - from));
         let tallies = load.stop().await?;
 
-        report::print_load(&quiet, started - warm_up, &busy, ended - started, &tallies);
+        report::print_load(&periods, &tallies);
         report::print_result(&mut conn, "ADMIN SHOW DDL JOBS 3").await?;
         let check = Instant::now();
         execute(&mut conn, "ADMIN CHECK TABLE lineitem").await?;
@@ -261,6 +270,16 @@ impl<'a> Demo<'a> {
         bar.end(format!("  done in {:.2} s", began.elapsed().as_secs_f64()));
         Ok(())
     }
+}
+
+/// To so many times the p99 that statements have now, as the server measures it.
+async fn hold_builds(conn: &mut Conn, times: f64) -> Result<(), String> {
+    let shown = "SELECT IFNULL(MAX(STATEMENT_P99_SECONDS), 0) FROM information_schema.cluster_info";
+    let seconds: Option<f64> = conn.query_first(shown).await.map_err(text)?;
+    let target_ms = seconds.unwrap_or(0.0) * 1000.0 * times;
+    let set = format!("SET GLOBAL ilmenite_ddl_target_p99_ms = {target_ms:.2}");
+    println!("{set}");
+    execute(conn, &set).await
 }
 
 async fn execute(conn: &mut Conn, sql: &str) -> Result<(), String> {

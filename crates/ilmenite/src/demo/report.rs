@@ -94,26 +94,16 @@ fn percentile(sorted: &[u32], p: f64) -> f64 {
     }
 }
 
-pub(super) fn print_load(
-    quiet: &[u32],
-    quiet_for: Duration,
-    busy: &[u32],
-    busy_for: Duration,
-    tallies: &[Tally],
-) {
-    println!("\nThe application          before   while indexes were built");
-    let rate = |n: usize, d: Duration| n as f64 / d.as_secs_f64().max(0.001);
-    println!(
-        "  statements/s        {:>9.0}   {:>9.0}",
-        rate(quiet.len(), quiet_for),
-        rate(busy.len(), busy_for)
-    );
+/// Latencies in microseconds, sorted, and for how long: before, during and after the builds.
+pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[Tally]) {
+    println!("\nThe application          before      during       after the builds");
+    let [before, during, after] = periods
+        .each_ref()
+        .map(|(all, time)| all.len() as f64 / time.as_secs_f64().max(0.001));
+    println!("  statements/s        {before:>9.0}   {during:>9.0}   {after:>9.0}");
     for (name, p) in [("median", 0.5), ("p99", 0.99), ("longest", 1.0)] {
-        println!(
-            "  {name:<12} ms     {:>9.2}   {:>9.2}",
-            percentile(quiet, p),
-            percentile(busy, p)
-        );
+        let [before, during, after] = periods.each_ref().map(|(all, _)| percentile(all, p));
+        println!("  {name:<12} ms     {before:>9.2}   {during:>9.2}   {after:>9.2}");
     }
     println!(
         "  retried (1205, 1213)            {:>9}\n",

@@ -145,8 +145,9 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
     browser.sees("No job is like that").await;
     browser.press("Nodes").await;
     browser
-        .until("document.querySelectorAll('tbody tr').length == 3")
+        .until("document.querySelector('tbody').rows.length == 3")
         .await;
+    browser.sees("Store answers in").await;
     inspect(browser, "nodes").await;
     browser.press("Settings").await;
     browser.fill("search", "_ddl_").await;
@@ -155,6 +156,7 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
     browser.press("Tables").await;
     browser.press("test").await;
     browser.sees("In no plan since").await;
+    browser.until("!!document.querySelector('.heat rect')").await;
     inspect(browser, "tables").await;
     browser.press("Drop by_status").await;
     browser
@@ -253,6 +255,7 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     browser
         .until("document.querySelectorAll('.node rect').length >= 6")
         .await;
+    browser.sees("builds hold").await;
     inspect(browser, "job").await;
     drop(application);
     browser.sees("thread=2").await;
@@ -261,6 +264,7 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     browser
         .until("document.querySelectorAll('.chart svg').length == 3")
         .await;
+    browser.sees("by_reference: 40000 entries").await;
     admin_check(&mut conn, "orders").await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 3);
     browser.press("Undo").await;

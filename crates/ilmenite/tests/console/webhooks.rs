@@ -97,9 +97,9 @@ async fn a_webhook_hears_what_becomes_of_changes() {
         "create table"
     );
     assert_eq!(hook.answer("queued", StatusCode::OK).await["job"]["job_id"], id);
-    run(&mut conn, "SET GLOBAL ilmenite_ddl_target_p99_ms = 1").await;
+    run(&mut conn, "SET GLOBAL ilmenite_ddl_max_time_percent = 50").await;
     assert!(hook.reason("throttled").await.contains("held to"));
-    run(&mut conn, "SET GLOBAL ilmenite_ddl_target_p99_ms = 0").await;
+    run(&mut conn, "SET GLOBAL ilmenite_ddl_max_time_percent = 100").await;
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
     assert!(hook.reason("paused").await.contains("ADMIN PAUSE"));
     run(&mut conn, &format!("ADMIN CANCEL DDL JOBS {id}")).await;

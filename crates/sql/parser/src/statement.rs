@@ -111,6 +111,15 @@ pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
     Ok(Box::new(statement))
 }
 
+/// TRUNCATE is no reserved word: by itself it names a table that is to be described.
+fn begins_schema_change(c: &Cursor) -> bool {
+    let truncates = c.peek_word("TRUNCATE") && c.peek_word_at(1, "TABLE");
+    truncates
+        || ["ALTER", "CREATE", "DROP", "RENAME"]
+            .iter()
+            .any(|word| c.peek_word(word))
+}
+
 fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     c.parser.advance_token();
     let mut format = ExplainFormat::Row;
@@ -148,13 +157,8 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         .any(|word| c.peek_word(word));
     let target = if is_query {
         ExplainTarget::Query(query(c, text)?)
-    } else if c.peek_word("ALTER") || c.peek_word("CREATE") {
-        let statement = if c.peek_word("ALTER") {
-            alter::alter(c, text)?
-        } else {
-            create::create(c, text)?
-        };
-        match statement {
+    } else if begins_schema_change(c) {
+        match one(c, text)? {
             Statement::Ddl(ddl) => ExplainTarget::Ddl(ddl),
             _ => return c.stop(),
         }

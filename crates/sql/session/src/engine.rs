@@ -9,7 +9,7 @@ use ahash::AHashMap;
 use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, memory};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
-use ilmenite_ddl::Ddl;
+use ilmenite_ddl::{BuildCost, Ddl, Pace};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{StopReason, TableCache};
 use ilmenite_node::{Node, NodeConfig, cluster_secret, local_id};
@@ -207,6 +207,7 @@ impl Engine {
                 engine.catalog.answer_calls(answerer);
             }
             tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
+            tokio::spawn(engine.ddl.clone().keep_pace());
             let sampling = engine.ddl.clone().keep_samples();
             tokio::spawn(engine.stop.clone().run_until_cancelled_owned(sampling));
             tokio::spawn(auto_analyze::run(Arc::downgrade(&engine), engine.stop.clone()));
@@ -275,8 +276,11 @@ impl Engine {
         let most = memory::limit().map_or(u64::MAX, |limit| (limit / 2).max(LEAST_BUILD_BYTES));
         let wanted = self.globals.number("ilmenite_ddl_memory_budget");
         self.node.memory.set_limit(wanted.min(most));
-        self.ddl
-            .set_target_p99_ms(self.globals.number("ilmenite_ddl_target_p99_ms"));
+        let target_ms = self.globals.fraction("ilmenite_ddl_target_p99_ms");
+        self.ddl.set_pace(Pace {
+            target_p99: (target_ms > 0.0).then(|| Duration::from_secs_f64(target_ms / 1000.0)),
+            max_percent: self.globals.number("ilmenite_ddl_max_time_percent") as u32,
+        });
         self.summary.configure(
             self.globals.flag("tidb_enable_stmt_summary"),
             self.globals.number("tidb_stmt_summary_max_stmt_count") as usize,
@@ -372,6 +376,14 @@ impl Engine {
     pub fn webhook(&self) -> Option<WebhookTarget> {
         // What SET lets through is a target, or empty.
         WebhookTarget::parse(&self.globals.get("ilmenite_ddl_webhook_url")).ok()
+    }
+
+    /// Of what a build has object storage do, in the currency of `ilmenite_ddl_price_…`. `None`: these say nothing.
+    pub fn price(&self, cost: &BuildCost) -> Option<f64> {
+        let of_requests = self.globals.fraction("ilmenite_ddl_price_per_1000_requests");
+        let of_bytes = self.globals.fraction("ilmenite_ddl_price_per_gib");
+        let gib = cost.object_bytes as f64 / f64::from(1 << 30);
+        (of_requests + of_bytes > 0.0).then(|| of_requests * cost.requests as f64 / 1000.0 + of_bytes * gib)
     }
 
     pub fn version(&self) -> &'static str {

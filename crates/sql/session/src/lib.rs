@@ -6,7 +6,7 @@
 //! (`login` lets them in, `guesses` slowly who guesses, `decoy` stands in for accounts that are not there); ADMIN and SHOW to the modules of that
 //! name, and what `information_schema` shows is `infoschema`; BACKUP and RESTORE are `backup`, IMPORT INTO is `import`; which files
 //! and object stores statements may name, `server_files` and `storage` say. KILL reaches connections of all nodes by `steering`.
-//! What the log says of statements is `logged`, their sums by digest are `summary`. What all sessions of a node share is [`Engine`];
+//! What the log says of statements is `logged`, their sums by digest are `summary`, where they write is `written_keys`. What all sessions of a node share is [`Engine`];
 //! when memory runs out, `memory` ends who holds the most of it.
 //!
 //! Knows nothing of sockets: the server hands text in and takes rows out through `ResultSink`.
@@ -60,6 +60,7 @@ mod user_locks;
 mod variables;
 mod webhook_target;
 mod wildcard;
+mod written_keys;
 mod written_rows;
 
 pub use account::{Login, same};

@@ -29,8 +29,9 @@ pub(crate) enum Question {
     Statements(Option<String>),
     SlowStatements(Option<String>),
     IndexUses,
-    /// The open transactions that have used a table.
-    UsersOf(TableId),
+    /// The open transactions that have used one of these tables.
+    UsersOf(Vec<TableId>),
+    WrittenKeys,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -77,14 +78,15 @@ impl Engine {
                 serde_json::to_string(&self.summary.slow_statements(user.as_deref()))
             }
             Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
-            Question::UsersOf(table) => serde_json::to_string(&self.users_of(table)),
+            Question::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
+            Question::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
         }
         .ok()
     }
 
-    pub(crate) fn users_of(&self, table: TableId) -> Vec<TableUser> {
+    pub(crate) fn users_of(&self, tables: &[TableId]) -> Vec<TableUser> {
         let open = self.catalog.open_transactions().into_iter();
-        let users = open.filter(|open| open.tables.iter().any(|used| used.table.id == table));
+        let users = open.filter(|open| open.tables.iter().any(|used| tables.contains(&used.table.id)));
         users
             .map(|open| TableUser {
                 connection_id: open.connection_id,
@@ -130,6 +132,12 @@ impl Engine {
 }
 
 impl SessionContext {
+    /// Whose connections and statements the user sees; `None`: everybody's.
+    pub(crate) fn only_of(&self) -> Option<&str> {
+        let sees_all = self.privileges.grants.has(Privilege::Process, "", "");
+        (!sees_all).then_some(&self.user)
+    }
+
     /// KILL, whichever node the connection is on. 1094, 1095.
     pub(crate) async fn kill(&self, id: u64, query_only: bool) -> Result<()> {
         let may_kill_all = self.check(Privilege::ConnectionAdmin, "", "").is_ok();

@@ -16,7 +16,7 @@ use ilmenite_store::{CommitOptions, Savepoint, StoreRef, Timestamp, Transaction,
 use parking_lot::Mutex;
 
 use crate::variables::{Isolation, TypedVars};
-use crate::written_rows::{self, WrittenRows};
+use crate::written_rows::WrittenRows;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{PinnedTables, ReadView};
 
@@ -517,7 +517,7 @@ impl SessionTxn {
         }
         let options = self.commit_options()?;
         let start = txn.start_ts();
-        let written = written_rows::rows_of(&txn);
+        let written = self.written_rows.before_commit(&txn);
         match txn.commit(options).await {
             Ok(_) => {
                 self.written_rows.add(&written);

@@ -13,6 +13,8 @@ use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Tran
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::written_keys::WrittenKeys;
+
 const PREFIX: &[u8] = b"i/rows/";
 
 /// Of one table, by all nodes.
@@ -71,22 +73,7 @@ impl Written {
 #[derive(Default)]
 pub(crate) struct WrittenRows {
     tables: Mutex<AHashMap<TableId, u64>>,
-}
-
-/// What a transaction is about to write, by table.
-pub(crate) fn rows_of(txn: &Transaction) -> Vec<(TableId, u64)> {
-    let mut tables: Vec<(TableId, u64)> = Vec::new();
-    for (key, _) in txn.buffered_writes() {
-        let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {
-            continue;
-        };
-        // In the order of the keys: those of a table come one after the other.
-        match tables.last_mut() {
-            Some((last, rows)) if *last == table_id => *rows += 1,
-            _ => tables.push((table_id, 1)),
-        }
-    }
-    tables
+    pub keys: WrittenKeys,
 }
 
 fn key(table: TableId) -> Bytes {
@@ -94,6 +81,23 @@ fn key(table: TableId) -> Bytes {
 }
 
 impl WrittenRows {
+    /// What a transaction is about to write, by table. Its keys are noted now: a commit that is refused makes a range hot, too.
+    pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
+        let mut tables: Vec<(TableId, u64)> = Vec::new();
+        for (key, _) in txn.buffered_writes() {
+            let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {
+                continue;
+            };
+            // In the order of the keys: those of a table come one after the other.
+            match tables.last_mut() {
+                Some((last, rows)) if *last == table_id => *rows += 1,
+                _ => tables.push((table_id, 1)),
+            }
+            self.keys.note(txn.start_ts().millis(), key);
+        }
+        tables
+    }
+
     /// A transaction with these has committed.
     pub(crate) fn add(&self, tables: &[(TableId, u64)]) {
         if tables.is_empty() {

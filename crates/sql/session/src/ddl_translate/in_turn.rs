@@ -1,7 +1,7 @@
 //! ADD FOREIGN KEY next to other changes. It needs its columns, and a key on them, to be there: so those come in a job of their
 //! own before it. Should it fail then, what that job has added goes again.
 
-use ilmenite_catalog::{SchemaView, TableInfo};
+use ilmenite_catalog::{SchemaView, TableInfo, TableRef};
 use ilmenite_ddl::schema::{begin_alter, needed_key, tie};
 use ilmenite_ddl::{AlterAction as Action, DdlStatement, ForeignKeySpec, JobRequest, TableName as Target};
 use ilmenite_error::{Error, Result};
@@ -10,17 +10,26 @@ use tokio_util::sync::CancellationToken;
 use super::run::{job_settings, submit_and_wait};
 use crate::context::SessionContext;
 
-/// `submit_and_wait`, in as many jobs as it takes.
-pub(super) async fn submit(ctx: &mut SessionContext, statement: DdlStatement) -> Result<()> {
-    let DdlStatement::AlterTable { table, actions } = &statement else {
-        return submit_and_wait(ctx, statement).await;
+/// An ALTER TABLE with foreign keys, as two.
+pub(super) struct Turns {
+    pub table: Target,
+    before: TableRef,
+    /// May be none.
+    pub first: Vec<Action>,
+    pub keys: Vec<Action>,
+}
+
+/// `None`: it takes one job.
+pub(super) fn turns(ctx: &SessionContext, statement: &DdlStatement) -> Result<Option<Turns>> {
+    let DdlStatement::AlterTable { table, actions } = statement else {
+        return Ok(None);
     };
     let is_key = |action: &Action| matches!(action, Action::AddForeignKey(_));
     let (keys, mut first): (Vec<Action>, Vec<Action>) = actions.iter().cloned().partition(is_key);
     let view = ctx.engine.catalog.view();
     let before = view.table(&table.schema.original, &table.table.original).cloned();
     let Some(before) = before.filter(|_| !keys.is_empty()) else {
-        return submit_and_wait(ctx, statement).await;
+        return Ok(None);
     };
     add_needed_keys(&before, &keys, &mut first)?;
     check(&view, table, &before, &first, &keys, ctx.vars.foreign_key_checks)?;
@@ -29,6 +38,25 @@ pub(super) async fn submit(ctx: &mut SessionContext, statement: DdlStatement) ->
         let what = "ilmenite_ddl_postpone_publish = ON where a foreign key is added with its index";
         return Err(Error::unsupported_ddl(what));
     }
+    Ok(Some(Turns {
+        table: table.clone(),
+        before,
+        first,
+        keys,
+    }))
+}
+
+/// `submit_and_wait`, in as many jobs as it takes.
+pub(super) async fn submit(ctx: &mut SessionContext, statement: DdlStatement) -> Result<()> {
+    let Some(Turns {
+        table,
+        before,
+        first,
+        keys,
+    }) = turns(ctx, &statement)?
+    else {
+        return submit_and_wait(ctx, statement).await;
+    };
     let renamed = first.iter().rev().find_map(|action| match action {
         Action::RenameTable(to) => Some(to.clone()),
         _ => None,
@@ -45,7 +73,7 @@ pub(super) async fn submit(ctx: &mut SessionContext, statement: DdlStatement) ->
         )
         .await?;
     }
-    let table = renamed.unwrap_or_else(|| table.clone());
+    let table = renamed.unwrap_or(table);
     let keys = DdlStatement::AlterTable {
         table: table.clone(),
         actions: keys,
@@ -65,7 +93,7 @@ fn specs(keys: &[Action]) -> impl Iterator<Item = &ForeignKeySpec> {
 }
 
 /// What the table is after these actions.
-fn after(table: &TableInfo, actions: &[Action]) -> Result<TableInfo> {
+pub(super) fn after(table: &TableInfo, actions: &[Action]) -> Result<TableInfo> {
     let (_, after) = begin_alter(&mut table.clone(), 0, actions, "UTC")?;
     Ok(after)
 }

@@ -1,13 +1,21 @@
 //! EXPLAIN of a schema change: what it would do, how much that is, and who is in its way now.
 
-use ilmenite_ddl::{AlterAction as Action, BuildEstimate, DdlStatement, JobRequest, Preview, Work};
+use std::sync::Arc;
+
+use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
+use ilmenite_ddl::{
+    AlterAction as Action, BuildEstimate, DdlStatement, JobRequest, Preview, RowsKnown, Work,
+};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_parser::Ddl;
 use ilmenite_planner::Privilege;
 use serde::Serialize;
 
+use super::in_turn::{after, turns};
 use super::run::{check_rights, job_settings, translated};
+use super::view::create_view;
 use crate::context::SessionContext;
+use crate::statement::changed_plans;
 use crate::steering::Question;
 
 /// One thing that would happen, that it would take, or that it would wait for.
@@ -25,35 +33,45 @@ pub(crate) struct PreviewRow {
     pub requests: Option<u64>,
     #[serde(rename = "estSeconds", skip_serializing_if = "Option::is_none")]
     pub seconds: Option<f64>,
+    #[serde(rename = "estPrice", skip_serializing_if = "Option::is_none")]
+    pub price: Option<f64>,
     pub info: String,
+}
+
+impl PreviewRow {
+    fn new(change: impl Into<String>, how: &'static str, info: impl Into<String>) -> PreviewRow {
+        PreviewRow {
+            change: change.into(),
+            how,
+            info: info.into(),
+            ..PreviewRow::default()
+        }
+    }
 }
 
 /// Errors: whatever the change itself would be refused for.
 pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
     check_rights(ctx, ddl)?;
-    let statement = match ddl {
-        Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } | Ddl::DropIndex { table, .. } => {
-            let database = match &table.database {
-                Some(database) => database.as_str(),
-                None => ctx.current_database()?,
-            };
-            if ctx.own_tables.find(database, &table.name).is_some() {
-                return Err(Error::not_supported_yet(
-                    "EXPLAIN of a change to a temporary table",
-                ));
-            }
-            translated(ctx, ddl)?
+    let mut statement = match ddl {
+        _ if is_of_temporary_table(ctx, ddl)? => {
+            return Err(Error::not_supported_yet(
+                "EXPLAIN of a change to a temporary table",
+            ));
         }
-        _ => return Err(Error::not_supported_yet("EXPLAIN of this statement")),
+        Ddl::CreateTable(create) if create.select.is_some() => {
+            return Err(Error::not_supported_yet("EXPLAIN of CREATE TABLE … SELECT"));
+        }
+        Ddl::CreateView(create) => create_view(ctx, create).await?,
+        _ => translated(ctx, ddl)?,
     };
-    if let DdlStatement::AlterTable { actions, .. } = &statement
-        && actions
-            .iter()
-            .any(|action| matches!(action, Action::AddForeignKey(_)))
-    {
-        return Err(Error::not_supported_yet("EXPLAIN of ADD FOREIGN KEY"));
-    }
     ctx.table_locks.check_ddl(&statement)?;
+    let mut afterwards = None;
+    if let Some(turns) = turns(ctx, &statement)?.filter(|turns| !turns.first.is_empty()) {
+        let (table, actions) = (turns.table, turns.first);
+        statement = DdlStatement::AlterTable { table, actions };
+        let info = "in a job of its own afterwards, every row is held against the table that it refers to";
+        afterwards = Some(PreviewRow::new("add foreign key", "online", info));
+    }
     let request = JobRequest {
         query: String::new(),
         settings: job_settings(ctx)?,
@@ -69,88 +87,189 @@ pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<P
         let (code, message) = (warning.code, warning.message.clone());
         ctx.warnings.push(WarningLevel::Note, code, message);
     }
-    let mut rows = work(&preview);
-    if let Some(table) = preview.table_id {
-        rows.extend(in_the_way(ctx, table).await?);
-    }
+    let mut rows = work(ctx, &preview);
+    rows.extend(afterwards);
+    rows.extend(of_indexes(ctx, &request.statement).await?);
+    rows.extend(in_the_way(ctx, preview.tables).await?);
     Ok(rows)
 }
 
-fn work(preview: &Preview) -> Vec<PreviewRow> {
+/// Those are no jobs.
+fn is_of_temporary_table(ctx: &SessionContext, ddl: &Ddl) -> Result<bool> {
+    let tables = match ddl {
+        Ddl::CreateTable(create) => return Ok(create.temporary),
+        Ddl::DropTables { tables, .. } => tables.iter().collect(),
+        Ddl::RenameTables(renames) => renames.iter().map(|(from, _)| from).collect(),
+        Ddl::AlterTable { table, .. }
+        | Ddl::CreateIndex { table, .. }
+        | Ddl::DropIndex { table, .. }
+        | Ddl::Truncate(table) => vec![table],
+        _ => Vec::new(),
+    };
+    for table in tables {
+        let database = match &table.database {
+            Some(database) => database.as_str(),
+            None => ctx.current_database()?,
+        };
+        if ctx.own_tables.find(database, &table.name).is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {
     let (how, info) = match preview.work {
-        Work::Schema => ("instant", "only the schema changes, rows stay as they are"),
+        Work::Schema => ("instant", "only the schema changes, no row is read or written"),
         Work::Check => ("online", "every row is looked at, while statements go on"),
         Work::Build => (
             "online",
             "entries or rows are written for every row, while statements go on",
         ),
     };
-    let mut rows = vec![PreviewRow {
-        change: preview.kind.as_str().into(),
-        how,
-        rows: preview.build.as_ref().map(|build| build.cost.rows),
-        info: info.into(),
-        ..PreviewRow::default()
-    }];
-    let Some(build) = preview.build.as_ref().filter(|build| !build.indexes.is_empty()) else {
-        return rows;
+    let mut info = format!("{info}; schema versions: {} at least", preview.schema_versions);
+    let Some(build) = &preview.build else {
+        return vec![PreviewRow::new(preview.kind.as_str(), how, info)];
     };
+    info += &match build.rows_known {
+        RowsKnown::Counted => "; rows as counted".into(),
+        RowsKnown::ByStatistics(error) => format!("; rows by statistics, {}", within(error)),
+        RowsKnown::ByStore => "; rows by the store, perhaps too many: ANALYZE TABLE would tell".into(),
+    };
+    let mut rows = vec![PreviewRow {
+        rows: Some(build.cost.rows),
+        ..PreviewRow::new(preview.kind.as_str(), how, info)
+    }];
+    if build.indexes.is_empty() {
+        return rows;
+    }
     rows.extend(build.indexes.iter().map(|index| {
         let (change, how) = match &index.name {
             Some(name) => (format!("index {name}"), "built"),
             None => ("rows".into(), "copied"),
         };
+        let info = format!("by a sample of the rows, {}", within(index.error));
         PreviewRow {
-            change,
-            how,
             rows: Some(index.entries),
             bytes: Some(index.bytes),
-            info: "by a sample of the rows".into(),
-            ..PreviewRow::default()
+            ..PreviewRow::new(change, how, info)
         }
     }));
-    rows.extend(what_it_takes(build));
+    rows.extend(what_it_takes(build, ctx.engine.price(&build.cost)));
     rows
 }
 
-fn what_it_takes(build: &BuildEstimate) -> Vec<PreviewRow> {
-    let takes = |change: &str, how, info| PreviewRow {
-        change: change.into(),
-        how,
-        info,
-        ..PreviewRow::default()
-    };
+fn within(error: f64) -> String {
+    format!("± {:.0} %", (error * 100.0).ceil().max(1.0))
+}
+
+fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
     let cost = &build.cost;
     let time = match build.builds {
         0 => "not known yet: the first build here will tell".into(),
         n => {
-            let (threads, span) = (build.threads, span(cost.seconds));
-            format!("about {span} with {threads} threads, by the last builds here ({n})")
+            let (threads, span, load) = (build.threads, span(cost.seconds), cost.load * 100.0);
+            format!(
+                "about {span} with {threads} threads at a load of {load:.0} %, by the last builds here ({n})"
+            )
         }
     };
     let mut rows = vec![
         PreviewRow {
             seconds: (build.builds > 0).then_some(cost.seconds),
-            ..takes("time", "takes", time)
+            ..PreviewRow::new("time", "takes", time)
         },
         PreviewRow {
             bytes: Some(build.memory_bytes),
-            ..takes("memory", "takes", "at most, on each node that works on it".into())
+            ..PreviewRow::new("memory", "takes", "at most, on each node that works on it")
         },
         PreviewRow {
             bytes: Some(build.disk_bytes),
-            ..takes("disk", "needs", "free, at most".into())
+            ..PreviewRow::new("disk", "needs", "free, at most")
         },
     ];
     if build.through_storage {
-        let info = format!("{} objects for a while, {} requests", cost.objects, cost.requests);
+        let mut info = format!("{} objects for a while, {} requests", cost.objects, cost.requests);
+        info.extend(price.map(|price| format!(", for {price:.4} by ilmenite_ddl_price_…")));
         rows.push(PreviewRow {
             objects: Some(cost.objects),
             requests: Some(cost.requests),
-            ..takes("object storage", "holds", info)
+            price,
+            ..PreviewRow::new("object storage", "holds", info)
         });
     }
     rows
+}
+
+/// Of a statement that changes nothing but indexes: which of them are superfluous, and which statements would run otherwise.
+async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Result<Vec<PreviewRow>> {
+    let DdlStatement::AlterTable { table, actions } = statement else {
+        return Ok(Vec::new());
+    };
+    let is_of_index = |action: &Action| match action {
+        Action::AddIndex(spec) => !spec.primary,
+        action => matches!(
+            action,
+            Action::DropIndex { .. } | Action::RenameIndex { .. } | Action::IndexVisibility { .. }
+        ),
+    };
+    let view = ctx.engine.catalog.view();
+    let before = view.table(&table.schema.original, &table.table.original);
+    let Some(before) = before.filter(|_| actions.iter().all(is_of_index)) else {
+        return Ok(Vec::new());
+    };
+    let after = Arc::new(after(before, actions)?);
+    let mut rows = superfluous(before, &after);
+    for changed in changed_plans(ctx, &after).await? {
+        let (times, (now, then)) = (changed.executions, changed.rows_read);
+        let (how, info) = match &then {
+            Ok(then) => (
+                "gets another plan",
+                format!("{then:.0} rows read instead of {now:.0}"),
+            ),
+            Err(error) => ("fails", error.message.clone()),
+        };
+        rows.push(PreviewRow {
+            rows: then.ok().map(|rows| rows.ceil() as u64),
+            ..PreviewRow::new(
+                changed.digest_text,
+                how,
+                format!("{info}; executions so far: {times}"),
+            )
+        });
+    }
+    Ok(rows)
+}
+
+/// Indexes that another one begins with, where one of the two is new.
+fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
+    let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
+    let begins_with = |wider: &IndexInfo, index: &IndexInfo| {
+        let parts =
+            |of: &IndexInfo| Vec::from_iter(of.columns.iter().map(|c| (c.offset, c.length, c.descending)));
+        let serves = wider.state == SchemaState::Public && !wider.invisible && wider.condition.is_empty();
+        // Of two that are the same, the later one is too many.
+        let is_more = wider.columns.len() > index.columns.len() || wider.unique || wider.id < index.id;
+        serves && is_more && parts(wider).starts_with(&parts(index))
+    };
+    let found = after
+        .indexes
+        .iter()
+        .filter(|index| !index.unique)
+        .filter_map(|index| {
+            let others = after
+                .indexes
+                .iter()
+                .filter(|other| is_new(other) || is_new(index));
+            let wider = others.into_iter().find(|other| begins_with(other, index))?;
+            let info = format!("{} begins with the same columns", wider.name);
+            Some(PreviewRow::new(
+                format!("index {}", index.name),
+                "is superfluous",
+                info,
+            ))
+        });
+    found.collect()
 }
 
 /// For people: as exact as it is known.
@@ -164,16 +283,11 @@ fn span(seconds: f64) -> String {
     }
 }
 
-/// Jobs of the same table that come first, and transactions that use it on any node: each step waits until they are over.
-async fn in_the_way(ctx: &SessionContext, table: i64) -> Result<Vec<PreviewRow>> {
-    let waits = |change, info| PreviewRow {
-        change,
-        how: "waits for",
-        info,
-        ..PreviewRow::default()
-    };
+/// Jobs of the same tables that come first, and transactions that use them on any node: each step waits until they are over.
+async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Result<Vec<PreviewRow>> {
+    let waits = |change: String, info: String| PreviewRow::new(change, "waits for", info);
     let jobs = ctx.engine.ddl.jobs(0).await?.into_iter();
-    let jobs = jobs.filter(|job| job.table_id == table && !job.is_subjob);
+    let jobs = jobs.filter(|job| tables.contains(&job.table_id) && !job.is_subjob);
     let mut rows: Vec<PreviewRow> = jobs
         .map(|job| {
             waits(
@@ -185,7 +299,7 @@ async fn in_the_way(ctx: &SessionContext, table: i64) -> Result<Vec<PreviewRow>>
     let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
     let mut open = Vec::new();
     for (node, users) in ctx
-        .ask_all(ctx.engine.users_of(table), Question::UsersOf(table))
+        .ask_all(ctx.engine.users_of(&tables), Question::UsersOf(tables))
         .await?
     {
         match users {

@@ -4,7 +4,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, timestamp, yes_no};
+use super::define::{Definition, Source, maybe_uint, timestamp, yes_no};
 use crate::context::SessionContext;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
@@ -28,7 +28,18 @@ pub(super) const TABLES: &[Definition] = &[Definition {
         SLOTS int unsigned
         SCHEMA_VERSION bigint
         LEASE_END timestamp
-        IS_OWNER varchar(3)",
+        IS_OWNER varchar(3)
+        STATEMENT_P99_SECONDS double
+        PROCESSOR_PERCENT bigint unsigned
+        MEMORY_BYTES bigint unsigned
+        MEMORY_LIMIT_BYTES bigint unsigned
+        BUILD_BYTES bigint unsigned
+        BUILD_BUDGET_BYTES bigint unsigned
+        CACHE_BYTES bigint unsigned
+        CACHE_LIMIT_BYTES bigint unsigned
+        DISK_FREE_BYTES bigint unsigned
+        STORE_SECONDS double
+        OBJECT_RETRIES bigint unsigned",
     source: Source::Store(nodes),
 }];
 
@@ -42,11 +53,13 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
         nodes.sort_by(|a, b| a.address.cmp(&b.address));
         let rows = nodes.into_iter().map(|node| {
             let is_owner = owner.as_ref() == Some(&node.id);
-            // Of others it is known as of their last renewal.
-            let schema_version = match node.id == catalog.node_id() {
-                true => catalog.view().version(),
-                false => node.schema_version,
+            // Of others all is known as of their last renewal.
+            let node = match node.id == catalog.node_id() {
+                true => catalog.node_info(),
+                false => node,
             };
+            let (health, store) = (node.health, node.health.store);
+            let seconds = |micros: Option<u64>| micros.map_or(Datum::Null, |n| Datum::Double(n as f64 / 1e6));
             let uptime_seconds = now_ms.saturating_sub(node.start_ms) / 1000;
             vec![
                 // What TiDB calls a SQL node.
@@ -66,9 +79,20 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
                 Datum::text(node.id),
                 Datum::text(node.service_scope),
                 Datum::UInt(node.slots.into()),
-                Datum::Int(schema_version),
+                Datum::Int(node.schema_version),
                 timestamp(ctx, node.lease_end.millis()),
                 yes_no(is_owner),
+                seconds(Some(node.pace.p99_micros).filter(|micros| *micros > 0)),
+                maybe_uint(health.busy_percent.map(u64::from)),
+                maybe_uint(health.memory_bytes),
+                maybe_uint(health.memory_limit_bytes),
+                Datum::UInt(health.build_bytes),
+                Datum::UInt(health.build_budget_bytes),
+                maybe_uint(store.map(|store| store.cache_bytes)),
+                maybe_uint(store.map(|store| store.cache_limit_bytes)),
+                maybe_uint(store.map(|store| store.disk_free_bytes)),
+                seconds(health.store_micros),
+                Datum::UInt(health.object_retries),
             ]
         });
         Ok(rows.collect())

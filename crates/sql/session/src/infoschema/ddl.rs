@@ -53,7 +53,11 @@ pub(super) const TABLES: &[Definition] = &[
             EST_INDEX_BYTES bigint unsigned
             EST_OBJECTS bigint unsigned
             EST_OBJECT_REQUESTS bigint unsigned
-            EST_SECONDS double",
+            EST_SECONDS double
+            PRICE double
+            EST_PRICE double
+            BOTTLENECK varchar(16)
+            VERIFIED text",
         source: Source::Store(jobs),
     },
     Definition {
@@ -78,7 +82,8 @@ pub(super) const TABLES: &[Definition] = &[
             ERROR text
             ERROR_CLASS varchar(16)
             RETRIES int unsigned
-            NEXT_TRY datetime(6)",
+            NEXT_TRY datetime(6)
+            BOTTLENECK varchar(16)",
         source: Source::Store(subtasks),
     },
     Definition {
@@ -91,7 +96,8 @@ pub(super) const TABLES: &[Definition] = &[
             PHASE varchar(64)
             ROWS_PER_SECOND double
             BYTES_PER_SECOND double
-            STATEMENT_P99_SECONDS double",
+            STATEMENT_P99_SECONDS double
+            ERROR text",
         source: Source::Store(samples),
     },
     Definition {
@@ -179,6 +185,15 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
     row.extend(cost_columns(job.taken));
     row.push(job.estimated.map_or(Datum::Null, |cost| Datum::UInt(cost.rows)));
     row.extend(cost_columns(job.estimated));
+    let prices = [job.taken, job.estimated].map(|cost| ctx.engine.price(&cost?));
+    row.extend(prices.map(|price| price.map_or(Datum::Null, Datum::Double)));
+    let verified = job.verified.iter();
+    let verified =
+        verified.map(|index| format!("{}: {} entries, hash {}", index.name, index.entries, index.hash));
+    row.extend([
+        maybe_text(job.bottleneck),
+        maybe_text(verified.reduce(|all, one| all + "; " + &one)),
+    ]);
     row
 }
 
@@ -256,6 +271,7 @@ fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, 
                     .as_ref()
                     .map_or(Datum::Null, |r| Datum::UInt(r.attempts.into())),
                 maybe_datetime(ctx, retry.as_ref().map(|r| r.next_try_ms)),
+                maybe_text(subtask.bottleneck.map(|by| by.as_str())),
             ]
         });
         Ok(rows.collect())
@@ -286,6 +302,7 @@ fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<
                         0 => Datum::Null,
                         micros => Datum::Double(micros as f64 / 1e6),
                     },
+                    maybe_text(sample.error),
                 ]
             }));
         }

@@ -8,6 +8,7 @@ mod constraints;
 mod ddl;
 mod define;
 mod empty;
+mod hot_ranges;
 mod keys;
 mod keywords;
 mod mysql;

@@ -33,6 +33,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         mysql::TABLES,
         ddl::TABLES,
         cluster::TABLES,
+        super::hot_ranges::TABLES,
         statements::SUMMARY,
         statements::SLOW,
         statements::INDEX_USAGE,

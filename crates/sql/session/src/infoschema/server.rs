@@ -12,7 +12,6 @@ use ilmenite_error::Result;
 use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_parser::reserved_words;
-use ilmenite_planner::Privilege;
 
 pub(super) const TABLES: &[Definition] = &[
     Definition {
@@ -228,15 +227,9 @@ fn plugins(_: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows.collect())
 }
 
-/// Whose connections the session's user sees: all for who has PROCESS, else the user's own.
-pub(super) fn only_of(ctx: &SessionContext) -> Option<&str> {
-    let sees_all = ctx.privileges.grants.has(Privilege::Process, "", "");
-    (!sees_all).then_some(&ctx.user)
-}
-
 /// The sessions of this node.
 fn process_list(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    let user = only_of(ctx);
+    let user = ctx.only_of();
     let sessions = ctx.engine.sessions().into_iter();
     let seen = sessions.filter(|session| user.is_none_or(|user| session.user == user));
     Ok(seen.map(|session| process_row(session.process())).collect())
@@ -270,7 +263,7 @@ fn cluster_process_list<'a>(
         row
     };
     async move {
-        let processes = ctx.cluster_processes(only_of(ctx)).await?;
+        let processes = ctx.cluster_processes(ctx.only_of()).await?;
         Ok(processes.into_iter().map(row).collect())
     }
     .boxed()

@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 
 use super::ddl::datetime;
 use super::define::{Definition, Source, maybe_text, maybe_uint, timestamp};
-use super::server::only_of;
 use crate::context::SessionContext;
 use crate::steering::Question;
 use crate::summary::{Executions, IndexName, IndexUse, Report, Sample, digest_hex};
@@ -97,7 +96,7 @@ pub(super) const INDEX_USAGE: &[Definition] = of_node_and_cluster!(
 );
 
 fn statements(ctx: &SessionContext) -> (Report<Executions>, Question) {
-    let user = only_of(ctx);
+    let user = ctx.only_of();
     (
         ctx.engine.summary.statements(user),
         Question::Statements(user.map(str::to_owned)),
@@ -105,7 +104,7 @@ fn statements(ctx: &SessionContext) -> (Report<Executions>, Question) {
 }
 
 fn slow_statements(ctx: &SessionContext) -> (Report<Executions>, Question) {
-    let user = only_of(ctx);
+    let user = ctx.only_of();
     (
         ctx.engine.summary.slow_statements(user),
         Question::SlowStatements(user.map(str::to_owned)),

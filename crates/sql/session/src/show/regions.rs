@@ -1,13 +1,13 @@
 //! SHOW TABLE t [INDEX i] REGIONS, with TiDB's columns.
 
-use ilmenite_codec::key::{TableKey, decode_table_key};
-use ilmenite_codec::{HandleRef, index_range, table_range};
+use ilmenite_codec::{index_range, table_range};
 use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
 
 use super::columns;
 use crate::context::SessionContext;
 use crate::infoschema::{TableLike, find_table};
+use crate::quote::key_text;
 use crate::rowset::RowSet;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::TableName;
@@ -73,20 +73,4 @@ pub(super) async fn rows(ctx: &SessionContext, name: &TableName, index: Option<&
         found.rows.push(row);
     }
     Ok(found)
-}
-
-/// `t_5_r_100`, `t_5_i_1_038000…`, or the bytes in hexadecimal digits.
-fn key_text(key: &[u8]) -> String {
-    match decode_table_key(key) {
-        Ok(TableKey::Record { table_id, handle }) => match handle {
-            HandleRef::Int(n) => format!("t_{table_id}_r_{n}"),
-            HandleRef::Common(bytes) => format!("t_{table_id}_r_{}", hex::encode(bytes)),
-        },
-        Ok(TableKey::Index {
-            table_id,
-            index_id,
-            values,
-        }) => format!("t_{table_id}_i_{index_id}_{}", hex::encode(values)),
-        Err(_) => hex::encode(key),
-    }
 }

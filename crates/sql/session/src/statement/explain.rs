@@ -27,9 +27,7 @@ pub(crate) async fn explain(
 ) -> Result<StatementOutcome> {
     let result = match &explain.target {
         ExplainTarget::Query(statement) => {
-            let explained = explain_inner(ctx, statement, params, explain.format, explain.analyze).await;
-            ctx.txn.statement_done();
-            explained
+            explain_inner(ctx, statement, params, explain.format, explain.analyze).await
         }
         ExplainTarget::Ddl(ddl) if !explain.analyze => explain_change(ctx, ddl, explain.format).await,
         ExplainTarget::Connection(id) if !explain.analyze => {
@@ -37,6 +35,7 @@ pub(crate) async fn explain(
         }
         _ => Err(Error::not_supported_yet("EXPLAIN of this statement")),
     };
+    ctx.txn.statement_done();
     let (columns, rows) = result?;
     sink.columns(&columns.into()).await?;
     sink.rows(&rows).await?;

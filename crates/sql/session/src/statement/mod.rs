@@ -2,7 +2,7 @@
 //!
 //! `tables` finds and pins what a statement names, and waits for it (`lock_wait`); `eval_context` is what its expressions
 //! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain`, `recommend` and `evaluate` are
-//! the statements around it; `import` makes rows for IMPORT INTO. `views` is what views are made of, `definitions` what
+//! the statements around it; `import` makes rows for IMPORT INTO. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
 //! columns a table made of a query has.
 
 mod binding;
@@ -19,6 +19,7 @@ mod prepared;
 mod recommend;
 mod run;
 mod tables;
+mod trial;
 mod views;
 
 use ilmenite_error::{Error, Result};
@@ -44,6 +45,7 @@ pub(crate) use import::{Reading, check_import, make_rows, reading};
 pub(crate) use load::load_data;
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub(crate) use recommend::recommend;
+pub(crate) use trial::changed_plans;
 pub(crate) use views::{TEXT_MODES, ViewSource, view_columns};
 
 /// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE. Rows go to `sink`; the final OK is the caller's.

@@ -12,13 +12,10 @@ use ilmenite_ddl::{IndexPart, IndexSpec};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Statement, parse_single};
-use ilmenite_planner::{PlanMode, Planned, Privilege};
-use ilmenite_store::Timestamp;
+use ilmenite_planner::{Planned, Privilege};
 use ilmenite_types::Datum;
 
-use super::eval_context::eval_context;
-use super::plan::{is_dml, plan};
-use super::tables::StatementTables;
+use super::trial::{Trial, rows_read};
 use crate::context::SessionContext;
 use crate::quote::identifier;
 use crate::rowset::{RowSet, text_column, uint_column};
@@ -61,12 +58,7 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
     let Statement::Query(statement) = &parsed.statement else {
         return Err(Error::wrong_arguments("RECOMMEND INDEX"));
     };
-    let mut trial = Trial {
-        ctx,
-        statement,
-        tables: StatementTables::to_describe(ctx, statement).await?,
-        has_params: parsed.params > 0,
-    };
+    let mut trial = Trial::new(ctx, statement, parsed.params > 0).await?;
     // What a view reads may be none of the user's business.
     let is_shown = |database: &str, table: &str| ctx.check(Privilege::Select, database, table).is_ok();
     let named = trial
@@ -108,34 +100,7 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-struct Trial<'a> {
-    ctx: &'a SessionContext,
-    statement: &'a sqlparser::ast::Statement,
-    tables: StatementTables,
-    has_params: bool,
-}
-
 impl Trial<'_> {
-    async fn plan(&self) -> Result<Planned> {
-        // Planning takes no turns, and here is much of it.
-        tokio::task::yield_now().await;
-        self.ctx.statement.check()?;
-        let mode = PlanMode {
-            describing: self.has_params,
-            keep: self.has_params,
-        };
-        let eval = eval_context(self.ctx, is_dml(self.statement), &[]);
-        plan(
-            self.ctx,
-            self.statement,
-            &self.tables,
-            &eval,
-            Timestamp::MAX,
-            mode,
-        )
-        .await
-    }
-
     /// Its columns, none where no index helps, and the rows that the statement would read.
     async fn best_index(&mut self, table: &TableRef, present: &Planned) -> Result<(Vec<usize>, f64)> {
         let mut candidates = BTreeSet::new();
@@ -163,12 +128,6 @@ impl Trial<'_> {
         self.tables.suppose(table);
         Ok((columns, rows))
     }
-}
-
-fn rows_read(planned: &Planned) -> f64 {
-    let mut rows = 0.0;
-    planned.outline(&mut |step| rows += step.rows_read);
-    rows
 }
 
 /// `None`: there can be no such index.

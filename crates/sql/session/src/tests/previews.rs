@@ -1,23 +1,17 @@
 use super::{fails, ok, rows};
+use crate::context::SessionContext;
 use crate::testing::Node;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_says_what_a_change_would_do() {
     let node = Node::open().await;
     let a = &mut node.session();
-    ok(
-        a,
-        "CREATE TABLE t (id INT PRIMARY KEY, k INT, s VARCHAR(20), KEY i_k (k))",
-    )
-    .await;
-    let values: Vec<String> = (0..5000)
-        .map(|n| format!("({n}, {}, 'text {n}')", n % 10))
-        .collect();
-    ok(a, &format!("INSERT INTO t VALUES {}", values.join(","))).await;
+    fill(a, 5000).await;
     let add = "ALTER TABLE t ADD INDEX i_s (s), ADD INDEX i_one (k) WHERE k = 1";
     let planned = rows(a, &format!("EXPLAIN {add}")).await;
     let of = |row: usize| -> Vec<&str> { planned[row].split('|').collect() };
-    assert_eq!(planned.len(), 6, "{planned:?}");
+    assert_eq!(planned.len(), 7, "{planned:?}");
+    assert_eq!(of(6)[..2], ["index i_one", "is superfluous"]);
     assert_eq!(of(0)[1], "online");
     let near = |text: &str, expected: u64| {
         let n: u64 = text.parse().expect("a number");
@@ -73,6 +67,126 @@ async fn explain_says_what_a_change_would_do() {
     let waits = rows(a, "EXPLAIN ALTER TABLE t DROP INDEX i_k").await;
     assert!(waits[1].starts_with("connection 1|waits for|"), "{waits:?}");
     ok(b, "COMMIT").await;
+    node.stop().await;
+}
+
+/// `t`, of so many rows.
+async fn fill(a: &mut SessionContext, count: u32) {
+    ok(
+        a,
+        "CREATE TABLE t (id INT PRIMARY KEY, k INT, s VARCHAR(20), KEY i_k (k))",
+    )
+    .await;
+    let values: Vec<String> = (0..count)
+        .map(|n| format!("({n}, {}, 'text {n}')", n % 10))
+        .collect();
+    ok(a, &format!("INSERT INTO t VALUES {}", values.join(","))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_change_is_explained_and_none_is_made() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    fill(a, 10).await;
+    let before = rows(a, "SHOW CREATE TABLE t").await;
+    for (change, first) in [
+        ("CREATE TABLE u (id INT)", "create table|instant|"),
+        ("CREATE VIEW u AS SELECT 1", "create view|instant|"),
+        ("CREATE DATABASE u", "create schema|instant|"),
+        ("DROP TABLE t", "drop table|instant|"),
+        ("TRUNCATE TABLE t", "truncate table|instant|"),
+        ("RENAME TABLE t TO u", "rename table|instant|"),
+        ("CREATE INDEX i_s ON t (s)", "add index|online|10|"),
+        (
+            "ALTER TABLE t ADD FOREIGN KEY (k) REFERENCES t (id)",
+            "add foreign key|online|",
+        ),
+    ] {
+        let planned = rows(a, &format!("EXPLAIN {change}")).await;
+        assert!(planned[0].starts_with(first), "{change}: {planned:?}");
+        assert!(planned[0].contains("schema versions: "), "{change}: {planned:?}");
+    }
+    assert_eq!(fails(a, "EXPLAIN DROP TABLE u").await, 1051);
+    assert_eq!(fails(a, "EXPLAIN CREATE TABLE t (id INT)").await, 1050);
+    assert_eq!(fails(a, "EXPLAIN CREATE TEMPORARY TABLE u (id INT)").await, 1235);
+    assert_eq!(rows(a, "SHOW TABLES").await, ["t"]);
+    assert_eq!(rows(a, "SHOW CREATE TABLE t").await, before);
+    assert_eq!(rows(a, "SELECT COUNT(*) FROM t").await, ["10"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_names_statements_that_would_run_otherwise_and_indexes_that_are_too_many() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    fill(a, 1000).await;
+    ok(a, "ANALYZE TABLE t").await;
+    for sql in [
+        "WHERE s = 'text 7'",
+        "WHERE id = 7",
+        "FORCE INDEX (i_k) WHERE k = 77",
+    ] {
+        ok(a, &format!("SELECT id FROM t {sql}")).await;
+    }
+    let mut said = async |change: &str, how: &str| {
+        let mut planned = rows(a, &format!("EXPLAIN ALTER TABLE t {change}")).await;
+        planned.retain(|row| row.split('|').nth(1) == Some(how));
+        planned.join("\n")
+    };
+    let changed = said("ADD INDEX i_s (s)", "gets another plan").await;
+    assert!(
+        changed.contains("`s` = ?") && changed.contains("instead of 1000"),
+        "{changed}"
+    );
+    assert_eq!(changed.lines().count(), 1, "{changed}");
+    let failing = said("DROP INDEX i_k", "fails").await;
+    assert!(failing.contains("Key 'i_k' doesn't exist"), "{failing}");
+    assert_eq!(said("ADD INDEX i_s (s, k)", "is superfluous").await, "");
+    let covered = said("ADD INDEX i_wide (k, s)", "is superfluous").await;
+    assert!(
+        covered.starts_with("index i_k|") && covered.contains("i_wide begins"),
+        "{covered}"
+    );
+    assert!(
+        !a.txn.uses_tables(),
+        "who asked would be in the way of the change"
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_has_a_price_and_tells_what_it_verified() {
+    let (node, bucket) = (Node::open().await, tempfile::tempdir().unwrap());
+    let a = &mut node.session();
+    fill(a, 1000).await;
+    let uri = format!("file://{}", bucket.path().display());
+    ok(a, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}'")).await;
+    let explain = "EXPLAIN FORMAT = JSON CREATE INDEX i_s ON t (s)";
+    assert!(
+        !rows(a, explain).await[0].contains("estPrice"),
+        "nobody has named one"
+    );
+    ok(a, "SET GLOBAL ilmenite_ddl_price_per_1000_requests = 2000").await;
+    assert!(rows(a, explain).await[0].contains("estPrice"));
+    ok(a, "CREATE INDEX i_s ON t (s)").await;
+    let job = rows(
+        a,
+        "SELECT price = 2 * object_requests AND price > 0, est_price = 2 * est_object_requests, verified \
+         FROM information_schema.ddl_jobs WHERE est_rows IS NOT NULL",
+    )
+    .await;
+    assert!(job[0].starts_with("1|1|i_s: 1000 entries, hash "), "{job:?}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ranges_that_are_written_to_are_hot() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    fill(a, 100).await;
+    ok(a, "CREATE TABLE cold (id INT)").await;
+    let hot = "SELECT table_name, SUM(rows_written) FROM information_schema.hot_ranges GROUP BY 1";
+    assert_eq!(rows(a, hot).await, ["t|100"]);
     node.stop().await;
 }
 

@@ -290,6 +290,10 @@ impl Globals {
         self.get(name).parse().unwrap_or(0)
     }
 
+    pub(crate) fn fraction(&self, name: &str) -> f64 {
+        self.get(name).parse().unwrap_or(0.0)
+    }
+
     /// Takes over everything stored, as read from the catalog: what is not stored has its base value again.
     /// Unknown names (of another release) are left alone.
     pub(crate) fn load_stored<'a>(&self, stored: impl IntoIterator<Item = (&'a str, &'a str)>) {

@@ -45,6 +45,10 @@ const fn fixed(name: &'static str, kind: Kind, default: &'static str) -> VarDef 
 const fn computed(name: &'static str, kind: Kind) -> VarDef {
     VarDef::new(name, Scopes::Session, kind, "0").read_only()
 }
+const fn up_to(max: f64) -> Kind {
+    Double { min: 0.0, max }
+}
+
 const fn uint(min: u64, max: u64) -> Kind {
     UInt { min, max }
 }
@@ -137,6 +141,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     session("identity", uint(0, u64::MAX), "0").computed(),
     both("ilmenite_ddl_async", Bool, "OFF"),
     both("ilmenite_ddl_manual_recovery", Bool, "OFF"),
+    global("ilmenite_ddl_max_time_percent", uint(1, 100), "100"),
     global(
         "ilmenite_ddl_memory_budget",
         Bytes {
@@ -146,7 +151,9 @@ pub(super) const VARIABLES: &[VarDef] = &[
         "",
     ),
     both("ilmenite_ddl_postpone_publish", Bool, "OFF"),
-    global("ilmenite_ddl_target_p99_ms", uint(0, 3_600_000), "0"),
+    global("ilmenite_ddl_price_per_1000_requests", up_to(1e9), "0"),
+    global("ilmenite_ddl_price_per_gib", up_to(1e9), "0"),
+    global("ilmenite_ddl_target_p99_ms", up_to(3_600_000.0), "0"),
     both("ilmenite_ddl_undo_hours", uint(0, 8760), "24"),
     global("ilmenite_ddl_verify", Enum(&["full", "sort", "off"]), "full"),
     global("ilmenite_ddl_webhook_url", WebhookUrl, ""),
@@ -200,15 +207,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     fixed("log_error", Text, "stderr"),
     global("log_output", Text, "FILE").no_effect(),
     global("log_queries_not_using_indexes", Bool, "OFF").no_effect(),
-    both(
-        "long_query_time",
-        Double {
-            min: 0.0,
-            max: 31_536_000.0,
-        },
-        "10",
-    )
-    .no_effect(),
+    both("long_query_time", up_to(31_536_000.0), "10").no_effect(),
     both("low_priority_updates", Bool, "OFF").no_effect(),
     fixed("lower_case_file_system", Bool, "OFF"),
     fixed("lower_case_table_names", uint(0, 2), "2"),

@@ -1,0 +1,48 @@
+//! How busy the machine's processors are, whoever keeps them so. Linux tells; elsewhere nothing is known.
+
+/// Since a moment.
+#[derive(Debug)]
+pub struct Busy(Option<Ticks>);
+
+/// Of all processors since the machine's start.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Ticks {
+    all: u64,
+    idle: u64,
+}
+
+impl Busy {
+    pub fn from_now() -> Busy {
+        let stat = std::fs::read_to_string("/proc/stat");
+        Busy(stat.ok().and_then(|stat| Ticks::of(&stat)))
+    }
+
+    /// From 0 to 1; the next one is from now on.
+    pub fn share(&mut self) -> Option<f64> {
+        let before = std::mem::replace(self, Busy::from_now()).0?;
+        let now = self.0?;
+        let all = now.all.checked_sub(before.all).filter(|all| *all > 0)?;
+        Some(1.0 - (now.idle.saturating_sub(before.idle) as f64 / all as f64).min(1.0))
+    }
+}
+
+impl Ticks {
+    /// By the first line of proc_stat(5): user, nice, system, idle, iowait, irq, softirq, steal.
+    fn of(stat: &str) -> Option<Ticks> {
+        let fields = stat.strip_prefix("cpu ")?.split_whitespace().take(8);
+        let ticks: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+        Some(Ticks {
+            all: ticks.iter().sum(),
+            idle: ticks.get(3..5)?.iter().sum(),
+        })
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn waiting_for_a_disk_is_no_work() {
+    let stat = "cpu  10 20 30 400 50 1 2 3 7 7\ncpu0 1 2 3 4 5 6 7 8 9 9\n";
+    assert_eq!(Ticks::of(stat), Some(Ticks { all: 516, idle: 450 }));
+    assert_eq!(Ticks::of("cpu  1 2"), None);
+    assert_eq!(Busy(None).share(), None);
+}

@@ -1,0 +1,88 @@
+//! How far a build is: a function of its rows in the store, so that every node says the same, and none goes back.
+
+use ilmenite_store::Timestamp;
+use ilmenite_task::{Progress, TaskState, TaskStatus};
+
+use crate::job::{BUILD_STEPS, Job, Stage};
+
+/// How far a build is.
+#[derive(Debug, Clone, PartialEq)]
+pub struct JobProgress {
+    pub phase: &'static str,
+    /// 0 to 100; does not go back, unless the build begins anew.
+    pub percent: f64,
+    pub rows: u64,
+    /// Rows and entries that all its steps have handled, each as often as it was.
+    pub rows_handled: u64,
+    pub rows_per_second: f64,
+    pub bytes: u64,
+    pub object_requests: u64,
+    /// Seconds; `None` while nobody knows.
+    pub eta_seconds: Option<f64>,
+    pub subtasks: u32,
+    pub subtasks_done: u32,
+}
+
+/// What the steps of a build have of the whole, in percent, where no build has told yet.
+const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
+
+/// A job's phases in order, with their share of its time, in percent. `step`: one of them.
+fn phases(job: &Job, step: &'static str) -> Vec<(&'static str, f64)> {
+    if !BUILD_STEPS.contains(&step) {
+        // It only looks at the rows there are.
+        return vec![(step, 100.0)];
+    }
+    let expected = job.estimated.map(|cost| cost.step_seconds);
+    let shares = expected
+        .filter(|steps| steps.iter().sum::<f64>() > 0.0)
+        .unwrap_or(SHARES);
+    let all: f64 = shares.iter().sum();
+    BUILD_STEPS
+        .into_iter()
+        .zip(shares.map(|share| 100.0 * share / all))
+        .collect()
+}
+
+impl JobProgress {
+    /// By the job's tasks, in their order. `None`: it has none.
+    pub(crate) fn of(job: &Job, tasks: &[TaskStatus], now: Timestamp) -> Option<JobProgress> {
+        let (first, last) = tasks.first().zip(tasks.last())?;
+        // Between two tasks it is at the end of the one before.
+        let step = last.steps.get(last.task.step.unwrap_or(0))?;
+        let done = match last.task.state {
+            TaskState::Succeed => 1.0,
+            _ => step.done / f64::from(step.subtasks.max(1)),
+        };
+        let phases = phases(job, step.name);
+        let before = phases.iter().take_while(|(name, _)| *name != step.name);
+        let share = phases.iter().find(|(name, _)| *name == step.name);
+        let percent = before.map(|(_, share)| share).sum::<f64>() + share.map_or(0.0, |(_, of)| of * done);
+        let (phase, percent) = match job.stage {
+            Stage::RollingBack => ("rollback", 0.0),
+            Stage::Barrier | Stage::Reconcile => ("reconcile", percent),
+            Stage::Postponed | Stage::Publish | Stage::Dropping | Stage::Finish => ("publish", 100.0),
+            _ => (step.name, percent.min(100.0)),
+        };
+        let steps = || tasks.iter().flat_map(|task| &task.steps);
+        let mut sum = Progress::default();
+        steps().for_each(|step| sum += step.progress);
+        let reading = steps().filter(|step| matches!(step.name, "read-index" | "validate"));
+        let since = |ms: u64| now.millis().saturating_sub(ms) as f64 / 1000.0;
+        let step_seconds = step.start_time_ms.map(since).filter(|seconds| *seconds > 0.0);
+        let seconds = since(first.task.create_time_ms);
+        Some(JobProgress {
+            phase,
+            percent,
+            rows: reading.map(|step| step.progress.rows).max().unwrap_or(0),
+            rows_per_second: step_seconds.map_or(0.0, |seconds| step.progress.rows as f64 / seconds),
+            rows_handled: sum.rows + sum.rows_written,
+            bytes: sum.bytes + sum.bytes_written,
+            object_requests: sum.object_requests,
+            eta_seconds: (1.0..100.0)
+                .contains(&percent)
+                .then(|| seconds * (100.0 - percent) / percent),
+            subtasks: steps().map(|step| step.subtasks).sum(),
+            subtasks_done: steps().map(|step| step.succeeded).sum(),
+        })
+    }
+}

@@ -1,0 +1,95 @@
+//! Why a subtask is not faster: what it has spent most of its time on lately.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Bottleneck {
+    /// It waits for none of the others.
+    Processor,
+    /// With the network, where there is one before it.
+    Store,
+    /// Where runs are, be it the node's own disk.
+    ObjectStorage,
+    MemoryBudget,
+    WriteSpeed,
+}
+
+const ALL: [Bottleneck; 5] = [
+    Bottleneck::Processor,
+    Bottleneck::Store,
+    Bottleneck::ObjectStorage,
+    Bottleneck::MemoryBudget,
+    Bottleneck::WriteSpeed,
+];
+
+impl Bottleneck {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Bottleneck::Processor => "processor",
+            Bottleneck::Store => "store",
+            Bottleneck::ObjectStorage => "object storage",
+            Bottleneck::MemoryBudget => "memory budget",
+            Bottleneck::WriteSpeed => "write speed",
+        }
+    }
+
+    /// The one that most have.
+    pub(crate) fn most_of(all: &[Bottleneck]) -> Option<Bottleneck> {
+        let times = |one: &Bottleneck| all.iter().filter(|other| *other == one).count();
+        all.iter().copied().max_by_key(|one| (times(one), *one))
+    }
+}
+
+/// Where one subtask's time goes.
+pub(crate) struct Timesheet {
+    at: Bottleneck,
+    since: Instant,
+    spent: [Duration; ALL.len()],
+}
+
+impl Default for Timesheet {
+    fn default() -> Self {
+        Timesheet {
+            at: Bottleneck::Processor,
+            since: Instant::now(),
+            spent: Default::default(),
+        }
+    }
+}
+
+impl Timesheet {
+    pub(crate) fn turn_to(&mut self, next: Bottleneck) {
+        let now = Instant::now();
+        self.spent[self.at as usize] += now - self.since;
+        (self.at, self.since) = (next, now);
+    }
+
+    /// What took most of the time. What was before the last call counts half as much with each.
+    pub(crate) fn bottleneck(&mut self) -> Bottleneck {
+        self.turn_to(self.at);
+        let most = ALL.into_iter().rev().max_by_key(|one| self.spent[*one as usize]);
+        self.spent.iter_mut().for_each(|spent| *spent /= 2);
+        most.unwrap_or(self.at)
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_wait_counts_while_it_lasts_and_is_forgotten_in_time() {
+    let pass = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
+    let mut sheet = Timesheet::default();
+    assert_eq!(sheet.bottleneck(), Bottleneck::Processor);
+    pass(3).await;
+    sheet.turn_to(Bottleneck::MemoryBudget);
+    pass(8).await;
+    assert_eq!(sheet.bottleneck(), Bottleneck::MemoryBudget);
+    sheet.turn_to(Bottleneck::Processor);
+    pass(2).await;
+    assert_eq!(sheet.bottleneck(), Bottleneck::MemoryBudget);
+    pass(2).await;
+    assert_eq!(sheet.bottleneck(), Bottleneck::Processor);
+}
