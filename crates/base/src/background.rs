@@ -137,6 +137,12 @@ impl Turn {
     }
 }
 
+/// Whether this is a background thread that is held to a share of the time. What others would do for it while it rests is not, so it
+/// had better wait for that.
+pub fn is_held() -> bool {
+    entered() && SHARE.load(Ordering::Relaxed) < ALL
+}
+
 /// Whether this is a background thread.
 pub fn entered() -> bool {
     TURNS.get().is_some()

@@ -1,9 +1,11 @@
-//! Scans: region after region, batch after batch, the next one on its way while the last is looked at.
+//! Scans: region after region, batch after batch, the next one on its way while the last is looked at; but for a build that is held
+//! back, since reading is most of its work.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_base::background;
 use ilmenite_proto::kvrpcpb::{self, KvPair, LockInfo, ScanRequest};
 use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
 use tokio_util::task::AbortOnDropHandle;
@@ -100,7 +102,7 @@ impl Scan for TikvScan {
             batch.push(&pair.key, &pair.value);
         }
         self.given += 1;
-        self.state = if cursor.ended || self.given < 2 {
+        self.state = if cursor.ended || self.given < 2 || background::is_held() {
             State::Idle(cursor)
         } else {
             State::Ahead(AbortOnDropHandle::new(tokio::spawn(cursor.fetch())))
