@@ -158,6 +158,11 @@ fn parse(text: &[u8]) -> Option<u64> {
     intact.then_some(number)
 }
 
+/// A lock outlasts its store for a moment: in a process that is ending, and in each child that was started meanwhile, until that has
+/// become another program.
+const LOCK_TRIES: u32 = 50;
+const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+
 /// What `before_open` found.
 pub(crate) struct Opened {
     /// Zero for a store that has just been made.
@@ -178,14 +183,17 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
         .write(true)
         .open(path.join(LOCK_FILE))
         .map_err(map_err)?;
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(std::fs::TryLockError::WouldBlock) => {
-            return Err(Error::Locked {
-                path: path.display().to_string(),
-            });
+    for tries_left in (0..LOCK_TRIES).rev() {
+        match lock.try_lock() {
+            Ok(()) => break,
+            Err(std::fs::TryLockError::WouldBlock) if tries_left > 0 => std::thread::sleep(LOCK_PAUSE),
+            Err(std::fs::TryLockError::WouldBlock) => {
+                return Err(Error::Locked {
+                    path: path.display().to_string(),
+                });
+            }
+            Err(std::fs::TryLockError::Error(e)) => return Err(map_err(e)),
         }
-        Err(std::fs::TryLockError::Error(e)) => return Err(map_err(e)),
     }
     let mut names = BTreeSet::new();
     for entry in std::fs::read_dir(path).map_err(map_err)? {

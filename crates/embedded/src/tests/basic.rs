@@ -126,8 +126,13 @@ async fn a_second_opening_is_refused() {
     let path = dir.path().join("db");
     let second = EmbeddedStore::open(&path, test_options());
     assert!(matches!(second, Err(Error::Locked { .. })), "{:?}", second.err());
-    drop(first);
+    // One that is about to go is waited for.
+    let going = std::thread::spawn(move || {
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        drop(first);
+    });
     EmbeddedStore::open(&path, test_options()).unwrap();
+    going.join().unwrap();
 }
 
 /// Many keys in one request find the gaps between those that are there; each by itself does not.
