@@ -1,6 +1,7 @@
 //! Ilmenite measured beside its peers and beside the limit, on the same machine, the same data, and in turns. See
 //! docs/bench/README.md.
 
+mod changes;
 mod data;
 mod growth;
 mod limit;
@@ -37,6 +38,8 @@ struct Cli {
 enum Command {
     /// Run workloads on all systems, in turns, and compare
     Run(Box<run::RunArgs>),
+    /// Hold schema changes to what they promise: estimates, pacing, progress, undo
+    Changes(changes::ChangesArgs),
     /// Do the bare work of an index build over a data directory, with no database around it
     Limit(limit::LimitArgs),
     /// Ask all systems the queries of TPC-H, and compare times and answers
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     let result = match cli.command {
         Command::Run(args) => block_on(run::run(&args)),
+        Command::Changes(args) => block_on(changes::run(&args)),
         Command::Limit(args) => limit::run(&args),
         Command::Tpch(args) => block_on(tpch::run(&args)),
         Command::Growth(args) => block_on(growth::run(&args)),

@@ -86,16 +86,17 @@ pub(crate) async fn run(
     let Some(address) = peer.mysql() else {
         return Ok(None);
     };
-    let clients = Clients::start(address, options, None).await?;
+    let start = async |rate| Clients::start(&[address], TABLE, options.rows, options.threads, rate).await;
+    let clients = start(None).await?;
     tokio::time::sleep(FULL_SPEED).await;
     let full = clients.stop().await?;
 
     let rate = full.transactions_per_s * options.share;
-    let clients = Clients::start(address, options, Some(rate)).await?;
+    let clients = start(Some(rate)).await?;
     tokio::time::sleep(Duration::from_secs(options.seconds)).await;
     let without = clients.stop().await?;
 
-    let clients = Clients::start(address, options, Some(rate)).await?;
+    let clients = start(Some(rate)).await?;
     let built = peer.build(variant, index).await;
     let with = clients.stop().await?;
     Ok(Some(Figures {
@@ -106,7 +107,7 @@ pub(crate) async fn run(
     }))
 }
 
-struct Clients {
+pub(crate) struct Clients {
     began: Instant,
     stop: Arc<AtomicBool>,
     running: tokio::task::JoinSet<Result<(u64, Histogram), String>>,
@@ -114,11 +115,17 @@ struct Clients {
 
 impl Clients {
     /// `rate`: transactions a second of all together; `None`: as fast as they can.
-    async fn start(address: Address, options: &LoadOptions, rate: Option<f64>) -> Result<Clients, String> {
+    pub(crate) async fn start(
+        nodes: &[Address],
+        table: &str,
+        rows: u64,
+        threads: u32,
+        rate: Option<f64>,
+    ) -> Result<Clients, String> {
         let mut ready = Vec::new();
-        for number in 0..options.threads {
+        for (_, address) in (0..threads).zip(nodes.iter().cycle()) {
             let conn = address.connect(Some(DATABASE)).await?;
-            ready.push(Client::new(conn, number, options.rows).await?);
+            ready.push(Client::new(conn, table, rows).await?);
         }
         let stop = Arc::new(AtomicBool::new(false));
         let begun = Arc::new(AtomicU64::new(0));
@@ -134,7 +141,7 @@ impl Clients {
         Ok(Clients { began, stop, running })
     }
 
-    async fn stop(mut self) -> Result<Phase, String> {
+    pub(crate) async fn stop(mut self) -> Result<Phase, String> {
         let seconds = self.began.elapsed().as_secs_f64();
         self.stop.store(true, Ordering::Relaxed);
         let (mut transactions, mut all) = (0, Histogram::default());
@@ -171,6 +178,9 @@ const DELETE: usize = 7;
 const INSERT: usize = 8;
 const POINTS: u32 = 10;
 
+/// So far: each goes to other rows than those before it, which would be in the caches.
+static CLIENTS: AtomicU64 = AtomicU64::new(0);
+
 struct Client {
     conn: Conn,
     rows: u64,
@@ -180,16 +190,16 @@ struct Client {
 }
 
 impl Client {
-    async fn new(mut conn: Conn, number: u32, rows: u64) -> Result<Client, String> {
+    async fn new(mut conn: Conn, table: &str, rows: u64) -> Result<Client, String> {
         let mut statements = Vec::new();
         for sql in STATEMENTS {
-            let sql = sql.replace("{t}", TABLE);
+            let sql = sql.replace("{t}", table);
             statements.push(conn.prep(&sql[..]).await.map_err(|e| format!("{sql}: {e}"))?);
         }
         Ok(Client {
             conn,
             rows,
-            random: StdRng::seed_from_u64(u64::from(number)),
+            random: StdRng::seed_from_u64(CLIENTS.fetch_add(1, Ordering::Relaxed)),
             statements,
             latencies: Histogram::default(),
         })

@@ -43,12 +43,19 @@ pub(crate) struct Ilmenite {
 }
 
 struct Running {
+    /// The first is the one that is asked.
+    nodes: Vec<Node>,
+    /// With its URL.
+    store: Option<(Server, String)>,
+}
+
+struct Node {
     server: Server,
-    store: Option<Server>,
     address: Address,
     status_port: u16,
 }
 
+const HALTED: &str = "Ilmenite does not run";
 const VERIFIES: [&str; 2] = ["sort", "full"];
 
 impl Ilmenite {
@@ -77,26 +84,39 @@ impl Ilmenite {
         Ok(peer)
     }
 
+    pub(crate) fn engine(&self) -> Engine {
+        self.options.engine
+    }
+
     pub(crate) fn data_dir(&self) -> PathBuf {
         self.dir.join("data")
     }
 
     pub(crate) async fn restart(&mut self) -> Result<(), String> {
         self.halt().await?;
-        let cache = format!("--cache-bytes={}", self.options.cache_bytes);
+        let store = match self.options.engine {
+            Engine::Embedded => None,
+            Engine::Store => Some(self.start_store().await?),
+        };
+        self.running = Some(Running {
+            nodes: Vec::new(),
+            store,
+        });
+        self.add_node().await
+    }
+
+    /// Over a store of its own there may be several.
+    pub(crate) async fn add_node(&mut self) -> Result<(), String> {
         let (port, status_port) = (process::free_port()?, process::free_port()?);
         let mut command = Command::new(&self.options.binary);
         command.arg("server").arg("--store");
-        let store = match self.options.engine {
-            Engine::Embedded => {
-                command.arg(self.data_dir()).arg(cache);
-                None
-            }
-            Engine::Store => {
-                let (store, url) = self.start_store(cache).await?;
-                command.arg(url).arg("--temp-dir").arg(self.dir.join("node"));
-                Some(store)
-            }
+        let number = self.running()?.nodes.len();
+        match &self.running()?.store {
+            None => command.arg(self.data_dir()).arg(self.cache()),
+            Some((_, url)) => command
+                .arg(url)
+                .arg("--temp-dir")
+                .arg(self.dir.join(format!("node-{number}"))),
         };
         command
             .args([
@@ -111,19 +131,24 @@ impl Ilmenite {
         if let Some(bytes) = self.options.memory_limit {
             command.arg(format!("--memory-limit={bytes}"));
         }
-        let mut server = Server::spawn("ilmenite server", command, self.dir.join("log"))?;
+        let log = self.dir.join(format!("log-{number}"));
+        let mut server = Server::spawn("ilmenite server", command, log)?;
         let address = Address { port };
         server.ready(START, || address.answers()).await?;
-        self.running = Some(Running {
+        let node = Node {
             server,
-            store,
             address,
             status_port,
-        });
+        };
+        self.running.as_mut().ok_or(HALTED)?.nodes.push(node);
         Ok(())
     }
 
-    async fn start_store(&self, cache: String) -> Result<(Server, String), String> {
+    fn cache(&self) -> String {
+        format!("--cache-bytes={}", self.options.cache_bytes)
+    }
+
+    async fn start_store(&self) -> Result<(Server, String), String> {
         let listen = format!("127.0.0.1:{}", process::free_port()?);
         let mut command = Command::new(&self.options.binary);
         command
@@ -131,7 +156,7 @@ impl Ilmenite {
             .arg("--path")
             .arg(self.data_dir())
             .args(["--listen", &listen, "--log-level", "warn"])
-            .arg(cache);
+            .arg(self.cache());
         let mut store = Server::spawn("ilmenite store", command, self.dir.join("store-log"))?;
         let connects = || async { tokio::net::TcpStream::connect(&listen).await.is_ok() };
         store.ready(START, connects).await?;
@@ -143,25 +168,43 @@ impl Ilmenite {
         let Some(running) = self.running.take() else {
             return Ok(());
         };
-        running.server.stop(Signal::TERM).await?;
+        for node in running.nodes {
+            node.server.stop(Signal::TERM).await?;
+        }
         match running.store {
-            Some(store) => store.stop(Signal::TERM).await,
+            Some((store, _)) => store.stop(Signal::TERM).await,
             None => Ok(()),
         }
     }
 
     fn running(&self) -> Result<&Running, String> {
-        self.running
-            .as_ref()
-            .ok_or_else(|| "Ilmenite does not run".into())
+        Ok(self.running.as_ref().ok_or(HALTED)?)
     }
 
-    fn address(&self) -> Result<Address, String> {
-        Ok(self.running()?.address)
+    fn node(&self) -> Result<&Node, String> {
+        Ok(self.running()?.nodes.first().ok_or(HALTED)?)
     }
 
-    async fn set(&self, name: &str, value: &str) -> Result<(), String> {
-        let quoted = match value.parse::<u64>() {
+    pub(crate) fn address(&self) -> Result<Address, String> {
+        Ok(self.node()?.address)
+    }
+
+    /// Of all nodes.
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        let nodes = self.running.iter().flat_map(|running| &running.nodes);
+        nodes.map(|node| node.address).collect()
+    }
+
+    /// The body of what the status port has there.
+    pub(crate) async fn get(&self, path: &str) -> Result<String, String> {
+        let answer = get(self.node()?.status_port, path).await;
+        let answer = answer.map_err(|e| format!("{path}: {e}"))?;
+        let (_, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
+        Ok(body.to_owned())
+    }
+
+    pub(crate) async fn set(&self, name: &str, value: &str) -> Result<(), String> {
+        let quoted = match value.parse::<f64>() {
             Ok(_) => value.to_owned(),
             Err(_) => format!("'{value}'"),
         };
@@ -171,7 +214,7 @@ impl Ilmenite {
     }
 
     /// Where builds of this variant sort.
-    fn uri(&self, storage: &str) -> String {
+    pub(crate) fn uri(&self, storage: &str) -> String {
         match storage {
             "file" => format!("file://{}", self.dir.join("objects").display()),
             "s3" => self.options.s3_uri.clone().unwrap_or_default(),
@@ -181,11 +224,7 @@ impl Ilmenite {
 
     /// Requests to object storage and their bytes since the server started.
     async fn objects(&self) -> Result<BTreeMap<String, u64>, String> {
-        let port = self.running()?.status_port;
-        let text = get(port, "/metrics")
-            .await
-            .map_err(|e| format!("/metrics: {e}"))?;
-        Ok(object_metrics(&text))
+        Ok(object_metrics(&self.get("/metrics").await?))
     }
 }
 
@@ -260,15 +299,15 @@ impl Peer for Ilmenite {
     }
 
     fn pids(&self) -> Vec<u32> {
-        let running = self.running.iter();
-        running
-            .flat_map(|r| [r.server.pid(), r.store.as_ref().and_then(Server::pid)])
-            .flatten()
-            .collect()
+        let servers = self.running.iter().flat_map(|running| {
+            let nodes = running.nodes.iter().map(|node| &node.server);
+            nodes.chain(running.store.iter().map(|(store, _)| store))
+        });
+        servers.filter_map(Server::pid).collect()
     }
 
     fn mysql(&self) -> Option<Address> {
-        self.running.as_ref().map(|r| r.address)
+        self.address().ok()
     }
 
     async fn load(&mut self, rows: u64) -> Result<(), String> {

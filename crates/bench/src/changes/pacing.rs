@@ -1,0 +1,129 @@
+//! Clients beside a build that is held to a target, and the same clients without one, in turns.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use mysql_async::prelude::Queryable;
+
+use super::watch::Watched;
+use super::{Table, spread};
+use crate::peers::{Engine, Ilmenite};
+use crate::process::say;
+use crate::report;
+use crate::under_load::Phase;
+use crate::workload::Index;
+
+#[derive(Debug, Args)]
+pub(super) struct PacingArgs {
+    #[arg(long, default_value_t = 3_000_000)]
+    rows: u64,
+
+    /// Rounds; medians of them are reported
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+    runs: u32,
+
+    /// What the clients take of the machine
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "half,all")]
+    load: Vec<Load>,
+
+    /// `ilmenite_ddl_target_p99_ms`, in times of what the nodes show without a build; 0: none
+    #[arg(long, default_value_t = 1.3)]
+    target: f64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
+enum Load {
+    Half,
+    All,
+}
+
+/// Of clients without a build.
+const WITHOUT: Duration = Duration::from_secs(5);
+
+struct Round {
+    without: Phase,
+    with: Phase,
+    built: Watched,
+}
+
+pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, String> {
+    let table = Table::load(server, args.rows).await?;
+    // A table in use has an index, which its writers keep up.
+    table.run(&Index::Unique.add_mysql(&table.name, "")).await?;
+    if server.engine() == Engine::Store {
+        // So that both nodes work on it.
+        server.set("tidb_cloud_storage_uri", &server.uri("file")).await?;
+    }
+    let mut lines = Vec::new();
+    for &load in &args.load {
+        let rate = match load {
+            Load::Half => Some(table.rate_of_half().await?),
+            Load::All => None,
+        };
+        server.set("ilmenite_ddl_target_p99_ms", "0").await?;
+        table.settle().await;
+        let alone = table.build(Index::K).await?.seconds;
+        table.drop_indexes(Index::K).await?;
+        let mut rounds = Vec::new();
+        for _ in 0..args.runs {
+            rounds.push(round(&table, rate, args.target).await?);
+        }
+        let of = |figure: &dyn Fn(&Round) -> f64| spread(rounds.iter().map(figure));
+        let is_monotone = rounds.iter().all(|round| round.built.is_monotone());
+        let figures = [
+            ("p99 without a build, ms", of(&|r| r.without.p99_ms)),
+            ("p99 with it, ×", of(&|r| r.with.p99_ms / r.without.p99_ms)),
+            ("longest statement with it, ms", of(&|r| r.with.max_ms)),
+            (
+                "transactions with it, ×",
+                of(&|r| r.with.transactions_per_s / r.without.transactions_per_s),
+            ),
+            ("the build alone, s", format!("{alone:.2}")),
+            ("the build beside clients, ×", of(&|r| r.built.seconds / alone)),
+            ("its percentage never went back", is_monotone.to_string()),
+            ("stood still at most, s", of(&|r| r.built.still_seconds())),
+            (
+                "time to go told at 50 %, × true",
+                spread(rounds.iter().filter_map(|round| round.built.eta_at_half())),
+            ),
+        ];
+        lines.extend(figures.map(|(name, figure)| vec![format!("{load:?}: {name}"), figure]));
+    }
+    let header = [
+        format!("{} rows", report::thousands(args.rows)),
+        "median (least to most)".into(),
+    ];
+    Ok(report::table(&header, &lines))
+}
+
+async fn round(table: &Table<'_>, rate: Option<f64>, target: f64) -> Result<Round, String> {
+    table.settle().await;
+    let clients = table.clients(rate).await?;
+    let shown_ms = p99_shown_ms(table.server).await?;
+    let without = clients.stop().await?;
+    let target_ms = format!("{:.3}", shown_ms * target);
+    table.server.set("ilmenite_ddl_target_p99_ms", &target_ms).await?;
+    let clients = table.clients(rate).await?;
+    let built = table.build(Index::K).await?;
+    let with = clients.stop().await?;
+    table.drop_indexes(Index::K).await?;
+    say(&format!(
+        "target {target_ms} ms, build {:.1} s: {without:.2?}, then {with:.2?}",
+        built.seconds
+    ));
+    Ok(Round { without, with, built })
+}
+
+/// What an operator would set the target by: of each second the worst node's, and of those the median.
+async fn p99_shown_ms(server: &Ilmenite) -> Result<f64, String> {
+    let mut conn = server.address()?.connect(None).await?;
+    let sql = "SELECT IFNULL(MAX(STATEMENT_P99_SECONDS), 0) * 1000 FROM information_schema.cluster_info";
+    let mut shown = Vec::new();
+    for _ in 0..WITHOUT.as_secs() {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let ms: Option<f64> = conn.query_first(sql).await.map_err(|e| format!("{sql}: {e}"))?;
+        shown.extend(ms);
+    }
+    shown.sort_by(f64::total_cmp);
+    Ok(shown.get(shown.len() / 2).copied().unwrap_or(0.0))
+}
