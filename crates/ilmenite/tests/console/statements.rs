@@ -215,3 +215,42 @@ async fn an_index_is_recommended_where_the_planner_would_gain_by_it() {
         .await;
     assert_eq!(error(&mut ann, &query).await.code, 1142);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_names_statements_that_would_run_otherwise_and_indexes_that_are_too_many() {
+    let (server, mut conn) = with_table().await;
+    let more = "WITH RECURSIVE n (a) AS (SELECT 4 UNION ALL SELECT a + 1 FROM n WHERE a < 1000) SELECT a, a, a FROM n";
+    run(&mut conn, &format!("INSERT INTO t {more}")).await;
+    run(&mut conn, "CREATE INDEX i_b ON t (b)").await;
+    run(&mut conn, "ANALYZE TABLE t").await;
+    for sql in ["WHERE c = 7", "WHERE a = 7", "FORCE INDEX (i_b) WHERE b = 7"] {
+        run(&mut conn, &format!("SELECT a FROM t {sql}")).await;
+    }
+    let mut said = async |change: &str, how: &str| {
+        let planned = rows(&mut conn, &format!("EXPLAIN ALTER TABLE t {change}")).await;
+        let planned = planned.into_iter().filter(|row| row[1] == how);
+        planned
+            .map(|row| format!("{}: {}", row[0], row[4]))
+            .collect::<Vec<_>>()
+            .join("\n")
+    };
+    let changed = said("ADD INDEX i_c (c)", "gets another plan").await;
+    assert!(changed.starts_with("select a from t where c = ?: "), "{changed}");
+    assert!(
+        changed.ends_with("instead of 1000; executions so far: 1"),
+        "{changed}"
+    );
+    assert_eq!(changed.lines().count(), 1, "{changed}");
+    let failing = said("DROP INDEX i_b", "fails").await;
+    assert!(failing.contains("Key 'i_b' doesn't exist"), "{failing}");
+    assert_eq!(said("ADD INDEX i_c (c, b)", "is superfluous").await, "");
+    assert_eq!(
+        said("ADD INDEX i_wide (b, c)", "is superfluous").await,
+        "index i_b: i_wide begins with the same columns"
+    );
+
+    // Who has asked is not in the way.
+    let mut other = server.connect().await;
+    run(&mut other, "SET lock_wait_timeout = 5").await;
+    run(&mut other, "CREATE INDEX i_c ON t (c)").await;
+}

@@ -116,45 +116,6 @@ async fn every_change_is_explained_and_none_is_made() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_names_statements_that_would_run_otherwise_and_indexes_that_are_too_many() {
-    let node = Node::open().await;
-    let a = &mut node.session();
-    fill(a, 1000).await;
-    ok(a, "ANALYZE TABLE t").await;
-    for sql in [
-        "WHERE s = 'text 7'",
-        "WHERE id = 7",
-        "FORCE INDEX (i_k) WHERE k = 77",
-    ] {
-        ok(a, &format!("SELECT id FROM t {sql}")).await;
-    }
-    let mut said = async |change: &str, how: &str| {
-        let mut planned = rows(a, &format!("EXPLAIN ALTER TABLE t {change}")).await;
-        planned.retain(|row| row.split('|').nth(1) == Some(how));
-        planned.join("\n")
-    };
-    let changed = said("ADD INDEX i_s (s)", "gets another plan").await;
-    assert!(
-        changed.contains("`s` = ?") && changed.contains("instead of 1000"),
-        "{changed}"
-    );
-    assert_eq!(changed.lines().count(), 1, "{changed}");
-    let failing = said("DROP INDEX i_k", "fails").await;
-    assert!(failing.contains("Key 'i_k' doesn't exist"), "{failing}");
-    assert_eq!(said("ADD INDEX i_s (s, k)", "is superfluous").await, "");
-    let covered = said("ADD INDEX i_wide (k, s)", "is superfluous").await;
-    assert!(
-        covered.starts_with("index i_k|") && covered.contains("i_wide begins"),
-        "{covered}"
-    );
-    assert!(
-        !a.txn.uses_tables(),
-        "who asked would be in the way of the change"
-    );
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_build_has_a_price_and_tells_what_it_verified() {
     let (node, bucket) = (Node::open().await, tempfile::tempdir().unwrap());
     let a = &mut node.session();
@@ -168,14 +129,21 @@ async fn a_build_has_a_price_and_tells_what_it_verified() {
     );
     ok(a, "SET GLOBAL ilmenite_ddl_price_per_1000_requests = 2000").await;
     assert!(rows(a, explain).await[0].contains("estPrice"));
+    ok(a, "SET GLOBAL ilmenite_ddl_price_per_gib = 0.25").await;
+    let cost = ilmenite_ddl::BuildCost {
+        requests: 3,
+        object_bytes: 2 << 30,
+        ..Default::default()
+    };
+    assert_eq!(node.engine.price(&cost), Some(6.5));
+    // This one is sorted in memory.
     ok(a, "CREATE INDEX i_s ON t (s)").await;
     let job = rows(
         a,
-        "SELECT price = 2 * object_requests AND price > 0, est_price = 2 * est_object_requests, verified \
-         FROM information_schema.ddl_jobs WHERE est_rows IS NOT NULL",
+        "SELECT price, est_price, verified FROM information_schema.ddl_jobs WHERE est_rows IS NOT NULL",
     )
     .await;
-    assert!(job[0].starts_with("1|1|i_s: 1000 entries, hash "), "{job:?}");
+    assert!(job[0].starts_with("0|0|i_s: 1000 entries, hash "), "{job:?}");
     node.stop().await;
 }
 
