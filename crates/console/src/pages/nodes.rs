@@ -88,7 +88,7 @@ const FIGURES: [Figure; 8] = [
     ("Memory", "", |node| {
         part(node, "MEMORY_BYTES", "MEMORY_LIMIT_BYTES")
     }),
-    ("Builds hold", "less", |node| {
+    ("Reserved by builds", "less", |node| {
         part(node, "BUILD_BYTES", "BUILD_BUDGET_BYTES")
     }),
     ("Cache", "less", |node| {

@@ -86,7 +86,7 @@ fn band(node: &str, bars: &mut [Bar<'_>], first: f64, seconds: f64) -> Markup {
                 span.dim {
                     (running) " at work, " (bars.len() - running) " done; " (parts::count(rows)) " rows"
                     @if running > 0 { ", " (parts::count(rows_per_second)) " a second" }
-                    @if let Some((held, budget)) = memory { "; builds hold " (parts::part_of(held, budget)) }
+                    @if let Some((held, budget)) = memory { "; builds have reserved " (parts::part_of(held, budget)) }
                 }
             }
             svg viewBox=(format!("0 0 {WIDTH} {height}")) height=(height) preserveAspectRatio="none" role="img" aria-label=(format!("Subtasks of {node} over time")) {

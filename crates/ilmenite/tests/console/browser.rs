@@ -255,7 +255,7 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     browser
         .until("document.querySelectorAll('.node rect').length >= 6")
         .await;
-    browser.sees("builds hold").await;
+    browser.sees("builds have reserved").await;
     inspect(browser, "job").await;
     drop(application);
     browser.sees("thread=2").await;

@@ -247,8 +247,8 @@ impl Engine {
                 self.accounts_generation.fetch_add(1, Ordering::Release);
             }
             (known.mark, known.as_of) = (mark, as_of);
+            self.apply_settings();
         }
-        self.apply_settings();
         Ok(())
     }
 

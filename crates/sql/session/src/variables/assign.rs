@@ -419,10 +419,6 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
         .catalog
         .put_settings(Settings::Variables, vec![(def.name.to_string(), stored)])
         .await?;
-    engine.globals.set_local(at, &value);
-    if def.kind == Kind::Roles {
-        // Everyone's rights have changed.
-        engine.load_settings().await?;
-    }
-    Ok(())
+    // With all that follows from it; and no look that began earlier takes it back.
+    engine.load_settings().await
 }
