@@ -118,10 +118,14 @@ impl Links {
             .clone())
     }
 
-    /// The store did not answer.
-    pub(crate) fn missed(&self, store_id: u64) {
+    /// The store did not answer. Is it away by now? It may come back at another address.
+    pub(crate) fn missed(&self, store_id: u64) -> bool {
+        self.forget(store_id);
         let now = Instant::now();
-        self.missing.lock().entry(store_id).or_insert((now, now)).1 = now;
+        let mut missing = self.missing.lock();
+        let (since, last) = missing.entry(store_id).or_insert((now, now));
+        *last = now;
+        now - *since >= self.options.store_patience
     }
 
     pub(crate) fn answered(&self, store_id: u64) {

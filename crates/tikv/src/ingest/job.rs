@@ -83,53 +83,59 @@ pub(super) async fn run(
             region = job.cluster.regions.locate(&first, &mut backoff).await?;
         }
         let (end, bytes) = job.up_to(at, &region);
-        let done = match job.cluster.links.absent(region.followers()) {
-            Some(store) => {
-                let away = Error::Unavailable(format!(
-                    "store {store} is away: what region {} is to take in goes through its log, which is slower",
-                    region.id
-                ));
-                tracing::warn!("{away}");
-                job.tell(Some(&away));
-                job.write_to_log(at, end).await?;
-                Ok(())
-            }
-            None => {
-                let done = job.ingest(&region, at, end, &mut backoff).await;
-                job.tell(
-                    done.as_ref()
-                        .err()
-                        .map(|failure| failure.error(region.leader.store_id, region.id))
-                        .as_ref(),
-                );
-                done
-            }
-        };
-        match done {
-            Ok(()) => {
-                if placed.region_id != region.id {
-                    placed = Placed {
-                        region_id: region.id,
-                        bytes: 0,
-                    };
-                }
-                placed.bytes += bytes;
-                at = end;
-                // What went well does not count against what comes.
-                backoff = Backoff::new("ingest", JOB_TIME);
-            }
-            Err(failure) => {
-                if let Some(store) = failure.unreachable_follower(region.leader.store_id) {
-                    job.cluster.links.missed(store);
-                }
-                job.cluster.react(&region, &failure, &mut backoff).await?;
-            }
+        if let Err(failure) = job.bring_in(&region, at, end, &mut backoff).await? {
+            job.cluster.react(&region, &failure, &mut backoff).await?;
+            continue;
         }
+        if placed.region_id != region.id {
+            placed = Placed {
+                region_id: region.id,
+                bytes: 0,
+            };
+        }
+        placed.bytes += bytes;
+        at = end;
+        // What went well does not count against what comes.
+        backoff = Backoff::new("ingest", JOB_TIME);
     }
     Ok(placed)
 }
 
 impl Job {
+    /// One attempt at the pairs from `from` to `end`, which lie in the region: by files, or through its log where a store is
+    /// away. A [`Failure`] is worth another attempt, an [`Error`] is not.
+    async fn bring_in(
+        &self,
+        region: &Region,
+        from: At,
+        end: At,
+        backoff: &mut Backoff,
+    ) -> Result<std::result::Result<(), Failure>> {
+        let (links, leader) = (&self.cluster.links, region.leader.store_id);
+        let store = match links.absent(region.followers()) {
+            Some(store) => store,
+            None => {
+                let Err(failure) = self.ingest(region, from, end, backoff).await else {
+                    self.tell(None);
+                    return Ok(Ok(()));
+                };
+                self.tell(Some(&failure.error(leader, region.id)));
+                // Decided here and not at the next attempt: after a long pause the store would be due to be asked again.
+                match failure.unreachable_follower(leader) {
+                    Some(store) if links.missed(store) => store,
+                    _ => return Ok(Err(failure)),
+                }
+            }
+        };
+        let away = Error::Unavailable(format!(
+            "store {store} is away: what region {} is to take in goes through its log, which is slower",
+            region.id
+        ));
+        tracing::warn!("{away}");
+        self.tell(Some(&away));
+        self.write_to_log(from, end).await.map(Ok)
+    }
+
     /// What holds it up; `None`: nothing does any more.
     fn tell(&self, hindrance: Option<&Error>) {
         if let Some(told) = &self.told {

@@ -109,9 +109,15 @@ async fn calls_that_fail_and_replies_that_are_lost() {
 /// A region is not given a file that one of its peers would miss.
 #[tokio::test(flavor = "multi_thread")]
 async fn it_goes_on_while_a_store_is_away() {
+    // Also where each pause between attempts is longer than the patience.
+    for patience_ms in [300, 1] {
+        past_a_store_that_is_away(Duration::from_millis(patience_ms)).await;
+    }
+}
+
+async fn past_a_store_that_is_away(patience: Duration) {
     let mut fake = Fake::start(3).await;
     fake.world.lock().split(b"i00100");
-    let patience = Duration::from_millis(300);
     let s = fake
         .connect_with(TikvOptions {
             store_patience: patience,
