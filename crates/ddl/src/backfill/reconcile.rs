@@ -32,6 +32,8 @@ const KEY: RetryPolicy = RetryPolicy {
 };
 /// Keys set right in one transaction, while nobody else has one of them.
 const KEYS_AT_ONCE: usize = 128;
+/// Noted keys of which it is asked at once whether they are contested.
+const KEYS_LOOKED_AT: usize = 2048;
 /// Contradicting values kept for people to look at.
 const MAX_CONFLICTS: usize = 100;
 
@@ -68,6 +70,17 @@ impl<'a> Reconciler<'a> {
             snapshot,
             changed: 0,
         })
+    }
+
+    /// Those of the keys, ascending and each once, that more than one row has ever had. The others are exact: their only row has
+    /// written and removed its own entry, over whatever was ingested of it; and whoever comes now checks what is exact. Takes no lock.
+    pub(crate) async fn contested(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
+        let candidates = self.candidates(keys, self.store.timestamp().await?).await?;
+        let of_keys = candidates.chunk_by(|a, b| a.0 == b.0);
+        Ok(of_keys
+            .filter(|of| of.len() > 1)
+            .map(|of| keys[of[0].0].clone())
+            .collect())
     }
 
     /// Finds for each of the keys, ascending and each once, the rows that hold it, and makes its entry theirs: none, or
@@ -222,7 +235,7 @@ pub(super) async fn run(
         .scan(part.range.clone(), part.ts, options)
         .map_err(store_error)?;
     let mut batch = KvBatch::new();
-    let mut keys: Vec<Bytes> = Vec::with_capacity(KEYS_AT_ONCE);
+    let mut keys: Vec<Bytes> = Vec::with_capacity(KEYS_LOOKED_AT);
     let mut progress = Progress::default();
     let mut conflicts: Vec<Conflict> = Vec::new();
     'notes: while scan.next_batch(&mut batch).await.map_err(store_error)? {
@@ -232,7 +245,7 @@ pub(super) async fn run(
             if keys.last().is_some_and(|last| *last == key) {
                 continue;
             }
-            if keys.len() == KEYS_AT_ONCE {
+            if keys.len() == KEYS_LOOKED_AT {
                 conflicts.extend(set_right(engine, context, &mut reconciler, &keys).await?);
                 keys.clear();
                 if conflicts.len() >= MAX_CONFLICTS {
@@ -259,8 +272,24 @@ pub(super) async fn run(
     Ok(value(&reconciler.changed)?)
 }
 
-/// All at once if nobody is in the way, else one after the other.
 async fn set_right(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    reconciler: &mut Reconciler<'_>,
+    keys: &[Bytes],
+) -> Result<Vec<Conflict>, TaskError> {
+    if context.cancel.is_cancelled() {
+        return Err(cancelled());
+    }
+    let mut conflicts = Vec::new();
+    for keys in reconciler.contested(keys).await?.chunks(KEYS_AT_ONCE) {
+        conflicts.extend(under_locks(engine, context, reconciler, keys).await?);
+    }
+    Ok(conflicts)
+}
+
+/// All at once if nobody is in the way, else one after the other.
+async fn under_locks(
     engine: &Backfill,
     context: &SubtaskContext,
     reconciler: &mut Reconciler<'_>,

@@ -393,7 +393,10 @@ impl Search {
             Action::Reconcile(key) => {
                 let index = self.table.indexes[0].id;
                 let mut reconciler = Reconciler::new(&self.store, &self.table, index, Timestamp(S)).unwrap();
-                let keys = [Bytes::copy_from_slice(key)];
+                // It waits for the lock of one who commits.
+                let Ok(keys) = now(reconciler.contested(&[Bytes::copy_from_slice(key)])) else {
+                    return Ok(None);
+                };
                 match now(reconciler.keys(&keys, Duration::ZERO, Default::default())) {
                     Ok(conflicts) if conflicts.is_empty() => {
                         if let Some(todo) = &mut next.todo {
