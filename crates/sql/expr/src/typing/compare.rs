@@ -306,8 +306,11 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
     // Nor is 1 the year 2001.
+    let has_time = [kinds.0, kinds.1]
+        .iter()
+        .any(|kind| matches!(kind, EvalType::Time | EvalType::Duration));
     let as_number = |side: Expr| match side.ty.tp {
-        TypeCode::Year if x_is_number && y_is_number => cast::implicit(side, types::uint(4)),
+        TypeCode::Year if !has_time => cast::implicit(side, types::uint(4)),
         _ => side,
     };
     let (x, y) = (as_number(x), as_number(y));
