@@ -33,23 +33,40 @@ struct State {
 }
 
 impl WrittenKeys {
-    /// A row is written under this key.
-    pub(crate) fn note(&self, now_ms: u64, key: &[u8]) {
-        let (number, state) = (now_ms / 60_000, &mut *self.0.lock());
-        if state.minutes.back().is_none_or(|last| last.number < number) {
-            state.minutes.retain(|minute| minute.number + MINUTES > number);
-            state.minutes.push_back(Minute {
+    /// Rows are written under these keys.
+    pub(crate) fn note<'k>(&self, now_ms: u64, keys: impl IntoIterator<Item = &'k [u8]>) {
+        let mut keys = keys.into_iter().peekable();
+        // Each transaction comes by here: the lock is taken once for most, and not for long by a large one.
+        while keys.peek().is_some() {
+            let mut state = self.0.lock();
+            keys.by_ref()
+                .take(KEYS_MAX)
+                .for_each(|key| state.note(now_ms, key));
+        }
+    }
+
+    pub(crate) fn minutes(&self) -> Vec<Minute> {
+        self.0.lock().minutes.iter().cloned().collect()
+    }
+}
+
+impl State {
+    fn note(&mut self, now_ms: u64, key: &[u8]) {
+        let number = now_ms / 60_000;
+        if self.minutes.back().is_none_or(|last| last.number < number) {
+            self.minutes.retain(|minute| minute.number + MINUTES > number);
+            self.minutes.push_back(Minute {
                 number,
                 rows_each: 1,
                 keys: Vec::new(),
             });
-            state.to_pass = 0;
+            self.to_pass = 0;
         }
-        let Some(minute) = state.minutes.back_mut() else {
+        let Some(minute) = self.minutes.back_mut() else {
             return;
         };
-        if state.to_pass > 0 {
-            state.to_pass -= 1;
+        if self.to_pass > 0 {
+            self.to_pass -= 1;
             return;
         }
         minute.keys.push(key[..key.len().min(KEY_BYTES_MAX)].to_vec());
@@ -59,11 +76,7 @@ impl WrittenKeys {
             minute.keys = minute.keys.chunks_exact_mut(2).map(one).collect();
             minute.rows_each *= 2;
         }
-        state.to_pass = (rng::fraction() * (2 * minute.rows_each - 1) as f64) as u64;
-    }
-
-    pub(crate) fn minutes(&self) -> Vec<Minute> {
-        self.0.lock().minutes.iter().cloned().collect()
+        self.to_pass = (rng::fraction() * (2 * minute.rows_each - 1) as f64) as u64;
     }
 }
 
@@ -73,9 +86,7 @@ fn shares_are_kept_of_keys_that_come_in_turn() {
     let written = WrittenKeys::default();
     for minute in 0..2 * MINUTES {
         for _ in 0..4_000 {
-            [b"a", b"b", b"b", b"b"]
-                .iter()
-                .for_each(|key| written.note(minute * 60_000, *key));
+            written.note(minute * 60_000, [b"a", b"b", b"b", b"b"].map(|key| &key[..]));
         }
     }
     let minutes = written.minutes();

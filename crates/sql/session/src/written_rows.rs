@@ -84,17 +84,18 @@ impl WrittenRows {
     /// What a transaction is about to write, by table. Its keys are noted now: a commit that is refused makes a range hot, too.
     pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
         let mut tables: Vec<(TableId, u64)> = Vec::new();
-        for (key, _) in txn.buffered_writes() {
+        let of_rows = txn.buffered_writes().filter_map(|(key, _)| {
             let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {
-                continue;
+                return None;
             };
             // In the order of the keys: those of a table come one after the other.
             match tables.last_mut() {
                 Some((last, rows)) if *last == table_id => *rows += 1,
                 _ => tables.push((table_id, 1)),
             }
-            self.keys.note(txn.start_ts().millis(), key);
-        }
+            Some(&key[..])
+        });
+        self.keys.note(txn.start_ts().millis(), of_rows);
         tables
     }
 
