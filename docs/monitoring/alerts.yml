@@ -70,3 +70,12 @@ groups:
         annotations:
           summary: "One of a hundred writes takes longer than half a second"
           description: "The console's page Statements shows what runs. Index builds give way by SET GLOBAL ilmenite_ddl_target_p99_ms."
+
+      # By the application: how much it can afford to lose.
+      - alert: IlmeniteLogNotShipped
+        expr: ilmenite_log_lag_ms > 60000 or ilmenite_log_lag_ms < 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "Commits on {{ $labels.instance }} would be lost with its disk"
+          description: "SHOW BACKUP LOGS STATUS has the last error. Look at the object store and its credentials."

@@ -1,16 +1,19 @@
 //! The task `backup`: holds a snapshot, copies ranges of keys, writes the manifest.
+//!
+//! One that follows another shares its runs, as far as the keys of a run's range add up to its digest still. So it reads all, and
+//! writes what has changed; and it needs to know nothing of what has happened in between, be it ingested, deleted by ranges, or
+//! collected as garbage long since.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use ilmenite_base::background;
-use ilmenite_catalog::MetaReader;
-use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, WriterOptions};
-use ilmenite_store::{GcHold, KeyRange, KvBatch, ScanOptions, Timestamp};
-use ilmenite_task::{
-    Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskId, TaskKind, TaskState,
+use ilmenite_sort::{
+    ObjectStorage, PlannedRange, RunMeta, RunSetWriter, TARGET_OBJECT_BYTES, WriterOptions, after_key,
 };
+use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
+use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -18,14 +21,48 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 use crate::jobs::{Backups, Pace, failed};
-use crate::manifest::{DatabaseBackup, Manifest, TableBackup};
-use crate::scope::{Scope, has_rows, key_ranges, overlap};
+use crate::manifest::Manifest;
+use crate::restore::RunEntries;
+use crate::scope::{Scope, key_ranges};
+use crate::snapshot::{self, Pairs};
+
+/// What a backup is to be.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BackupSpec {
+    pub scope: Scope,
+    /// `None`: of the time when it begins.
+    #[serde(default)]
+    pub snapshot: Option<Timestamp>,
+    /// The snapshot of the one in the same place that it follows.
+    #[serde(default)]
+    pub former: Option<Timestamp>,
+    /// Once it is there, all but so many of the place are deleted.
+    #[serde(default)]
+    pub keep: Option<u32>,
+    /// What was written is read again.
+    #[serde(default)]
+    pub checksum: bool,
+    #[serde(default)]
+    pub with_settings: bool,
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CopyMeta {
-    pub scope: Scope,
+    #[serde(flatten)]
+    pub spec: BackupSpec,
     /// Where the runs go: of this backup alone.
     pub directory: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CopyPart {
+    #[serde(flatten)]
+    piece: PlannedRange,
+    /// Runs of the former backup that lie in it, in order.
+    #[serde(default)]
+    former: Vec<RunMeta>,
+    #[serde(default)]
+    object_bytes: u64,
 }
 
 pub(crate) struct CopyKind(pub Arc<Backups>);
@@ -33,172 +70,293 @@ pub(crate) struct CopyKind(pub Arc<Backups>);
 const SNAPSHOT_STEP: usize = 0;
 const COPY_STEP: usize = 1;
 const MANIFEST_STEP: usize = 2;
-
-/// What a subtask copies: less is not worth its objects, more would be long to begin anew.
-const PIECE_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
-/// Subtasks for each slot, so that none is idle for long in the end.
-const PIECES_OF_SLOT: u64 = 4;
-const BATCH_BYTES: usize = 1 << 20;
+/// The shorter runs are, the more of them the next backup can share; but each stands in rows of tasks.
+const RUNS: u64 = 2000;
+const LEAST_OBJECT_BYTES: u64 = 4 << 20;
+/// A shorter run is written again, together with its neighbours: or there would be ever more of them.
+const SHARED_BYTES: u64 = 256 << 10;
 
 pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, TaskError> {
     T::deserialize(value).map_err(|e| failed(Error::Bug(format!("damaged task: {e}"))))
 }
 
-fn hold_id(task: TaskId) -> String {
-    format!("backup/{task}")
+/// One subtask at work.
+struct Copying<'a> {
+    context: &'a SubtaskContext,
+    pace: Pace<'a>,
+    storage: ObjectStorage,
+    ts: Timestamp,
+    ranges: Vec<KeyRange>,
+    writer: RunSetWriter,
+    /// Bytes of the run that is being written, about.
+    run_bytes: u64,
+    progress: Progress,
+    batch: KvBatch,
+}
+
+impl Copying<'_> {
+    /// Before the batch is worked on.
+    async fn go_on(&mut self) -> Result<()> {
+        self.progress.rows += self.batch.len() as u64;
+        self.progress.bytes += self.batch.bytes() as u64;
+        let stats = self.storage.stats();
+        (self.progress.object_requests, self.progress.object_bytes) = (stats.requests(), stats.bytes_out);
+        self.context.progress(self.progress);
+        self.pace.go_on(self.batch.bytes()).await
+    }
+
+    async fn write(&mut self, backups: &Backups, range: &KeyRange) -> Result<()> {
+        let wanted = self
+            .ranges
+            .iter()
+            .filter_map(|of| crate::scope::overlap(of, range));
+        for section in wanted.collect::<Vec<_>>() {
+            // What changes in one table or index is not to take another's run with it.
+            if section.start != range.start && self.run_bytes >= SHARED_BYTES {
+                self.end_run().await?;
+            }
+            let mut pairs = Pairs::new(backups.store(), self.ts, &[section], range);
+            while pairs.next(&mut self.batch).await? {
+                self.go_on().await?;
+                self.run_bytes += self.batch.bytes() as u64;
+                write_batch(&mut self.writer, &self.batch).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn end_run(&mut self) -> Result<()> {
+        self.run_bytes = 0;
+        Ok(self.writer.end_run().await?)
+    }
+
+    async fn digest(&mut self, backups: &Backups, range: &KeyRange) -> Result<EntryDigest> {
+        let mut digest = EntryDigest::default();
+        let mut pairs = Pairs::new(backups.store(), self.ts, &self.ranges, range);
+        while pairs.next(&mut self.batch).await? {
+            self.go_on().await?;
+            self.batch.iter().for_each(|(key, value)| digest.add(key, value));
+        }
+        Ok(digest)
+    }
+}
+
+/// Errors: where the run is not as it was written.
+async fn read_again(
+    storage: &ObjectStorage,
+    run: &RunMeta,
+    budget_bytes: u64,
+    pace: &mut Pace<'_>,
+    cancel: &CancellationToken,
+) -> Result<()> {
+    let (mut entries, mut batch) = (
+        RunEntries::new(storage, run, budget_bytes, cancel)?,
+        KvBatch::new(),
+    );
+    while entries.next(&mut batch).await? {
+        pace.go_on(0).await?;
+    }
+    Ok(())
+}
+
+/// Of all objects in the place, by their paths.
+async fn sizes(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<BTreeMap<String, u64>> {
+    let there = storage.list("", cancel).await?.into_iter();
+    Ok(there.map(|object| (object.path, object.bytes)).collect())
+}
+
+pub(crate) async fn write_batch(writer: &mut RunSetWriter, batch: &KvBatch) -> Result<()> {
+    for (at, (key, value)) in batch.iter().enumerate() {
+        background::at(at);
+        if writer.push(key, value)? {
+            writer.flush().await?;
+        }
+    }
+    Ok(())
+}
+
+/// All that it has written.
+pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
+    let mut runs = writer.finish().await?;
+    for run in &mut runs {
+        // For planning merges, of which there are none.
+        run.histogram.clear();
+    }
+    Ok(runs)
 }
 
 impl CopyKind {
     pub(crate) const NAME: &'static str = "backup";
-
-    /// The timestamp whose versions are held for the task.
-    async fn snapshot(&self, task: TaskId) -> Result<Timestamp> {
-        let holds = self.0.store().gc_holds().await?;
-        let hold = holds.into_iter().find(|hold| hold.id == hold_id(task));
-        hold.map(|hold| hold.ts)
-            .ok_or_else(|| Error::Bug("the snapshot is not held any more".into()))
-    }
-
-    async fn hold(&self, task: TaskId) -> Result<()> {
-        let store = self.0.store();
-        let ts = store.timestamp().await?;
-        store
-            .set_gc_hold(GcHold {
-                id: hold_id(task),
-                ts,
-            })
-            .await?;
-        match store.gc_safe_point().await? {
-            safe_point if safe_point > ts => Err(ilmenite_store::Error::Unavailable(format!(
-                "garbage collection got ahead of the snapshot {ts}, to {safe_point}"
-            ))
-            .into()),
-            _ => Ok(()),
-        }
-    }
 
     async fn ranges(&self, scope: &Scope, ts: Timestamp) -> Result<Vec<KeyRange>> {
         let databases = scope.read(self.0.store(), ts).await?;
         Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
     }
 
-    /// Regions with keys that are wanted.
-    async fn pieces(&self, scope: &Scope, ts: Timestamp) -> Result<Vec<PlannedRange>> {
-        let ranges = self.ranges(scope, ts).await?;
-        let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
-            return Ok(Vec::new());
-        };
-        let whole = KeyRange::new(first.start.clone(), last.end.clone());
-        let regions = self.0.store().regions(&whole).await?;
-        let wanted = regions.into_iter().filter(|region| {
-            let next = ranges.partition_point(|range| range.end <= region.range.start);
-            ranges
-                .get(next)
-                .is_some_and(|range| overlap(range, &region.range).is_some())
-        });
-        let piece = |region: ilmenite_store::Region| PlannedRange {
-            start: region.range.start,
-            end: region.range.end,
-            bytes: region.approximate_bytes,
-            entries: region.approximate_keys,
-        };
-        Ok(wanted.map(piece).collect())
+    /// The regions with keys that are wanted, and the former backup's runs.
+    async fn facts(&self, task: &Task, spec: &BackupSpec) -> Result<(Vec<PlannedRange>, Vec<RunMeta>)> {
+        let ranges = self
+            .ranges(&spec.scope, snapshot::held(self.0.store(), task.id).await?)
+            .await?;
+        let regions = snapshot::regions(self.0.store(), &ranges).await?;
+        if spec.former.is_none() {
+            return Ok((regions, Vec::new()));
+        }
+        let storage = self.0.storage(task.id).await?;
+        let never = CancellationToken::new();
+        let mut former = Manifest::read(&storage, spec.former, &never).await?.runs;
+        let there = sizes(&storage, &never).await?;
+        former.retain(|run| there.get(&run.path) == Some(&run.stored_bytes));
+        Ok((regions, former))
     }
 
-    async fn copy(&self, context: &SubtaskContext, meta: &CopyMeta) -> Result<Vec<RunMeta>, TaskError> {
-        let piece: PlannedRange = parse(&context.subtask.meta)?;
-        let (id, cancel) = (context.task.id, &context.cancel);
-        let mut pace = Pace::new(&self.0, id, cancel, None);
+    async fn copy(&self, context: &SubtaskContext, meta: &CopyMeta, part: CopyPart) -> Result<Vec<RunMeta>> {
+        let (backups, id, cancel) = (&*self.0, context.task.id, &context.cancel);
+        let mut pace = Pace::new(backups, id, cancel, None);
         pace.look().await?;
-        let ts = self.snapshot(id).await.map_err(failed)?;
-        let ranges = self.ranges(&meta.scope, ts).await.map_err(failed)?;
-        let storage = self.0.storage(id).await.map_err(failed)?;
-        let budget = self.0.slot_budget_bytes();
-        let held = self.0.config.memory.acquire(budget, cancel).await;
-        let _memory = held.map_err(|e| failed(e.into()))?;
-        let subtask = &context.subtask;
-        let prefix = format!("{}/{}/{}", meta.directory, subtask.ordinal, subtask.attempt);
-        let options = WriterOptions::for_budget(budget as usize, &storage);
-        let mut writer = RunSetWriter::new(&storage, prefix, 0, options, cancel);
-        let mut progress = Progress {
-            rows_expected: piece.entries,
-            ..Default::default()
+        let (ts, storage) = (
+            snapshot::held(backups.store(), id).await?,
+            backups.storage(id).await?,
+        );
+        // A standby may go on with what its leader has ended: the runs that are there are not to be written over.
+        if Manifest::is_taken(&storage, ts, meta.spec.former.is_some(), cancel).await? {
+            return Err(Error::Exists);
+        }
+        let budget = backups.slot_budget_bytes();
+        let _memory = backups.config.memory.acquire(budget, cancel).await?;
+        let prefix = format!(
+            "{}/{}/{}",
+            meta.directory, context.subtask.ordinal, context.subtask.attempt
+        );
+        let options = WriterOptions {
+            target_object_bytes: part.object_bytes.clamp(LEAST_OBJECT_BYTES, TARGET_OBJECT_BYTES),
+            ..WriterOptions::for_budget(budget as usize, &storage)
         };
-        let mut batch = KvBatch::new();
-        for range in ranges.iter().filter_map(|range| overlap(range, &piece.range())) {
-            let options = ScanOptions {
-                batch_bytes: BATCH_BYTES,
-                bypass_cache: true,
+        let mut copying = Copying {
+            context,
+            pace,
+            ts,
+            ranges: self.ranges(&meta.spec.scope, ts).await?,
+            writer: RunSetWriter::new(&storage, prefix, 0, options, cancel),
+            storage,
+            run_bytes: 0,
+            progress: Progress {
+                rows_expected: part.piece.entries,
                 ..Default::default()
-            };
-            let scan = self.0.store().scan(range, ts, options);
-            let mut scan = scan.map_err(|e| failed(e.into()))?;
-            while scan.next_batch(&mut batch).await.map_err(|e| failed(e.into()))? {
-                pace.go_on(batch.bytes()).await?;
-                for (at, (key, value)) in batch.iter().enumerate() {
-                    background::at(at);
-                    if writer.push(key, value).map_err(|e| failed(e.into()))? {
-                        writer.flush().await.map_err(|e| failed(e.into()))?;
-                    }
+            },
+            batch: KvBatch::new(),
+        };
+        let (mut rest, mut shared) = (part.piece.range(), Vec::new());
+        for run in part.former {
+            let range = KeyRange::new(run.min_key.clone(), after_key(&run.max_key));
+            if copying.digest(backups, &range).await? == run.digest {
+                if meta.spec.checksum
+                    && let Err(error) =
+                        read_again(&copying.storage, &run, budget, &mut copying.pace, cancel).await
+                {
+                    copying.pace.go_on(0).await?;
+                    tracing::warn!(%error, "an object of the former backup is not read; its keys are written anew");
+                    continue;
                 }
-                progress.rows += batch.len() as u64;
-                progress.bytes += batch.bytes() as u64;
-                let stats = storage.stats();
-                progress.object_requests = stats.requests();
-                progress.object_bytes = stats.bytes_out;
-                context.progress(progress);
+                let before = KeyRange::new(std::mem::replace(&mut rest.start, range.end), range.start);
+                copying.write(backups, &before).await?;
+                copying.end_run().await?;
+                shared.push(run);
             }
         }
-        let mut runs = writer.finish().await.map_err(|e| failed(e.into()))?;
-        for run in &mut runs {
-            // For planning merges, of which there are none.
-            run.histogram.clear();
+        copying.write(backups, &rest).await?;
+        let mut runs = finish_runs(copying.writer).await?;
+        for run in runs.iter().filter(|_| meta.spec.checksum) {
+            read_again(&copying.storage, run, budget, &mut copying.pace, cancel).await?;
         }
+        runs.extend(shared);
+        runs.sort_by(|a, b| a.min_key.cmp(&b.min_key));
         Ok(runs)
     }
 
-    async fn write_manifest(&self, context: &SubtaskContext, meta: &CopyMeta) -> Result<()> {
-        let runs: Vec<RunMeta> =
-            Vec::deserialize(&context.subtask.meta).map_err(|e| Error::Bug(format!("damaged task: {e}")))?;
-        let (id, cancel) = (context.task.id, &context.cancel);
-        let (storage, snapshot) = (self.0.storage(id).await?, self.snapshot(id).await?);
-        let reader = MetaReader::at(self.0.store(), snapshot);
-        let mut databases = Vec::new();
-        for (info, found) in meta.scope.read(self.0.store(), snapshot).await? {
-            let mut tables = Vec::with_capacity(found.len());
-            for table in found {
-                let (auto_id, row_id) = match &table.sequence {
-                    Some(sequence) => (0, reader.sequence_taken(sequence.counter).await?),
-                    None if has_rows(&table) => reader.counters(info.id, table.id).await?,
-                    None => (0, 0),
-                };
-                tables.push(TableBackup {
-                    info: table,
-                    auto_id,
-                    row_id,
-                });
+    async fn write_manifest(
+        &self,
+        context: &SubtaskContext,
+        meta: &CopyMeta,
+        runs: Vec<RunMeta>,
+    ) -> Result<()> {
+        let (store, id, cancel) = (self.0.store(), context.task.id, &context.cancel);
+        let (storage, ts) = (self.0.storage(id).await?, snapshot::held(store, id).await?);
+        let manifest = Manifest::of(store, ts, &meta.spec.scope, meta.spec.with_settings, runs).await?;
+        let mut there = sizes(&storage, cancel).await?;
+        for run in &manifest.runs {
+            if there.remove(&run.path) != Some(run.stored_bytes) {
+                return Err(Error::Damaged(format!(
+                    "'{}' is not there as it was written",
+                    run.path
+                )));
             }
-            databases.push(DatabaseBackup { info, tables });
         }
-        if Manifest::is_there(&storage, cancel).await? {
-            return Err(Error::Exists);
-        }
-        // What attempts that were given up have left.
-        let named: BTreeSet<&str> = runs.iter().map(|run| run.path.as_str()).collect();
-        let there = storage.list(&meta.directory, cancel).await?.into_iter();
+        manifest
+            .write(&storage, meta.spec.former.is_some(), cancel)
+            .await?;
+        // What attempts that were given up have left: only now it is sure that no other manifest names them.
         let stray: Vec<String> = there
-            .map(|object| object.path)
-            .filter(|path| !named.contains(path.as_str()))
+            .into_keys()
+            .filter(|path| path.starts_with(&meta.directory))
             .collect();
         storage.delete(&stray, cancel).await?;
-        Manifest {
-            snapshot,
-            databases,
-            runs,
+        if let Some(keep) = meta.spec.keep
+            && let Err(error) = Manifest::expire(&storage, keep as usize, cancel).await
+        {
+            // The backup is there all the same, and the next one tries again.
+            tracing::warn!(%error, "older backups were not deleted");
         }
-        .write(&storage, cancel)
-        .await
+        Ok(())
     }
+
+    /// Deletes the runs of one that has failed: unless it has got as far as its manifest.
+    async fn delete_runs(&self, task: &Task, meta: &CopyMeta) -> Result<()> {
+        let Some(storage) = self.0.storage_to_clear(task.id).await? else {
+            return Ok(());
+        };
+        let never = CancellationToken::new();
+        let needed = match Manifest::runs_in(&storage, &never).await {
+            Err(error) if error.class() == ilmenite_base::ErrorClass::Transient => return Err(error),
+            read => read.unwrap_or_default(),
+        };
+        if !needed.iter().any(|run| run.starts_with(&meta.directory)) {
+            storage.delete_prefix(&meta.directory, &never).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Subtasks whose ranges follow each other, and cut no run of the former backup in two.
+fn plan_copy(regions: Vec<PlannedRange>, mut former: Vec<RunMeta>, slots: u32) -> Vec<CopyPart> {
+    let all_bytes: u64 = regions.iter().map(|region| region.bytes).sum();
+    former.retain(|run| run.raw_bytes() >= SHARED_BYTES);
+    let mut pieces = snapshot::join(regions, snapshot::piece_bytes(all_bytes, slots));
+    for at in 1..pieces.len() {
+        let start = &pieces[at].start;
+        let before = former[..former.partition_point(|run| run.min_key < *start)].last();
+        let cut = before
+            .filter(|run| run.max_key >= *start)
+            .map_or(start, |run| &run.min_key);
+        let cut = cut.max(&pieces[at - 1].start).clone();
+        (pieces[at - 1].end, pieces[at].start) = (cut.clone(), cut);
+    }
+    let part = |piece: PlannedRange| {
+        let first = former.partition_point(|run| run.min_key < piece.start);
+        let within = former[first..]
+            .iter()
+            .take_while(|run| piece.range().contains(&run.max_key));
+        CopyPart {
+            former: within.cloned().collect(),
+            piece,
+            object_bytes: all_bytes / RUNS,
+        }
+    };
+    pieces
+        .into_iter()
+        .filter(|piece| !piece.range().is_empty())
+        .map(part)
+        .collect()
 }
 
 #[async_trait]
@@ -216,124 +374,71 @@ impl TaskKind for CopyKind {
             return Ok(Value::Null);
         }
         let meta: CopyMeta = parse(&task.meta)?;
-        let ts = self.snapshot(task.id).await.map_err(failed)?;
-        let pieces = self.pieces(&meta.scope, ts).await.map_err(failed)?;
-        Ok(json!(pieces))
+        Ok(json!(self.facts(task, &meta.spec).await.map_err(failed)?))
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         match input.step {
             COPY_STEP => {
-                let pieces: Vec<PlannedRange> = parse(&input.facts)?;
-                let ranges = join(pieces, input.slots);
-                let reason = format!("{} ranges of keys", ranges.len());
+                let (regions, former) = parse(&input.facts)?;
+                let parts = plan_copy(regions, former, input.slots);
                 Ok(Plan {
-                    subtasks: ranges.iter().map(|range| json!(range)).collect(),
-                    reason,
+                    reason: format!("{} ranges of keys", parts.len()),
+                    subtasks: parts.iter().map(|part| json!(part)).collect(),
                 })
             }
             MANIFEST_STEP => {
-                let outputs = input
-                    .earlier
-                    .get(COPY_STEP)
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|s| s.output.as_ref());
-                let runs: Vec<Vec<RunMeta>> = outputs.map(parse).collect::<Result<_, _>>()?;
-                let runs: Vec<RunMeta> = runs.into_iter().flatten().collect();
+                let runs: Vec<RunMeta> = outputs(input, COPY_STEP)?;
                 Ok(Plan {
                     reason: format!("{} objects", runs.len()),
                     subtasks: vec![json!(runs)],
                 })
             }
-            _ => Ok(Plan {
-                subtasks: vec![Value::Null],
-                reason: "one timestamp for all".into(),
-            }),
+            _ => Ok(one_timestamp()),
         }
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
-        let meta: CopyMeta = parse(&context.task.meta)?;
-        match context.subtask.step {
-            SNAPSHOT_STEP => self
-                .hold(context.task.id)
-                .await
-                .map(|()| Value::Null)
-                .map_err(failed),
-            COPY_STEP => self.copy(&context, &meta).await.map(|runs| json!(runs)),
-            _ => self
-                .write_manifest(&context, &meta)
-                .await
-                .map(|()| Value::Null)
-                .map_err(failed),
-        }
+        let (meta, part): (CopyMeta, _) = (parse(&context.task.meta)?, &context.subtask.meta);
+        let done = match context.subtask.step {
+            SNAPSHOT_STEP => snapshot::hold(self.0.store(), context.task.id, meta.spec.snapshot).await,
+            COPY_STEP => {
+                let copied = self.copy(&context, &meta, parse(part)?).await;
+                return copied.map(|runs| json!(runs)).map_err(failed);
+            }
+            _ => self.write_manifest(&context, &meta, parse(part)?).await,
+        };
+        done.map(|()| Value::Null).map_err(failed)
     }
 
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
-        self.0
-            .store()
-            .release_gc_hold(&hold_id(task.id))
-            .await
-            .map_err(|e| failed(e.into()))?;
-        if task.state == TaskState::Reverting
-            && let Some(storage) = self.0.storage_to_clear(task.id).await.map_err(failed)?
-        {
-            let meta: CopyMeta = parse(&task.meta)?;
-            let deleted = storage
-                .delete_prefix(&meta.directory, &CancellationToken::new())
-                .await;
-            deleted.map_err(|e| failed(e.into()))?;
+        snapshot::release(self.0.store(), task.id).await.map_err(failed)?;
+        if task.state == TaskState::Reverting {
+            self.delete_runs(task, &parse(&task.meta)?)
+                .await
+                .map_err(failed)?;
         }
         self.0.forget_uri(task.id).await.map_err(failed)
     }
 }
 
-/// Neighbours together, until there is enough for a subtask.
-fn join(pieces: Vec<PlannedRange>, slots: u32) -> Vec<PlannedRange> {
-    let all: u64 = pieces.iter().map(|piece| piece.bytes).sum();
-    let wanted =
-        (all / (u64::from(slots.max(1)) * PIECES_OF_SLOT)).clamp(*PIECE_BYTES.start(), *PIECE_BYTES.end());
-    let mut joined: Vec<PlannedRange> = Vec::new();
-    for piece in pieces {
-        match joined.last_mut() {
-            Some(last) if last.bytes + piece.bytes <= wanted => {
-                last.end = piece.end;
-                last.bytes += piece.bytes;
-                last.entries += piece.entries;
-            }
-            _ => joined.push(piece),
-        }
+/// Of the step that holds the snapshot.
+pub(crate) fn one_timestamp() -> Plan {
+    Plan {
+        subtasks: vec![Value::Null],
+        reason: "one timestamp for all".into(),
     }
-    joined
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn small_regions_are_copied_together_and_large_ones_by_themselves() {
-        let piece = |start: &'static str, end: &'static str, mib: u64| PlannedRange {
-            start: start.into(),
-            end: end.into(),
-            bytes: mib << 20,
-            entries: mib,
-        };
-        let pieces = vec![
-            piece("a", "b", 10),
-            piece("b", "c", 20),
-            piece("d", "e", 60),
-            piece("e", "f", 900),
-        ];
-        let joined = join(pieces, 2);
-        // 990 MiB over 2 slots, 4 for each.
-        let sizes: Vec<_> = joined
-            .iter()
-            .map(|p| (&p.start[..], &p.end[..], p.bytes >> 20))
-            .collect();
-        let expected: Vec<(&[u8], &[u8], u64)> = vec![(b"a", b"e", 90), (b"e", b"f", 900)];
-        assert_eq!(sizes, expected);
-        assert_eq!(join(Vec::new(), 2), Vec::new());
-    }
+/// The lists that the subtasks of an earlier step have made, one after the other.
+pub(crate) fn outputs<T: DeserializeOwned>(input: &PlanInput<'_>, step: usize) -> Result<Vec<T>, TaskError> {
+    let subtasks = input.earlier.get(step).into_iter().flatten();
+    let lists = subtasks
+        .filter_map(|subtask| subtask.output.as_ref())
+        .map(parse::<Vec<T>>);
+    Ok(lists
+        .collect::<Result<Vec<_>, _>>()?
+        .into_iter()
+        .flatten()
+        .collect())
 }

@@ -15,10 +15,18 @@ pub enum Error {
     Catalog(#[from] ilmenite_catalog::Error),
     #[error(transparent)]
     Task(#[from] ilmenite_task::Error),
+    #[error(transparent)]
+    Log(#[from] ilmenite_ship::Error),
+    #[error(transparent)]
+    Table(#[from] ilmenite_table::Error),
+    #[error(transparent)]
+    Format(#[from] ilmenite_formats::Error),
+    #[error("{0}")]
+    Refused(String),
     /// The task's own error, as it ended.
     #[error("{0}")]
     Failed(TaskError),
-    #[error("there is a backup already: choose a place of its own for each")]
+    #[error("there is a backup already: choose another place, or say INCREMENTAL")]
     Exists,
     #[error("there is no backup (no object '{}')", crate::manifest::MANIFEST)]
     Missing,
@@ -46,6 +54,9 @@ impl Error {
             Error::Storage(e) => e.class(),
             Error::Catalog(e) => e.class(),
             Error::Task(e) => e.class(),
+            Error::Log(e) => e.class(),
+            Error::Table(e) => e.class(),
+            Error::Format(_) | Error::Refused(_) => ErrorClass::User,
             Error::Failed(e) => e.class,
             Error::Exists | Error::Missing | Error::Unknown(_) | Error::Unusable { .. } => ErrorClass::User,
             Error::Newer { .. } | Error::Damaged(_) => ErrorClass::Permanent,

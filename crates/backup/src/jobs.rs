@@ -1,4 +1,4 @@
-//! Backups and restores under way, and those that are over: a task each, and beside it a row that says where it reads or
+//! Backups, restores and exports under way, and those that are over: a task each, and beside it a row that says where it reads or
 //! writes. Whoever asked for it may take that back in the row; those who work on it look there.
 
 use std::sync::Arc;
@@ -14,13 +14,14 @@ use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, run_
 use ilmenite_table::Limiter;
 use ilmenite_task::{Task, TaskError, TaskId, TaskKind, TaskSpec, TaskState, Tasks};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::copy::{CopyKind, CopyMeta};
+use crate::copy::{BackupSpec, CopyKind, CopyMeta};
 use crate::error::{Error, Result};
+use crate::export::{ExportKind, ExportSpec};
 use crate::restore::{RestoreKind, RestoreMeta};
-use crate::scope::Scope;
 use crate::{Ids, Manifest};
 
 const PREFIX: &[u8] = b"i/backup/";
@@ -45,12 +46,17 @@ pub struct Backups {
 
 /// What is to be done.
 pub enum Work {
-    Backup(Scope),
+    Backup(BackupSpec),
     /// Those tables of the backup that have new ids.
     Restore {
         manifest: Manifest,
         ids: Ids,
+        /// The place is a directory that only this node has.
+        is_local: bool,
+        /// What was ingested is read again.
+        checksum: bool,
     },
+    Export(ExportSpec),
 }
 
 pub struct Request {
@@ -65,7 +71,6 @@ pub struct Request {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Job {
-    restores: bool,
     /// With its secrets, as long as somebody needs it.
     uri: Option<String>,
     /// The same without.
@@ -79,12 +84,34 @@ struct Job {
 /// One that is under way, or was.
 #[derive(Debug, Clone)]
 pub struct JobStatus {
-    pub restores: bool,
     pub place: String,
     pub connection: u64,
     pub task: Task,
     /// From 0 to 1.
     pub done: f64,
+}
+
+/// Without what two URIs of one place may differ by.
+fn path_in(place: &str) -> &str {
+    let path = place.split_once('?').map_or(place, |(path, _)| path);
+    path.trim_end_matches('/')
+}
+
+/// For a copy of a store: the backups, restores and exports that were under way are the other's, and fail here.
+pub async fn forget_places(store: &StoreRef) -> Result<()> {
+    let jobs: Vec<Stored<Job>> = rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await?;
+    for job in jobs {
+        let value = encode(&Job {
+            uri: None,
+            ..job.value
+        })?;
+        run_txn(store, CommitOptions::default(), |txn| {
+            let (key, value) = (job.key.clone(), value.clone());
+            async move { txn.put(key, value, Check::None) }.boxed()
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 fn job_key(task: TaskId) -> Bytes {
@@ -100,6 +127,7 @@ impl Backups {
         vec![
             Arc::new(CopyKind(self.clone())),
             Arc::new(RestoreKind(self.clone())),
+            Arc::new(ExportKind(self.clone())),
         ]
     }
 
@@ -109,9 +137,9 @@ impl Backups {
 
     /// Errors: `Exists`.
     pub async fn check_free(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<()> {
-        match Manifest::is_there(storage, cancel).await? {
-            true => Err(Error::Exists),
-            false => Ok(()),
+        match Manifest::paths(storage, cancel).await?.is_empty() {
+            true => Ok(()),
+            false => Err(Error::Exists),
         }
     }
 
@@ -119,22 +147,38 @@ impl Backups {
     pub async fn submit(&self, tasks: &Arc<Tasks>, request: Request) -> Result<TaskId> {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
-        let not_encodable = |e: serde_json::Error| Error::Bug(format!("not encodable: {e}"));
+        let place = ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned();
+        let mut only_at = None;
         let (kind, meta) = match request.work {
-            Work::Backup(scope) => {
+            Work::Backup(spec) => {
+                // It might delete what the other is about to share.
+                let is_there = |job: &JobStatus| {
+                    path_in(&job.place) == path_in(&place) && job.task.kind == CopyKind::NAME
+                };
+                if self
+                    .list(tasks)
+                    .await?
+                    .iter()
+                    .any(|job| is_there(job) && !job.task.state.is_final())
+                {
+                    return Err(Error::Refused("another backup to this place is under way".into()));
+                }
                 let directory = format!("data-{name}");
-                (
-                    CopyKind::NAME,
-                    serde_json::to_value(CopyMeta { scope, directory }).map_err(not_encodable)?,
-                )
+                (CopyKind::NAME, json!(CopyMeta { spec, directory }))
             }
-            Work::Restore { manifest, ids } => {
-                let meta = RestoreMeta::new(&manifest, ids);
+            Work::Restore {
+                manifest,
+                ids,
+                is_local,
+                checksum,
+            } => {
+                only_at = is_local.then(|| self.config.catalog.local_id().to_owned());
                 (
                     RestoreKind::NAME,
-                    serde_json::to_value(meta).map_err(not_encodable)?,
+                    json!(RestoreMeta::new(&manifest, ids, is_local, checksum)),
                 )
             }
+            Work::Export(spec) => (ExportKind::NAME, json!(spec)),
         };
         let spec = TaskSpec {
             key: format!("backup/{name}"),
@@ -142,12 +186,11 @@ impl Backups {
             meta,
             concurrency: request.concurrency,
             service_scope: String::new(),
-            only_at: None,
+            only_at: only_at.filter(|id| !id.is_empty()),
             manual_recovery: false,
         };
         let job = Job {
-            restores: kind == RestoreKind::NAME,
-            place: ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned(),
+            place,
             uri: Some(request.uri),
             connection: request.connection,
             cancelled: false,
@@ -203,7 +246,6 @@ impl Backups {
                 let planned: u32 = status.steps.iter().map(|step| step.subtasks).sum();
                 let done: f64 = status.steps.iter().map(|step| step.done).sum();
                 found.push(JobStatus {
-                    restores: job.value.restores,
                     place: job.value.place,
                     connection: job.value.connection,
                     done: match status.task.state {
@@ -293,7 +335,7 @@ impl Backups {
     }
 
     pub(crate) async fn storage(&self, task: TaskId) -> Result<ObjectStorage> {
-        let gone = || Error::Bug("the URI of the backup is gone".into());
+        let gone = || Error::Refused("it was begun by the store that this one is a copy of".into());
         let uri = self.job(task).await?.uri.ok_or_else(gone)?;
         Ok(ObjectStorage::from_uri(&uri)?)
     }
@@ -340,30 +382,24 @@ impl<'a> Pace<'a> {
     }
 
     /// Looks whether it is still wanted.
-    pub(crate) async fn look(&mut self) -> Result<(), TaskError> {
+    pub(crate) async fn look(&mut self) -> Result<()> {
         if self.cancel.is_cancelled() {
-            return Err(TaskError::new(ErrorClass::Cancelled, "cancelled"));
+            return Err(ilmenite_sort::Error::Cancelled.into());
         }
-        let job = self.backups.job(self.task).await.map_err(failed)?;
+        let (job, config) = (self.backups.job(self.task).await?, &self.backups.config);
         self.limiter
-            .set_rate(job.bytes_per_second / u64::from(self.backups.config.slots.max(1)));
+            .set_rate(job.bytes_per_second / u64::from(config.slots.max(1)));
         if let Some(table) = self.needs
-            && !self
-                .backups
-                .config
-                .catalog
-                .is_private(table)
-                .await
-                .map_err(|e| failed(e.into()))?
+            && !config.catalog.is_private(table).await?
         {
-            return Err(failed(Error::Cancelled));
+            return Err(Error::Cancelled);
         }
         self.looked_at = Some(Instant::now());
         Ok(())
     }
 
     /// Before so many bytes are moved.
-    pub(crate) async fn go_on(&mut self, bytes: usize) -> Result<(), TaskError> {
+    pub(crate) async fn go_on(&mut self, bytes: usize) -> Result<()> {
         loop {
             if self.looked_at.is_none_or(|at| at.elapsed() > LOOK) || self.cancel.is_cancelled() {
                 self.look().await?;
@@ -379,6 +415,8 @@ impl<'a> Pace<'a> {
 /// What a subtask fails with. Nobody would resume a backup that waits for room, and whoever took it back does not want it tried again.
 pub(crate) fn failed(error: Error) -> TaskError {
     let class = match error.class() {
+        // Its node stops, or has lost its claim: another goes on.
+        ErrorClass::Cancelled if matches!(error, Error::Storage(_)) => ErrorClass::Cancelled,
         ErrorClass::Resource | ErrorClass::Cancelled => ErrorClass::Permanent,
         class => class,
     };

@@ -1,18 +1,23 @@
 //! What makes a backup of the objects beside it.
 //!
-//! One line `ilmenite backup FORMAT CHECKSUM` (xxh3_64 of all that follows, as hexadecimal), then JSON.
+//! One line `ilmenite backup FORMAT CHECKSUM` (xxh3_64 of all that follows, as hexadecimal), then JSON. The first backup of a place has
+//! `backup.manifest`, each that follows `manifests/SNAPSHOT`. Any of them is whole by itself, though they share runs.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ilmenite_catalog::{SchemaInfo, TableInfo};
+use ilmenite_catalog::{MetaReader, SchemaInfo, Settings, TableInfo};
 use ilmenite_sort::{Error as SortError, ObjectStorage, RunMeta, StorageErrorKind};
-use ilmenite_store::Timestamp;
+use ilmenite_store::{StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{Error, Result};
+use crate::scope::{Scope, has_rows};
 
 pub(crate) const MANIFEST: &str = "backup.manifest";
+const FOLLOWING: &str = "manifests";
 const FORMAT: u32 = 1;
 const BEGIN: &str = "ilmenite backup ";
 /// Definitions and runs of more tables than one store has.
@@ -25,6 +30,9 @@ pub struct Manifest {
     pub databases: Vec<DatabaseBackup>,
     /// All their keys, whole and in order: those of one run lie before those of the next.
     pub runs: Vec<RunMeta>,
+    /// Accounts, global variables and bindings, where they were asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<(Settings, Vec<(String, Bytes)>)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -44,6 +52,44 @@ pub struct TableBackup {
 }
 
 impl Manifest {
+    /// Of the store as it was at `snapshot`.
+    pub(crate) async fn of(
+        store: &StoreRef,
+        snapshot: Timestamp,
+        scope: &Scope,
+        with_settings: bool,
+        runs: Vec<RunMeta>,
+    ) -> Result<Manifest> {
+        let reader = MetaReader::at(store, snapshot);
+        let mut databases = Vec::new();
+        for (info, found) in scope.read(store, snapshot).await? {
+            let mut tables = Vec::with_capacity(found.len());
+            for table in found {
+                let (auto_id, row_id) = match &table.sequence {
+                    Some(sequence) => (0, reader.sequence_taken(sequence.counter).await?),
+                    None if has_rows(&table) => reader.counters(info.id, table.id).await?,
+                    None => (0, 0),
+                };
+                tables.push(TableBackup {
+                    info: table,
+                    auto_id,
+                    row_id,
+                });
+            }
+            databases.push(DatabaseBackup { info, tables });
+        }
+        let mut settings = Vec::new();
+        for of in Settings::ALL.into_iter().filter(|_| with_settings) {
+            settings.push((of, of.read_at(store, snapshot).await?));
+        }
+        Ok(Manifest {
+            snapshot,
+            databases,
+            runs,
+            settings,
+        })
+    }
+
     pub fn tables(&self) -> impl Iterator<Item = &TableBackup> {
         self.databases.iter().flat_map(|database| &database.tables)
     }
@@ -70,7 +116,7 @@ impl Manifest {
             .and_then(|head| head.strip_prefix(BEGIN));
         let (format, checksum) = head
             .and_then(|head| head.split_once(' '))
-            .ok_or_else(|| damaged("it does not begin as one"))?;
+            .ok_or_else(|| damaged("it does not begin as one, or is encrypted"))?;
         let found: u32 = format.parse().map_err(|_| damaged("no number of a format"))?;
         if found == 0 {
             return Err(damaged("no number of a format"));
@@ -84,36 +130,161 @@ impl Manifest {
         serde_json::from_slice(json).map_err(|e| damaged(&e.to_string()))
     }
 
-    pub(crate) async fn write(&self, storage: &ObjectStorage, cancel: &CancellationToken) -> Result<()> {
-        Ok(storage.put(MANIFEST, self.encode()?, cancel).await?)
-    }
-
-    /// Errors: `Missing`, `Damaged`, `Newer`.
-    pub async fn read(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<Manifest> {
-        let data = storage
-            .get_tail(MANIFEST, MAX_BYTES, |data, _| Ok(data), cancel)
-            .await;
-        match data {
-            Ok(data) => Manifest::decode(&data),
-            Err(SortError::Storage {
-                kind: StorageErrorKind::NotFound,
-                ..
-            }) => Err(Error::Missing),
-            Err(error) => Err(error.into()),
+    /// `follows` another of the place. Errors: `Exists` where it does not, and there is one.
+    pub(crate) async fn write(
+        &self,
+        storage: &ObjectStorage,
+        follows: bool,
+        cancel: &CancellationToken,
+    ) -> Result<()> {
+        let path = path_of(self.snapshot, follows);
+        // It may be there from an attempt before.
+        if Manifest::is_taken(storage, self.snapshot, follows, cancel).await? {
+            let is_own = Manifest::read_object(storage, &path, cancel)
+                .await
+                .is_ok_and(|there| there.runs == self.runs && there.snapshot == self.snapshot);
+            return is_own.then_some(()).ok_or(Error::Exists);
         }
+        Ok(storage.put(&path, self.encode()?, cancel).await?)
     }
 
-    /// Is there one, whatever is in it?
-    pub(crate) async fn is_there(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<bool> {
+    /// Is there one where that of this snapshot would go?
+    pub(crate) async fn is_taken(
+        storage: &ObjectStorage,
+        snapshot: Timestamp,
+        follows: bool,
+        cancel: &CancellationToken,
+    ) -> Result<bool> {
+        let (path, there) = (
+            path_of(snapshot, follows),
+            Manifest::paths(storage, cancel).await?,
+        );
+        Ok(there.iter().any(|other| *other == path || !follows))
+    }
+
+    /// The paths of the runs that any in the place has.
+    pub(crate) async fn runs_in(
+        storage: &ObjectStorage,
+        cancel: &CancellationToken,
+    ) -> Result<BTreeSet<String>> {
+        Manifest::runs_of(storage, &Manifest::paths(storage, cancel).await?, cancel).await
+    }
+
+    async fn runs_of(
+        storage: &ObjectStorage,
+        paths: &[String],
+        cancel: &CancellationToken,
+    ) -> Result<BTreeSet<String>> {
+        let mut all = BTreeSet::new();
+        for path in paths {
+            let runs = Manifest::read_object(storage, path, cancel).await?.runs;
+            all.extend(runs.into_iter().map(|run| run.path));
+        }
+        Ok(all)
+    }
+
+    /// Of those in the place, the oldest first.
+    pub(crate) async fn paths(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<Vec<String>> {
+        let following = storage
+            .list(FOLLOWING, cancel)
+            .await?
+            .into_iter()
+            .map(|object| object.path);
+        let mut paths: Vec<String> = following.filter(|path| snapshot_in(path).is_some()).collect();
+        paths.sort_unstable();
         match storage.get_tail(MANIFEST, 1, |_, _| Ok(()), cancel).await {
-            Ok(()) => Ok(true),
-            Err(SortError::Storage {
-                kind: StorageErrorKind::NotFound,
-                ..
-            }) => Ok(false),
-            Err(error) => Err(error.into()),
+            Err(error) if is_missing(&error) => {}
+            found => paths.insert(0, found.map(|()| MANIFEST.to_owned())?),
+        }
+        Ok(paths)
+    }
+
+    async fn read_object(
+        storage: &ObjectStorage,
+        path: &str,
+        cancel: &CancellationToken,
+    ) -> Result<Manifest> {
+        match storage
+            .get_tail(path, MAX_BYTES, |data, _| Ok(data), cancel)
+            .await
+        {
+            Err(error) if is_missing(&error) => Err(Error::Missing),
+            data => Manifest::decode(&data?),
         }
     }
+
+    /// The newest of the place; with `at`, of those whose snapshots are no later. Errors: `Missing`, `Unknown`, `Damaged`, `Newer`.
+    pub async fn read(
+        storage: &ObjectStorage,
+        at: Option<Timestamp>,
+        cancel: &CancellationToken,
+    ) -> Result<Manifest> {
+        let (paths, at) = (
+            Manifest::paths(storage, cancel).await?,
+            at.unwrap_or(Timestamp::MAX),
+        );
+        let path = paths
+            .iter()
+            .rfind(|path| snapshot_in(path).is_none_or(|snapshot| snapshot <= at));
+        let manifest =
+            Manifest::read_object(storage, path.or(paths.first()).ok_or(Error::Missing)?, cancel).await?;
+        match manifest.snapshot <= at {
+            true => Ok(manifest),
+            false => Err(Error::Unknown(format!(
+                "backup of {at} or before: the oldest is of {}",
+                manifest.snapshot
+            ))),
+        }
+    }
+
+    /// Deletes all but the newest so many, and the runs that only they have. A manifest goes before its runs.
+    pub(crate) async fn expire(
+        storage: &ObjectStorage,
+        keep: usize,
+        cancel: &CancellationToken,
+    ) -> Result<()> {
+        let paths = Manifest::paths(storage, cancel).await?;
+        let (old, kept) = paths.split_at(paths.len().saturating_sub(keep.max(1)));
+        let needed = Manifest::runs_of(storage, kept, cancel).await?;
+        for path in old {
+            let runs = Manifest::read_object(storage, path, cancel)
+                .await?
+                .runs
+                .into_iter();
+            let gone: Vec<String> = runs
+                .map(|run| run.path)
+                .filter(|run| !needed.contains(run))
+                .collect();
+            storage.delete(std::slice::from_ref(path), cancel).await?;
+            storage.delete(&gone, cancel).await?;
+        }
+        Ok(())
+    }
+}
+
+fn path_of(snapshot: Timestamp, follows: bool) -> String {
+    match follows {
+        true => format!("{FOLLOWING}/{:020}", snapshot.0),
+        false => MANIFEST.to_owned(),
+    }
+}
+
+fn snapshot_in(path: &str) -> Option<Timestamp> {
+    path.strip_prefix(FOLLOWING)?
+        .strip_prefix('/')?
+        .parse()
+        .ok()
+        .map(Timestamp)
+}
+
+fn is_missing(error: &SortError) -> bool {
+    matches!(
+        error,
+        SortError::Storage {
+            kind: StorageErrorKind::NotFound,
+            ..
+        }
+    )
 }
 
 #[cfg(test)]
@@ -126,6 +297,7 @@ mod tests {
             snapshot: Timestamp(7),
             databases: Vec::new(),
             runs: Vec::new(),
+            settings: Vec::new(),
         };
         let whole = manifest.encode().unwrap().to_vec();
         assert_eq!(Manifest::decode(&whole).unwrap(), manifest);

@@ -11,8 +11,8 @@ use ilmenite_codec::key::{
     prefix_next, table_prefix, table_range,
 };
 use ilmenite_codec::memcomparable::read_i64;
-use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, after_key};
-use ilmenite_store::{Ingest, KeyRange, KvBatch};
+use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, after_key};
+use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch, Timestamp};
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::copy::parse;
 use crate::error::{Error, Result};
 use crate::jobs::{Backups, Pace, failed};
+use crate::snapshot::Pairs;
 use crate::{Ids, Manifest};
 
 /// An index over all partitions: its entries say which their rows are in.
@@ -37,10 +38,59 @@ struct GlobalIndex {
 pub(crate) struct RestoreMeta {
     ids: Ids,
     global: Vec<GlobalIndex>,
+    /// Which backup of the place.
+    #[serde(default)]
+    snapshot: Option<Timestamp>,
+    /// Its runs, where only one node can read the place: whoever plans may be another.
+    #[serde(default)]
+    runs: Option<Vec<RunMeta>>,
+    /// What was ingested is read again.
+    #[serde(default)]
+    checksum: bool,
+}
+
+/// The entries of a run, held against its digest.
+pub(crate) struct RunEntries<'a> {
+    run: &'a RunMeta,
+    merge: Merge,
+}
+
+impl<'a> RunEntries<'a> {
+    pub(crate) fn new(
+        storage: &ObjectStorage,
+        run: &'a RunMeta,
+        budget_bytes: u64,
+        cancel: &CancellationToken,
+    ) -> Result<Self> {
+        let options = MergeOptions {
+            budget_bytes: budget_bytes as usize / 2,
+            batch_bytes: BATCH_BYTES,
+            duplicates: DuplicatePolicy::Allow,
+        };
+        let merge = Merge::new(
+            storage,
+            std::slice::from_ref(run),
+            KeyRange::default(),
+            &options,
+            cancel,
+        )?;
+        Ok(RunEntries { run, merge })
+    }
+
+    /// Replaces the batch's content with the next ones; `false` means the end, and that all were as they were written.
+    pub(crate) async fn next(&mut self, batch: &mut KvBatch) -> Result<bool> {
+        match self.merge.next_batch(batch).await? {
+            false if self.merge.emitted() != self.run.digest => Err(Error::Damaged(format!(
+                "'{}' has other entries than were written",
+                self.run.path
+            ))),
+            more => Ok(more),
+        }
+    }
 }
 
 impl RestoreMeta {
-    pub(crate) fn new(manifest: &Manifest, ids: Ids) -> RestoreMeta {
+    pub(crate) fn new(manifest: &Manifest, ids: Ids, is_local: bool, checksum: bool) -> RestoreMeta {
         let tables = manifest
             .tables()
             .map(|table| &table.info)
@@ -55,6 +105,9 @@ impl RestoreMeta {
         });
         RestoreMeta {
             global: global.collect(),
+            snapshot: Some(manifest.snapshot),
+            runs: is_local.then(|| manifest.runs.clone()),
+            checksum,
             ids,
         }
     }
@@ -67,35 +120,26 @@ const BATCH_BYTES: usize = 1 << 20;
 impl RestoreKind {
     pub(crate) const NAME: &'static str = "restore";
 
-    async fn ingest_run(&self, context: &SubtaskContext, meta: &RestoreMeta) -> Result<u64, TaskError> {
-        let run: RunMeta = parse(&context.subtask.meta)?;
+    async fn ingest_run(&self, context: &SubtaskContext, meta: &RestoreMeta, run: &RunMeta) -> Result<u64> {
         let (id, cancel) = (context.task.id, &context.cancel);
         let mut pace = Pace::new(&self.0, id, cancel, meta.ids.all_new().next());
         pace.look().await?;
-        let storage = self.0.storage(id).await.map_err(failed)?;
-        let budget = self.0.slot_budget_bytes();
-        let held = self.0.config.memory.acquire(budget, cancel).await;
-        let _memory = held.map_err(|e| failed(e.into()))?;
-        let options = MergeOptions {
-            budget_bytes: budget as usize / 2,
-            batch_bytes: BATCH_BYTES,
-            duplicates: DuplicatePolicy::Allow,
-        };
-        let runs = std::slice::from_ref(&run);
-        let merge = Merge::new(&storage, runs, KeyRange::default(), &options, cancel);
-        let mut merge = merge.map_err(|e| failed(e.into()))?;
+        let (storage, budget) = (self.0.storage(id).await?, self.0.slot_budget_bytes());
+        let _memory = self.0.config.memory.acquire(budget, cancel).await?;
+        let mut entries = RunEntries::new(&storage, run, budget, cancel)?;
         let mut sections = Sections {
             backups: &self.0,
             meta,
-            run: &run,
+            run,
             open: None,
             prefix: Vec::new(),
+            written: Vec::new(),
         };
         let mut batch = KvBatch::new();
-        while merge.next_batch(&mut batch).await.map_err(|e| failed(e.into()))? {
+        while entries.next(&mut batch).await? {
             pace.go_on(batch.bytes()).await?;
-            sections.write(&batch).await.map_err(failed)?;
-            let (so_far, stats) = (merge.emitted(), storage.stats());
+            sections.write(&batch).await?;
+            let (so_far, stats) = (entries.merge.emitted(), storage.stats());
             context.progress(Progress {
                 rows: so_far.entries,
                 bytes: so_far.bytes,
@@ -105,13 +149,37 @@ impl RestoreKind {
                 ..Progress::default()
             });
         }
-        if merge.emitted() != run.digest {
-            let text = format!("'{}' has other entries than were written", run.path);
-            return Err(failed(Error::Damaged(text)));
-        }
         pace.look().await?;
-        sections.finish().await.map_err(failed)?;
+        sections.close().await?;
+        let store = self.0.store();
+        for (range, written) in sections.written.into_iter().filter(|_| meta.checksum) {
+            let mut pairs = Pairs::new(store, store.timestamp().await?, &[range], &KeyRange::default());
+            let mut found = EntryDigest::default();
+            while pairs.next(&mut batch).await? {
+                pace.go_on(0).await?;
+                batch.iter().for_each(|(key, value)| found.add(key, value));
+            }
+            if found != written {
+                return Err(Error::Bug(format!(
+                    "the store has other entries than were restored of '{}'",
+                    run.path
+                )));
+            }
+        }
         Ok(run.entries())
+    }
+
+    async fn runs(&self, task: &Task, meta: &RestoreMeta) -> Result<Vec<RunMeta>> {
+        if let Some(runs) = &meta.runs {
+            return Ok(runs.clone());
+        }
+        let storage = self.0.storage(task.id).await?;
+        let manifest = Manifest::read(&storage, meta.snapshot, &CancellationToken::new()).await?;
+        // Not an older one in its stead.
+        match meta.snapshot.is_none_or(|snapshot| snapshot == manifest.snapshot) {
+            true => Ok(manifest.runs),
+            false => Err(Error::Missing),
+        }
     }
 }
 
@@ -124,6 +192,8 @@ struct Sections<'a> {
     open: Option<Section<'a>>,
     /// What the keys of that section begin with in the run.
     prefix: Vec<u8>,
+    /// What the store is to have in ranges that no other run has keys of.
+    written: Vec<(KeyRange, EntryDigest)>,
 }
 
 struct Section<'a> {
@@ -131,6 +201,8 @@ struct Section<'a> {
     prefix: Vec<u8>,
     global: Option<&'a GlobalIndex>,
     part: KvBatch,
+    range: KeyRange,
+    digest: EntryDigest,
 }
 
 impl<'a> Sections<'a> {
@@ -190,12 +262,15 @@ impl<'a> Sections<'a> {
         let store = self.backups.store();
         // Nobody reads there before the table is known, and that is later than any of these timestamps.
         let ts = store.timestamp().await?;
-        let ingest = store.ingest(KeyRange::new(start, end), ts).await?;
+        let range = KeyRange::new(start, end);
+        let ingest = store.ingest(range.clone(), ts).await?;
         self.open = Some(Section {
             ingest,
             prefix,
             global,
             part: KvBatch::new(),
+            range,
+            digest: EntryDigest::default(),
         });
         Ok(())
     }
@@ -205,6 +280,10 @@ impl<'a> Sections<'a> {
             && !section.part.is_empty()
         {
             section.ingest.write(&section.part).await?;
+            section
+                .part
+                .iter()
+                .for_each(|(key, value)| section.digest.add(key, value));
             section.part.clear();
         }
         Ok(())
@@ -214,12 +293,11 @@ impl<'a> Sections<'a> {
         self.flush().await?;
         if let Some(section) = self.open.take() {
             section.ingest.finish().await?;
+            if section.global.is_none() {
+                self.written.push((section.range, section.digest));
+            }
         }
         Ok(())
-    }
-
-    async fn finish(mut self) -> Result<()> {
-        self.close().await
     }
 }
 
@@ -236,17 +314,14 @@ impl TaskKind for RestoreKind {
     /// Runs with keys of tables that are wanted.
     async fn gather(&self, task: &Task, _: usize) -> Result<Value, TaskError> {
         let meta: RestoreMeta = parse(&task.meta)?;
-        let storage = self.0.storage(task.id).await.map_err(failed)?;
-        let manifest = Manifest::read(&storage, &CancellationToken::new())
-            .await
-            .map_err(failed)?;
+        let runs = self.runs(task, &meta).await.map_err(failed)?;
         let is_wanted = |run: &RunMeta| {
             meta.ids.all_old().any(|id| {
                 let (start, end) = table_range(id);
                 run.intersects(&start, &end)
             })
         };
-        let runs: Vec<RunMeta> = manifest.runs.into_iter().filter(is_wanted).collect();
+        let runs: Vec<RunMeta> = runs.into_iter().filter(is_wanted).collect();
         Ok(json!(runs))
     }
 
@@ -260,9 +335,10 @@ impl TaskKind for RestoreKind {
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let meta: RestoreMeta = parse(&context.task.meta)?;
-        self.ingest_run(&context, &meta)
-            .await
-            .map(|entries| json!(entries))
+        let ingested = self
+            .ingest_run(&context, &meta, &parse(&context.subtask.meta)?)
+            .await;
+        ingested.map(|entries| json!(entries)).map_err(failed)
     }
 
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {

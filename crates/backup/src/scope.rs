@@ -33,11 +33,33 @@ impl Scope {
         }
     }
 
-    /// Errors: `Unknown`, with the first that `known` (pairs of database and table) lacks.
+    /// `read`, with the errors of `check_known`.
+    pub async fn read_known(
+        &self,
+        store: &StoreRef,
+        ts: Timestamp,
+    ) -> Result<Vec<(SchemaInfo, Vec<TableInfo>)>> {
+        let found = self.read(store, ts).await?;
+        self.check_known(found.iter().map(|(database, tables)| (database, tables.iter())))?;
+        Ok(found)
+    }
+
+    /// Errors: `Unknown`, with the first that `databases` and their tables lack.
     pub fn check_known<'a>(
         &self,
-        known: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
+        databases: impl Iterator<Item = (&'a SchemaInfo, impl Iterator<Item = &'a TableInfo>)>,
     ) -> Result<()> {
+        let names = databases.flat_map(|(database, tables)| {
+            let tables = tables.map(|table| Some(table.name.lower.as_str()));
+            tables
+                .chain([None])
+                .map(|table| (database.name.lower.as_str(), table))
+        });
+        self.check_names(names.collect::<Vec<_>>().into_iter())
+    }
+
+    /// `known`: pairs of database and table.
+    fn check_names<'a>(&self, known: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone) -> Result<()> {
         let missing = match self {
             Scope::Everything => None,
             Scope::Databases(names) => {
@@ -140,7 +162,7 @@ mod tests {
         let known = [("a", None), ("a", Some("t")), ("b", None)];
         let check = |scope: Scope| {
             scope
-                .check_known(known.iter().copied())
+                .check_names(known.iter().copied())
                 .map_err(|e| e.to_string())
         };
         let table = |d: &str, t: &str| Scope::Tables(vec![(d.into(), t.into())]);

@@ -4,12 +4,13 @@
 pub const REDACTED: &str = "xxxxxx";
 
 /// Parameters whose values are never shown. An access key's id is no secret, but TiDB hides it, too.
-const SECRET_PARAMETERS: [&str; 5] = [
+const SECRET_PARAMETERS: [&str; 6] = [
     "access-key",
     "secret-access-key",
     "session-token",
     "account-key",
     "sas-token",
+    "encryption-key",
 ];
 
 /// The name of a parameter of a storage URI as it is known: TiDB takes `access_key` and `Access-Key`, too.

@@ -3,14 +3,16 @@
 
 use bytes::Bytes;
 use ilmenite_store::rows::pairs_at;
-use ilmenite_store::{Check, KeyRange, ScanOptions, run_txn};
+use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef, Timestamp, run_txn};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 use crate::wake::Topic;
 use crate::{Catalog, keys};
 
 /// A family of named values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Settings {
     Variables,
     Users,
@@ -19,6 +21,22 @@ pub enum Settings {
 }
 
 impl Settings {
+    pub const ALL: [Settings; 3] = [Settings::Variables, Settings::Users, Settings::Bindings];
+
+    /// All values of the family as they were then, by name.
+    pub async fn read_at(self, store: &StoreRef, ts: Timestamp) -> Result<Vec<(String, Bytes)>> {
+        let range = KeyRange::prefix(self.prefix());
+        let rows = pairs_at(store, range, ts, ScanOptions::default()).await?;
+        rows.into_iter()
+            .map(|(key, value)| {
+                let name = key.get(self.prefix().len()..).unwrap_or_default();
+                let name = String::from_utf8(name.to_vec())
+                    .map_err(|_| Error::Damaged(format!("key {}", key.escape_ascii())))?;
+                Ok((name, value))
+            })
+            .collect()
+    }
+
     fn prefix(self) -> &'static [u8] {
         match self {
             Settings::Variables => b"i/var/",
@@ -46,16 +64,7 @@ impl Catalog {
     /// All values of a family, by name.
     pub async fn settings(&self, of: Settings) -> Result<Vec<(String, Bytes)>> {
         let ts = self.store().timestamp().await?;
-        let range = KeyRange::prefix(of.prefix());
-        let rows = pairs_at(self.store(), range, ts, ScanOptions::default()).await?;
-        rows.into_iter()
-            .map(|(key, value)| {
-                let name = key.get(of.prefix().len()..).unwrap_or_default();
-                let name = String::from_utf8(name.to_vec())
-                    .map_err(|_| Error::Damaged(format!("key {}", key.escape_ascii())))?;
-                Ok((name, value))
-            })
-            .collect()
+        of.read_at(self.store(), ts).await
     }
 
     pub async fn setting(&self, of: Settings, name: &str) -> Result<Option<Bytes>> {

@@ -39,7 +39,9 @@ pub use ddl::{Ddl, DdlConfig, task_kinds};
 pub use error::{CommentedObject, DdlError, Result};
 pub use events::Delays;
 pub use ids::JobId;
-pub use import::{FileText, ImportInto, MakeRows, SourceFile, TakeRows, directory_of_files, find_files};
+pub use import::{
+    FileText, ImportInto, MakeRows, Remarks, SourceFile, TakeRows, directory_of_files, find_files,
+};
 pub use job::{
     BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta,
     Stage, VerifiedIndex,

@@ -155,6 +155,7 @@ pub(crate) async fn submit(core: &Core, request: WriteRequest) -> Result<Timesta
 }
 
 async fn queue(core: &Core, mut request: WriteRequest, room: Room) -> Result<Timestamp> {
+    let log = core.log.as_ref().filter(|_| request.sync);
     request.sync &= core.options.sync;
     let outcome = match core.queue.push(request, room)? {
         Pushed::Queued(outcome) => outcome,
@@ -163,7 +164,11 @@ async fn queue(core: &Core, mut request: WriteRequest, room: Room) -> Result<Tim
             outcome
         }
     };
-    outcome
-        .await
-        .unwrap_or_else(|_| Err(Error::Undetermined("the committer gave up".into())))
+    let gave_up = |_| Err(Error::Undetermined("the committer gave up".into()));
+    let commit_ts = outcome.await.unwrap_or_else(gave_up)?;
+    if let Some(log) = log {
+        // Boxed: few commits wait for this, and all would have room for it.
+        Box::pin(log.acknowledge()).await?;
+    }
+    Ok(commit_ts)
 }

@@ -9,6 +9,7 @@ use crate::error;
 use crate::failure::Failure;
 use crate::gc::Gc;
 use crate::keyspaces::Keyspaces;
+use crate::log::{Log, NewRecord};
 use crate::options::EmbeddedOptions;
 use crate::oracle::Oracle;
 use crate::shutdown::Shutdown;
@@ -26,6 +27,7 @@ pub(crate) struct Core {
     pub gc: Gc,
     pub queue: Queue,
     pub batches: Batches,
+    pub log: Option<Arc<Log>>,
     pub failure: Failure,
     pub shutdown: Shutdown,
     /// Last, so that the directory is free only when the engine has let go of it.
@@ -36,7 +38,25 @@ impl Core {
     pub(crate) fn check_open(&self) -> Result<()> {
         match self.shutdown.has_begun() {
             true => Err(error::closed()),
-            false => Ok(()),
+            false => self.log.as_ref().map_or(Ok(()), |log| log.check_lease()),
+        }
+    }
+
+    /// For a batch that is about to be made, where there is a log.
+    pub(crate) fn batch_record(&self) -> Option<NewRecord> {
+        self.log.as_ref().map(|_| NewRecord::batch(self.oracle.last()))
+    }
+
+    /// Has the batch applied, and its record logged.
+    pub(crate) fn commit_batch(
+        &self,
+        record: Option<NewRecord>,
+        batch: fjall::OwnedWriteBatch,
+        apply: impl FnOnce(fjall::OwnedWriteBatch) -> Result<()>,
+    ) -> Result<()> {
+        match self.log.as_ref().zip(record) {
+            Some((log, record)) => log.commit(&self.keyspaces, record, batch, apply),
+            None => apply(batch),
         }
     }
 

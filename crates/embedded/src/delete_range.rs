@@ -7,6 +7,7 @@ use fjall::Readable;
 use crate::core::Core;
 use crate::format;
 use crate::keyspaces::Keyspaces;
+use crate::log::NewRecord;
 use crate::segment::{Segment, segments};
 use crate::space::Purpose;
 use ilmenite_store::{KeyRange, Result, prefix_end};
@@ -48,6 +49,9 @@ pub(crate) fn delete_range(core: &Core, range: &KeyRange) -> Result<()> {
             .db
             .persist(fjall::PersistMode::SyncData)
             .map_err(|e| keyspaces.map_error(e))?;
+    }
+    if let Some(log) = &core.log {
+        log.append(NewRecord::delete_range(range));
     }
     Ok(())
 }

@@ -162,11 +162,7 @@ impl Gc {
         if target <= current {
             return Ok(current);
         }
-        keyspaces
-            .meta
-            .insert(meta::GC_SAFE_POINT, target.0.to_be_bytes())
-            .map_err(|e| keyspaces.map_error(e))?;
-        self.safe_point.store(target.0, Ordering::SeqCst);
+        self.store_safe_point(keyspaces, target)?;
         Ok(target)
     }
 
@@ -182,6 +178,35 @@ impl Gc {
     ) -> Result<u64> {
         let _round = self.round.lock();
         let safe_point = self.advance(keyspaces, transactions, now_ms)?;
+        Gc::sweep_all(keyspaces, safe_point, any, shutdown)
+    }
+
+    /// One round in a replica, whose safe point is that of the store it follows.
+    pub(crate) fn follow(
+        &self,
+        keyspaces: &Keyspaces,
+        safe_point: Timestamp,
+        shutdown: &Shutdown,
+    ) -> Result<u64> {
+        self.store_safe_point(keyspaces, safe_point)?;
+        Gc::sweep_all(keyspaces, safe_point, false, shutdown)
+    }
+
+    fn store_safe_point(&self, keyspaces: &Keyspaces, safe_point: Timestamp) -> Result<()> {
+        let stored = keyspaces
+            .meta
+            .insert(meta::GC_SAFE_POINT, safe_point.0.to_be_bytes());
+        stored.map_err(|e| keyspaces.map_error(e))?;
+        self.safe_point.store(safe_point.0, Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn sweep_all(
+        keyspaces: &Keyspaces,
+        safe_point: Timestamp,
+        any: bool,
+        shutdown: &Shutdown,
+    ) -> Result<u64> {
         let mut removed = 0;
         for keyspace in keyspaces.all() {
             let in_all = keyspace.inner.approximate_len() as u64;

@@ -263,9 +263,11 @@ fn write_all(
     let mut ingestion = keyspace.inner.start_ingestion().map_err(map_err)?;
     let mut entry = Vec::new();
     let mut raw = Vec::new();
+    let logged = core.log.as_ref().map(|log| log.ingest());
     while let Some(message) = messages.blocking_recv() {
         match message {
             Message::Batch(batch) => {
+                let mut record = logged.as_ref().map(|logged| logged.record(&keyspace.inner));
                 for (index, (key, value)) in batch.iter().enumerate() {
                     background::at(index);
                     entry.clear();
@@ -276,11 +278,17 @@ fn write_all(
                         raw.push(format::KIND_PUT);
                     }
                     raw.extend_from_slice(value);
+                    if let Some(record) = &mut record {
+                        record.entry(&entry, &raw);
+                    }
                     ingestion
                         .write(UserKey::from(&entry[..]), UserValue::from(&raw[..]))
                         .map_err(map_err)?;
                 }
                 pool.lock().push(batch);
+                if let Some((logged, record)) = logged.as_ref().zip(record) {
+                    logged.append(record, !encoded);
+                }
             }
             Message::Finish(done) => {
                 let outcome = finish(core, keyspace, || ingestion.finish());

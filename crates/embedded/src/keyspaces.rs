@@ -119,6 +119,10 @@ fn keyspace_name(prefix: &[u8]) -> String {
     format!("p{}", hex::encode(prefix))
 }
 
+fn prefix_of(name: &[u8]) -> Option<Vec<u8>> {
+    hex::decode(name.strip_prefix(b"p")?).ok()
+}
+
 fn registered_key(name: &str) -> Vec<u8> {
     [meta::REGISTERED, name.as_bytes()].concat()
 }
@@ -154,8 +158,7 @@ fn open_partitions(
             registered.remove(name);
             continue;
         }
-        let prefix = name.strip_prefix('p').and_then(|h| hex::decode(h).ok());
-        let Some(prefix) = prefix.map(Bytes::from) else {
+        let Some(prefix) = prefix_of(name.as_bytes()).map(Bytes::from) else {
             return Err(damaged(path, format!("a keyspace of the unknown name {name:?}")));
         };
         let inner = db
@@ -326,6 +329,15 @@ impl Keyspaces {
         let keyspace = VersionedKeyspace::new(prefix.clone(), inner, Garbage::none(), &self.range_cache);
         self.map.write().insert(prefix, keyspace.clone());
         Ok(keyspace)
+    }
+
+    /// The same by the engine's name for it. `None`: that is no name of a keyspace with versions.
+    pub(crate) fn obtain_by_name(&self, name: &[u8]) -> Result<Option<Arc<VersionedKeyspace>>> {
+        if name == DEFAULT_NAME.as_bytes() {
+            return Ok(Some(self.default.clone()));
+        }
+        let obtain = |prefix: Vec<u8>| self.obtain(&prefix, &self.pin());
+        prefix_of(name).map(obtain).transpose()
     }
 
     /// Whether `keyspace` is still the partition's keyspace. The caller holds `pin`.

@@ -38,6 +38,8 @@
 //! **Over the network.** `twophase`: locks that are stored, and transactions that their clients commit, or that others end
 //! for them; `server`: what its server needs besides.
 //!
+//! **For a copy elsewhere.** `log`: all that changes the store as records in one order, and directories that follow them.
+//!
 //! **When the disk is full, or fails.** `space`: who may use how much of the last of it. `failure`: what follows when a write
 //! failed all the same.
 //!
@@ -60,6 +62,7 @@ mod ingest;
 mod journal;
 mod keyspaces;
 mod locks;
+mod log;
 mod lookup;
 mod maintenance;
 mod memtables;
@@ -84,7 +87,8 @@ mod tables;
 mod transactions;
 mod watermark;
 
-pub use options::{EmbeddedOptions, PartitionFn, ReadThresholds};
+pub use log::{Base, Position, Records, Replica, StoreLog, log_directory};
+pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
 pub use server::ServiceSafePoint;
 pub use store::EmbeddedStore;
 #[cfg(any(test, feature = "testing"))]

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::core::Core;
+use crate::log::NewRecord;
 use crate::space::{self, Purpose};
 use crate::staged;
 use crate::twophase;
@@ -57,6 +58,10 @@ pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
     staged::forget(core)?;
     // What a transaction has become is needed as long as it has locks.
     let oldest = transactions.index.oldest().unwrap_or(Timestamp::MAX);
-    twophase::forget(core, core.gc.safe_point().min(oldest))?;
+    let safe_point = core.gc.safe_point();
+    twophase::forget(core, safe_point.min(oldest))?;
+    if let Some(log) = &core.log {
+        log.append(NewRecord::safe_point(safe_point, safe_point.min(oldest)));
+    }
     Ok(removed)
 }

@@ -18,3 +18,7 @@ pub(crate) const REGISTERED: &[u8] = b"keyspace/";
 pub(crate) const STAGED: &[u8] = b"staged/piece/";
 /// 8 bytes big-endian, by start timestamps: when such a transaction was committed.
 pub(crate) const STAGED_COMMIT: &[u8] = b"staged/commit/";
+/// A `Position`: where the last batch ends in the log. Not there in a store that has none.
+pub(crate) const LOG_POSITION: &[u8] = b"log/position";
+/// Empty: the directory follows the log of another store.
+pub(crate) const REPLICA: &[u8] = b"log/replica";

@@ -15,6 +15,7 @@ use crate::gc_holds;
 use crate::journal::BatchMark;
 use crate::keyspaces::Keyspaces;
 use crate::locks::LockTable;
+use crate::log;
 use crate::maintenance;
 use crate::meta;
 use crate::options::EmbeddedOptions;
@@ -36,6 +37,17 @@ const RANGE_CACHE_SHARE: u64 = 8;
 
 /// See `EmbeddedStore::open`.
 pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Arc<Core>> {
+    let mut core = load(path, options, clock)?;
+    core.log = log::open(&core.keyspaces, core.options.log)?.map(Arc::new);
+    start(core)
+}
+
+/// See `Replica::open`.
+pub(crate) fn open_replica(path: PathBuf, options: EmbeddedOptions) -> Result<Arc<Core>> {
+    start(load(path, options, ilmenite_base::clock::wall_ms)?)
+}
+
+fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     let path: Arc<Path> = path.into();
     let opened = watermark::before_open(&path)?;
     let keyspaces = open_engine(&path, &options)?;
@@ -58,7 +70,7 @@ pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Res
         false => 0,
     };
     let locks = LockTable::new(options.max_transaction_lock_bytes, options.max_lock_bytes);
-    let core = Arc::new(Core {
+    let core = Core {
         oracle,
         transactions: Transactions::new(locks),
         gc: Gc::new(
@@ -69,16 +81,22 @@ pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Res
         ),
         queue: Queue::new(),
         batches,
+        log: None,
         failure: Failure::new(),
         shutdown: Shutdown::default(),
         _lock: opened.lock,
         options,
         path,
         keyspaces,
-    });
+    };
     gc_holds::load(&core)?;
-    staged::load(&core.keyspaces)?;
+    staged::load(&core.keyspaces, Timestamp::MAX)?;
     twophase::load(&core)?;
+    Ok(core)
+}
+
+fn start(core: Core) -> Result<Arc<Core>> {
+    let core = Arc::new(core);
     if let Err(e) = start_threads(&core) {
         if let Err(e) = close(&core) {
             tracing::error!(error = %e, "closing the store failed");

@@ -36,6 +36,8 @@ pub struct EmbeddedOptions {
     /// For whoever serves the store over the network: transactions may be committed in two phases, and their locks wait
     /// for their clients over restarts. Otherwise what such a server left is settled when the store is opened.
     pub two_phase: bool,
+    /// Keep a log of all changes, which somebody ships.
+    pub log: Option<LogOptions>,
     /// When reads change their ways.
     pub read_thresholds: ReadThresholds,
 }
@@ -55,9 +57,20 @@ impl Default for EmbeddedOptions {
             max_transaction_lock_bytes: 256 << 20,
             max_lock_bytes: 1 << 30,
             two_phase: false,
+            log: None,
             read_thresholds: ReadThresholds::default(),
         }
     }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct LogOptions {
+    /// A commit that is to be durable is acknowledged once it is shipped.
+    pub sync: bool,
+    /// So much of it may wait on the disk to be shipped. With more it is given up, and begins anew.
+    pub spool_bytes: u64,
+    /// Where what was shipped ends. A store that has less of that timeline is not opened: `Invalid`.
+    pub shipped: Option<crate::log::Position>,
 }
 
 /// How much a read walks before it goes on in another way, and how much is copied for that. What is read is the same with

@@ -179,6 +179,11 @@ impl Oracle {
         self.flight_ended.notify_waiters();
     }
 
+    /// Another store, whose place this one may take, has handed out `ts`.
+    pub(crate) fn pass(&self, ts: Timestamp) -> Result<()> {
+        self.advance_to(&mut self.state.lock(), ts.0, 0)
+    }
+
     /// Everything handed out so far is at or below it.
     pub(crate) fn last(&self) -> Timestamp {
         Timestamp(self.state.lock().last)

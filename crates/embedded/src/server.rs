@@ -48,9 +48,12 @@ impl EmbeddedStore {
         self.core.check_open()?;
         self.core.check_space(Purpose::System)?;
         let keyspaces = &self.core.keyspaces;
-        let mut batch = keyspaces.db.batch();
+        let (mut batch, mut record) = (keyspaces.db.batch(), self.core.batch_record());
         for (key, value) in rows {
             let key = [meta::SERVER, key].concat();
+            if let Some(record) = &mut record {
+                record.write(&keyspaces.meta, &key, value.as_deref());
+            }
             match value {
                 Some(value) => batch.insert(&keyspaces.meta, key, &value[..]),
                 None => batch.remove(&keyspaces.meta, key),
@@ -61,10 +64,9 @@ impl EmbeddedStore {
         } else {
             PersistMode::Buffer
         };
-        batch
-            .durability(Some(mode))
-            .commit()
-            .map_err(|e| keyspaces.map_error(e))
+        let apply = |batch: fjall::OwnedWriteBatch| batch.commit().map_err(|e| keyspaces.map_error(e));
+        self.core
+            .commit_batch(record, batch.durability(Some(mode)), apply)
     }
 
     /// Milliseconds of the store's time.

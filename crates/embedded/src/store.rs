@@ -292,6 +292,10 @@ impl Store for EmbeddedStore {
         self.core.check_space(Purpose::Data).is_ok()
     }
 
+    fn shipping(&self) -> Option<ilmenite_store::Shipping> {
+        self.core.log.as_ref().map(|log| log.shipping())
+    }
+
     fn usage(&self) -> Option<ilmenite_store::Usage> {
         let db = &self.core.keyspaces.db;
         Some(ilmenite_store::Usage {

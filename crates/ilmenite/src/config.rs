@@ -7,6 +7,7 @@ use ilmenite_tls::PemFiles;
 use serde::Deserialize;
 
 use crate::logging::LogFormat;
+use crate::shipping::Shipping;
 
 /// The program itself and an empty store take about half of it.
 const MEMORY_LIMIT_LEAST: u64 = 256 << 20;
@@ -139,6 +140,9 @@ pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub security: Security,
 
+    #[command(flatten)]
+    pub shipping: Shipping,
+
     /// SQL statements to run at start as one who may do everything, before anyone can connect: the way back in when no
     /// administrator can log in
     #[arg(long, env = "ILMENITE_INIT_FILE", value_name = "FILE")]
@@ -196,6 +200,9 @@ pub(crate) struct StoreArgs {
     #[command(flatten)]
     pub security: Security,
 
+    #[command(flatten)]
+    pub shipping: Shipping,
+
     /// For tests: clients may ask for trouble
     #[arg(long, env = "ILMENITE_TESTING", num_args = 0..=1, default_missing_value = "true")]
     pub testing: Option<bool>,
@@ -247,6 +254,7 @@ impl ServerArgs {
             tls_key: self.tls_key.or(file.tls_key),
             tls_ca: self.tls_ca.or(file.tls_ca),
             security: self.security.or(file.security),
+            shipping: self.shipping.or(file.shipping),
             init_file: self.init_file.or(file.init_file),
             log_level: self.log_level.or(file.log_level),
             log_format: self.log_format.or(file.log_format),
@@ -287,6 +295,7 @@ impl StoreArgs {
             reserve_bytes: self.reserve_bytes.or(file.reserve_bytes),
             region_bytes: self.region_bytes.or(file.region_bytes),
             security: self.security.or(file.security),
+            shipping: self.shipping.or(file.shipping),
             testing: self.testing.or(file.testing),
             pretend_stores: self.pretend_stores.or(file.pretend_stores),
             log_level: self.log_level.or(file.log_level),

@@ -9,6 +9,7 @@ mod logging;
 mod private;
 mod restart;
 mod serve;
+mod shipping;
 mod store;
 
 use std::io::Write;
@@ -46,6 +47,14 @@ enum Command {
     Backup(client::BackupArgs),
     /// Bring back what a backup has
     Restore(client::RestoreArgs),
+    /// Make a store again of the log that it has shipped, as it was at any moment
+    RestoreStore(shipping::RestoreStoreArgs),
+    /// Add the rows of CSV, SQL or Parquet files to a table, all at once
+    Import(client::ImportArgs),
+    /// Write tables or the rows of a query as CSV, SQL or Parquet files
+    Export(client::ExportArgs),
+    /// Copy databases from a MySQL, MariaDB or TiDB, and compare them by sums
+    TakeOver(client::TakeOverArgs),
     /// Show the main job on a real workload, from nothing: indexes added online to TPC-H lineitem under load
     Demo(demo::DemoArgs),
     /// Print a script that has a shell complete commands and flags: source <(ilmenite completions bash)
@@ -108,6 +117,10 @@ fn main() -> ExitCode {
         Command::Explain(args) => runtime.block_on(client::explain(args)),
         Command::Backup(args) => runtime.block_on(client::backup(args)),
         Command::Restore(args) => runtime.block_on(client::restore(args)),
+        Command::RestoreStore(args) => runtime.block_on(shipping::restore_store(args)),
+        Command::Import(args) => runtime.block_on(client::import(args)),
+        Command::Export(args) => runtime.block_on(client::export(args)),
+        Command::TakeOver(args) => runtime.block_on(client::take_over(args)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),
     };

@@ -8,7 +8,7 @@ use ilmenite_base::background::Priority;
 use ilmenite_base::lanes::Lanes;
 use ilmenite_base::memory;
 use ilmenite_codec::key::partition_prefix_len;
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
+use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_server::{Server, ServerConfig};
 use ilmenite_session::{Engine, EngineConfig, Session};
 use ilmenite_store::StoreRef;
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{ServerArgs, Switch};
 use crate::private;
-use crate::restart::restart;
+use crate::shipping::OwnStore;
 
 /// What running statements get after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
@@ -28,38 +28,38 @@ const DRAIN: Duration = Duration::from_secs(4);
 const STOP: Duration = Duration::from_secs(9);
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
-    let node = Node::start(&args).await?;
-    let embedded = node.embedded.clone();
-    let begins_anew = tokio::select! {
-        _ = terminate.recv() => {
-            tracing::info!("SIGTERM: stopping");
-            false
+    let mut told_to_stop = std::pin::pin!(told_to_stop()?);
+    let node = tokio::select! {
+        node = Node::start(&args) => node?,
+        // A standby starts for as long as it is one.
+        () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
+    };
+    let ended = async {
+        match &node.own {
+            Some(own) => own.ended().await,
+            None => std::future::pending().await,
         }
-        _ = interrupt.recv() => {
-            tracing::info!("SIGINT: stopping");
-            false
-        }
-        () = wants_reopening(embedded.as_deref()) => {
-            tracing::warn!("a write had failed, and the disk takes writes again: starting anew");
-            true
-        }
+    };
+    let ended = tokio::select! {
+        () = told_to_stop => None,
+        ended = ended => Some(ended),
     };
     if tokio::time::timeout(STOP, node.stop()).await.is_err() {
         tracing::warn!("stopping took too long: what still runs is cut off and goes on after the next start");
     }
-    match begins_anew {
-        true => Err(restart()),
-        false => Ok(()),
-    }
+    ended.map_or(Ok(()), |ended| Err(ended.act()))
 }
 
-async fn wants_reopening(store: Option<&EmbeddedStore>) {
-    match store {
-        Some(store) => store.wants_reopening().await,
-        None => std::future::pending().await,
-    }
+/// Completes with SIGTERM or SIGINT, from now on.
+pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
+    let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
+            _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
+        }
+    })
 }
 
 /// Of the machine's memory, or of its control group's, so much is taken where nothing is said. The rest is for pages of files, and
@@ -74,7 +74,7 @@ pub(crate) struct Node {
     pub server: Server,
     store: StoreRef,
     /// The same, where it is this process's own.
-    embedded: Option<Arc<EmbeddedStore>>,
+    own: Option<OwnStore>,
     _statements: Statements,
 }
 
@@ -128,7 +128,7 @@ impl Node {
             memory::set_limit(bytes, crate::allocator::give_back);
         }
         let url = args.store();
-        let mut embedded = None;
+        let mut own = None;
         let (store, data_dir): (StoreRef, PathBuf) = match url.split_once("://") {
             Some(("tikv", _)) => connect(url, args).await?,
             Some((scheme, _)) => {
@@ -142,9 +142,8 @@ impl Node {
                 ));
             }
             None => {
-                let (store, data_dir) = open(url.into(), args).await?;
-                embedded = Some(store.clone());
-                (store, data_dir)
+                let (opened, data_dir) = open(url.into(), args).await?;
+                (own.insert(opened).store.clone(), data_dir)
             }
         };
         let host = args.host.clone().unwrap_or_else(|| "127.0.0.1".into());
@@ -197,7 +196,7 @@ impl Node {
             engine,
             server,
             store,
-            embedded,
+            own,
             _statements,
         })
     }
@@ -205,15 +204,19 @@ impl Node {
     pub(crate) async fn stop(self) {
         self.server.shutdown(DRAIN).await;
         self.engine.shutdown().await;
-        if let Err(e) = self.store.close().await {
-            tracing::error!(error = %e, "the store did not close cleanly");
+        let closed = match self.own {
+            Some(own) => own.close().await,
+            None => self.store.close().await.map_err(|e| e.to_string()),
+        };
+        if let Err(error) = closed {
+            tracing::error!(error, "stopping");
         }
         tracing::info!("stopped");
     }
 }
 
 /// The embedded store, and the directory it shares with what the node keeps for a while.
-async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(Arc<EmbeddedStore>, PathBuf), String> {
+async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(OwnStore, PathBuf), String> {
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
@@ -237,20 +240,18 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(Arc<EmbeddedStore>, Pa
         tracing::warn!("--sync=off: commits acknowledged just before a crash of the machine may be lost");
     }
     let temp_dir = args.temp_dir.clone().unwrap_or_else(|| dir.clone());
-    let opened = dir.clone();
-    let store = tokio::task::spawn_blocking(move || EmbeddedStore::open(opened, options))
-        .await
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())?;
-    private::close_to_others(&dir);
-    Ok((Arc::new(store), temp_dir))
+    Ok((OwnStore::open(&dir, options, &args.shipping).await?, temp_dir))
 }
 
 /// A store that others share, and a directory of this node's own.
 async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), String> {
-    if args.sync.is_some() || args.cache_bytes.is_some() || args.reserve_bytes.is_some() {
+    if args.sync.is_some()
+        || args.cache_bytes.is_some()
+        || args.reserve_bytes.is_some()
+        || args.shipping.is_asked_for()
+    {
         return Err(format!(
-            "--sync, --cache-bytes and --reserve-bytes are matters of the store itself, not of a node on {url}"
+            "--ship…, --sync, --cache-bytes and --reserve-bytes are matters of the store itself, not of a node on {url}"
         ));
     }
     let (temp_dir, made) = match &args.temp_dir {

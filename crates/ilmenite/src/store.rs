@@ -1,18 +1,15 @@
 //! `ilmenite store`: open the store, serve it, wait for a signal, stop.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_base::memory;
 use ilmenite_codec::key::partition_prefix_len;
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_store::Store;
+use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_tikv_server::{Server, ServerOptions};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{StoreArgs, Switch};
-use crate::private;
-use crate::restart::restart;
+use crate::serve::told_to_stop;
+use crate::shipping::OwnStore;
 
 /// What requests under way get after SIGTERM. Streams that clients keep open are cut off then.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -20,8 +17,7 @@ const DRAIN: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(6);
 
 pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
+    let mut told_to_stop = std::pin::pin!(told_to_stop()?);
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
@@ -55,13 +51,11 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
         ));
     }
     let dir = args.path.clone().unwrap_or_else(|| "./ilmenite-data".into());
-    let opened = dir.clone();
-    let store = tokio::task::spawn_blocking(move || EmbeddedStore::open(opened, options))
-        .await
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())?;
-    private::close_to_others(&dir);
-    let store = Arc::new(store);
+    let own = tokio::select! {
+        own = OwnStore::open(&dir, options, &args.shipping) => own?,
+        // A standby opens for as long as it is one.
+        () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
+    };
     let mut options = ServerOptions {
         address: advertise,
         tls: args.security.files()?,
@@ -72,23 +66,20 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     if let Some(bytes) = args.region_bytes {
         options.region_bytes = bytes.max(1 << 16);
     }
-    let server = Server::start(store.clone(), &listen, options)
+    let server = Server::start(own.store.clone(), &listen, options)
         .await
         .map_err(|e| e.to_string())?;
     tracing::info!(address = %server.address(), "store is ready for connections");
-    tokio::select! {
-        _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-        _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-        () = store.wants_reopening() => {
-            tracing::warn!("a write had failed, and the disk takes writes again: starting anew");
-            server.stop(DRAIN).await;
-            return Err(restart());
-        }
-    }
+    let ended = tokio::select! {
+        () = told_to_stop => None,
+        ended = own.ended() => Some(ended),
+    };
     server.stop(DRAIN).await;
-    match tokio::time::timeout(CLOSE, store.close()).await {
-        Ok(Ok(())) => tracing::info!("stopped"),
-        Ok(Err(e)) => return Err(format!("the store did not close cleanly: {e}")),
+    if let Some(ended) = ended {
+        return Err(ended.act());
+    }
+    match tokio::time::timeout(CLOSE, own.close()).await {
+        Ok(closed) => closed.map(|()| tracing::info!("stopped"))?,
         Err(_) => tracing::warn!("closing took too long: the next start reads the journal"),
     }
     Ok(())

@@ -137,7 +137,6 @@ async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over()
         "cancelled"
     );
     run(&mut conn, "INSERT INTO i (id) VALUES (-1)").await;
-    assert_eq!(code(&mut conn, &import).await.0, 8173);
     run(&mut conn, "DELETE FROM i").await;
 
     // Who waits to write does so to the table that has the rows.

@@ -5,9 +5,21 @@ use std::path::Path;
 use ilmenite_base::rng;
 use ilmenite_store::{Check, CommitOptions, Error, StoreRef, run_txn};
 
+const CLUSTER_KEY: &[u8] = b"i/cluster";
+
 /// Names this cluster among others that share an object store.
 pub(crate) async fn cluster_id(store: &StoreRef) -> Result<String, Error> {
-    made_once(store, b"i/cluster").await
+    made_once(store, CLUSTER_KEY).await
+}
+
+/// For a copy of a store that is to run beside it: it would take the other's objects for its own, and delete them.
+pub async fn become_another_cluster(store: &StoreRef) -> Result<(), Error> {
+    let forgotten = ilmenite_backup::forget_places(store).await;
+    forgotten.map_err(|error| Error::Io(error.to_string()))?;
+    run_txn(store, CommitOptions::default(), |txn| {
+        Box::pin(async move { txn.delete(CLUSTER_KEY, Check::None) })
+    })
+    .await
 }
 
 /// By which nodes of a cluster know each other: only who reads the store has it.

@@ -138,6 +138,18 @@ impl Backend for SimObjects {
         .await
     }
 
+    async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool> {
+        let path = self.full(path);
+        self.request(Op::Put, &path, |o| {
+            let is_free = !o.objects.contains_key(&path);
+            if is_free {
+                o.put(&path, data);
+            }
+            Ok(is_free)
+        })
+        .await
+    }
+
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
         let path = self.full(path);
         let data = self.request(Op::Get, &path, |o| o.get(&path).cloned()).await?;

@@ -15,7 +15,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{BackoffConfig, ClientOptions, GetOptions, GetRange, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, GetOptions, GetRange, ObjectStore, PutMode, RetryConfig};
 
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::uri::{Scheme, StorageUri};
@@ -64,6 +64,9 @@ pub struct PartPosition {
 pub trait Backend: Send + Sync + fmt::Debug + 'static {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()>;
 
+    /// Puts it unless there is one of that name: whether it did. Of two at once, one does.
+    async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool>;
+
     /// May return less than was asked for: the caller checks.
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes>;
 
@@ -92,6 +95,9 @@ pub trait Backend: Send + Sync + fmt::Debug + 'static {
     /// The least length of a part other than the last.
     fn min_part_bytes(&self) -> usize;
 }
+
+/// Parts other than the last are multiples of this, for stores that are encrypted.
+pub(crate) const PART_UNIT_BYTES: usize = 64 << 10;
 
 /// Most paths in one [`Backend::delete`]: S3's limit for one request.
 pub(crate) const MAX_DELETES: usize = 1000;
@@ -264,6 +270,21 @@ impl Backend for CloudBackend {
         Ok(())
     }
 
+    async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool> {
+        let path = object(path)?;
+        match self
+            .store
+            .put_opts(&path, data.into(), PutMode::Create.into())
+            .await
+        {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
+                Ok(false)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
         let options = GetOptions::new().with_range(Some(range));
         Ok(self
@@ -384,7 +405,7 @@ fn classify(error: &object_store::Error, text: &str) -> StorageErrorKind {
     match error {
         E::NotFound { .. } => StorageErrorKind::NotFound,
         E::PermissionDenied { .. } | E::Unauthenticated { .. } => StorageErrorKind::Permission,
-        // No request of ours is conditional: a 409 says that another one on the same object is under way.
+        // Of a request that is not conditional a 409 says that another one on the same object is under way.
         E::AlreadyExists { .. } => StorageErrorKind::Transient,
         E::Generic { .. } => classify_generic(error, text),
         E::InvalidPath { .. }

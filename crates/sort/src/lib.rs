@@ -14,6 +14,7 @@ mod backend;
 mod budget;
 mod buffer;
 mod duplicates;
+mod encrypted;
 mod error;
 mod forecast;
 pub mod format;

@@ -136,7 +136,11 @@ fn create(path: &Path) -> io::Result<File> {
 
 fn publish(from: &Path, to: &Path, sync: bool) -> io::Result<()> {
     fs::rename(from, to)?;
-    match to.parent() {
+    sync_name(to, sync)
+}
+
+fn sync_name(file: &Path, sync: bool) -> io::Result<()> {
+    match file.parent() {
         Some(parent) if sync => File::open(parent)?.sync_all(),
         _ => Ok(()),
     }
@@ -207,9 +211,9 @@ fn read_at(path: &Path, range: impl FnOnce(u64) -> Range<u64>) -> BackendResult<
     }
 }
 
-#[async_trait]
-impl Backend for LocalBackend {
-    async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
+impl LocalBackend {
+    /// Whether the object appeared: it does not where there is one, unless it `replaces` that.
+    async fn write(&self, path: &str, data: Bytes, replaces: bool) -> BackendResult<bool> {
         let target = self.file(path)?;
         let staged = self.unfinished(path, &rng::hex_id())?;
         let sync = self.sync;
@@ -223,15 +227,34 @@ impl Backend for LocalBackend {
                     file.sync_all()?;
                 }
                 abandoned.check()?;
+                if !replaces {
+                    // Unlike a new name, a second one is refused where it is taken.
+                    fs::hard_link(&staged, &target)?;
+                    fs::remove_file(&staged)?;
+                    return sync_name(&target, sync);
+                }
                 publish(&staged, &target, sync)
             };
-            write().map_err(|error| {
-                // The first error is the one to report.
-                drop(remove_if_there(&staged));
-                failed("write", &target, &error)
-            })
+            let Err(error) = write() else { return Ok(true) };
+            // The first error is the one to report.
+            drop(remove_if_there(&staged));
+            match error.kind() {
+                ErrorKind::AlreadyExists if !replaces => Ok(false),
+                _ => Err(failed("write", &target, &error)),
+            }
         })
         .await
+    }
+}
+
+#[async_trait]
+impl Backend for LocalBackend {
+    async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
+        self.write(path, data, true).await.map(drop)
+    }
+
+    async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool> {
+        self.write(path, data, false).await
     }
 
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {

@@ -9,19 +9,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::RetryPolicy;
-use object_store::multipart::PartId;
-use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{
-    Backend, BackendError, BackendResult, CloudBackend, MAX_DELETES, ObjectEntry, PartPosition,
-};
+use crate::backend::{Backend, BackendError, BackendResult, CloudBackend, MAX_DELETES, ObjectEntry};
+use crate::encrypted::Encrypted;
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::format::FormatResult;
 use crate::local::LocalBackend;
 use crate::metrics::{Op, RequestCounters, RequestStats};
 use crate::retry::{ObserverRef, PATIENT, REQUEST_TIMEOUT, RetryEvent, RetryObserver};
-use crate::uri::{Scheme, Secrets, StorageUri};
+use crate::uri::{ENCRYPTION_KEY, Scheme, Secrets, StorageUri};
+
+mod multipart;
+
+pub use multipart::Multipart;
 
 /// How long a request that makes an object visible may still finish after a cancel. Dropped at once it might succeed
 /// unseen, after the clean-up.
@@ -85,6 +86,10 @@ impl ObjectStorage {
                 Arc::new(CloudBackend::open(uri, REQUEST_TIMEOUT)?),
                 uri.prefix.clone(),
             ),
+        };
+        let backend = match uri.get(ENCRYPTION_KEY) {
+            Some(key) => Arc::new(Encrypted::new(backend, &prefix, key)?),
+            None => backend,
         };
         Ok(Self::new(
             backend,
@@ -207,6 +212,30 @@ impl ObjectStorage {
         Ok(())
     }
 
+    /// Puts it unless there is another of that name: whether the object is this one now. Of two that differ, one only ever is.
+    pub async fn create(&self, path: &str, data: Bytes, cancel: &CancellationToken) -> Result<bool> {
+        let full = self.full(path);
+        let request = |_| async {
+            if self.backend.create(&full, data.clone()).await? {
+                return Ok(true);
+            }
+            // It may be that of an attempt whose answer was lost; or one that was under way, and came to nothing.
+            match self.backend.get_tail(&full, data.len() as u64).await {
+                Ok((there, total)) => {
+                    whole(&there, total.min(data.len() as u64))?;
+                    Ok(total == data.len() as u64 && there == data)
+                }
+                Err(error) if error.kind == StorageErrorKind::NotFound => {
+                    Err(BackendError::new(StorageErrorKind::Transient, error.detail))
+                }
+                Err(error) => Err(error),
+            }
+        };
+        let created = self.run(Op::Put, path, cancel, request).await?;
+        self.counters.sent(data.len() as u64);
+        Ok(created)
+    }
+
     /// Exactly the bytes of `range`, and such as `check` accepts: others are read again, and reported in the end.
     pub async fn get_range(
         &self,
@@ -312,24 +341,6 @@ impl ObjectStorage {
             path: prefix.to_string(),
             detail: format!("{left} objects are still listed after they were deleted"),
             attempts: DELETE_ROUNDS,
-        })
-    }
-
-    pub async fn create_multipart(&self, path: &str, cancel: &CancellationToken) -> Result<Multipart> {
-        let full = self.full(path);
-        let id = self
-            .run(Op::CreateMultipart, path, cancel, |_| {
-                self.backend.create_multipart(&full)
-            })
-            .await?;
-        Ok(Multipart {
-            inner: Arc::new(MultipartInner {
-                storage: self.clone(),
-                path: path.to_string(),
-                id,
-                runtime: Handle::current(),
-            }),
-            open: true,
         })
     }
 
@@ -467,117 +478,4 @@ fn injected(kind: Option<String>) -> BackendError {
         _ => StorageErrorKind::Transient,
     };
     BackendError::new(kind, format!("injected error ({kind:?})"))
-}
-
-/// A multipart upload. The object appears at `complete`; dropped before that, it is aborted in the background.
-/// One that a killed process leaves on a cloud store shows in no list of objects: a bucket's lifecycle rule that aborts
-/// incomplete uploads after a day frees it. In a directory, [`ObjectStorage::delete_prefix`] finds it.
-pub struct Multipart {
-    inner: Arc<MultipartInner>,
-    open: bool,
-}
-
-struct MultipartInner {
-    storage: ObjectStorage,
-    path: String,
-    id: String,
-    /// For aborting when dropped on a thread without a runtime of its own.
-    runtime: Handle,
-}
-
-impl Multipart {
-    /// Sends one part; several may be under way at once.
-    pub fn put_part(
-        &self,
-        at: PartPosition,
-        data: Bytes,
-        cancel: &CancellationToken,
-    ) -> impl Future<Output = Result<PartId>> + Send + 'static {
-        let inner = self.inner.clone();
-        let cancel = cancel.clone();
-        async move {
-            let storage = &inner.storage;
-            let full = storage.full(&inner.path);
-            let bytes = data.len() as u64;
-            let id = storage
-                .run(Op::PutPart, &inner.path, &cancel, |_| {
-                    storage.backend.put_part(&full, &inner.id, at, data.clone())
-                })
-                .await?;
-            storage.counters.sent(bytes);
-            Ok(id)
-        }
-    }
-
-    /// Makes the object of `bytes` bytes visible, from all of its parts in order.
-    pub async fn complete(
-        mut self,
-        parts: Vec<PartId>,
-        bytes: u64,
-        cancel: &CancellationToken,
-    ) -> Result<()> {
-        let storage = &self.inner.storage;
-        let full = storage.full(&self.inner.path);
-        let id = &self.inner.id;
-        let (full, parts) = (&full, &parts);
-        storage
-            .run(
-                Op::CompleteMultipart,
-                &self.inner.path,
-                cancel,
-                |attempt| async move {
-                    let done = storage.backend.complete_multipart(full, id, parts.clone()).await;
-                    match done {
-                        // The first try may have succeeded and only its answer been lost: then the upload is gone and
-                        // the object is there.
-                        Err(error) if attempt > 1 && error.kind != StorageErrorKind::Permission => {
-                            match storage.backend.get_tail(full, 1).await {
-                                Ok((_, total)) if total == bytes => Ok(()),
-                                _ => Err(error),
-                            }
-                        }
-                        other => other,
-                    }
-                },
-            )
-            .await?;
-        self.open = false;
-        Ok(())
-    }
-
-    /// Frees what was uploaded.
-    pub async fn abort(mut self, cancel: &CancellationToken) -> Result<()> {
-        self.open = false;
-        self.inner.abort(cancel).await
-    }
-}
-
-impl MultipartInner {
-    async fn abort(&self, cancel: &CancellationToken) -> Result<()> {
-        let full = self.storage.full(&self.path);
-        let request = |_| async {
-            match self.storage.backend.abort_multipart(&full, &self.id).await {
-                Err(error) if error.kind == StorageErrorKind::NotFound => Ok(()),
-                other => other,
-            }
-        };
-        self.storage
-            .run(Op::AbortMultipart, &self.path, cancel, request)
-            .await
-    }
-}
-
-impl Drop for Multipart {
-    fn drop(&mut self) {
-        if !self.open {
-            return;
-        }
-        let inner = self.inner.clone();
-        self.inner.runtime.spawn(async move {
-            // Not cancellable by the work that was dropped, but bounded by the retry policy.
-            if let Err(error) = inner.abort(&CancellationToken::new()).await {
-                tracing::warn!(path = inner.path, %error, "an unfinished upload could not be aborted");
-            }
-        });
-    }
 }

@@ -241,6 +241,10 @@ impl Backend for FaultStore {
         self.plain(Op::Put, path, self.inner.put(path, data)).await
     }
 
+    async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool> {
+        self.plain(Op::Put, path, self.inner.create(path, data)).await
+    }
+
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
         self.around(Op::Get, path, self.inner.get_range(path, range), spoil_bytes)
             .await

@@ -7,6 +7,8 @@
 //! | `azure://`, `azblob://container/prefix` | `account-name`, `account-key`, `sas-token`, `endpoint` |
 //! | `file:///dir` | none |
 //!
+//! All know `encryption-key`: 64 hexadecimal digits, by which every object is encrypted before it leaves the process.
+//!
 //! A prefix may have any letters; `?` is written `%3F`, and a `%` before two hexadecimal digits `%25`.
 //!
 //! Without keys in the URI, those of the environment or of the machine's role are used. A parameter that is not in
@@ -21,6 +23,8 @@ use url::Url;
 use ilmenite_base::redact::{REDACTED, is_secret_name, parameter_name, redact_uri};
 
 use crate::error::{Error, Result};
+
+pub(crate) const ENCRYPTION_KEY: &str = "encryption-key";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
@@ -105,11 +109,12 @@ impl StorageUri {
         let mut secrets = Secrets::default();
         for (name, value) in url.query_pairs() {
             let name = parameter_name(&name);
-            if !scheme.parameters().contains(&name.as_str()) {
-                return Err(invalid(format!(
+            if name != ENCRYPTION_KEY && !scheme.parameters().contains(&name.as_str()) {
+                // Without the URI: it may be a secret's name, mistyped.
+                return Err(Error::InvalidUri(format!(
                     "unknown parameter '{name}' for {} (known: {})",
                     scheme.as_str(),
-                    scheme.parameters().join(", ")
+                    [scheme.parameters(), &[ENCRYPTION_KEY]].concat().join(", ")
                 )));
             }
             if is_secret_name(&name) {
@@ -127,6 +132,9 @@ impl StorageUri {
             return Err(invalid("'access-key' and 'secret-access-key' go together".into()));
         }
 
+        if parameters.get(ENCRYPTION_KEY).is_some_and(String::is_empty) {
+            return Err(invalid(format!("'{ENCRYPTION_KEY}' is empty")));
+        }
         let (bucket, prefix) = if scheme == Scheme::File {
             if url
                 .host_str()
@@ -170,6 +178,10 @@ impl StorageUri {
             .get(parameter)
             .map(String::as_str)
             .filter(|value| !value.is_empty())
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.get(ENCRYPTION_KEY).is_some()
     }
 
     /// A yes-or-no parameter.

@@ -6,7 +6,7 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::backend::PartPosition;
+use crate::backend::{PART_UNIT_BYTES, PartPosition};
 use crate::error::{Error, Result};
 use crate::format::{BLOCK_RAW_BYTES, BlockInfo, Footer, MAX_ENTRY_BYTES, put_varint};
 use crate::run::{HistogramBuilder, RunMeta, separator};
@@ -223,9 +223,17 @@ impl RunEncoder {
         self.block.capacity() + self.scratch.capacity() + self.pending.capacity() + self.index_bytes
     }
 
+    /// A part: whole units of what is pending, if there is one.
     pub(crate) fn take_pending(&mut self) -> Vec<u8> {
-        let capacity = self.pending.len();
-        std::mem::replace(&mut self.pending, Vec::with_capacity(capacity))
+        let pending = self.pending.len();
+        let taken = match pending - pending % PART_UNIT_BYTES {
+            0 => pending,
+            units => units,
+        };
+        let mut rest = Vec::with_capacity(pending);
+        rest.extend_from_slice(&self.pending[taken..]);
+        self.pending.truncate(taken);
+        std::mem::replace(&mut self.pending, rest)
     }
 
     /// The rest of the file, and what to remember of it. `path` becomes the name in the meta.

@@ -299,6 +299,35 @@ pub struct Usage {
     pub disk_free_bytes: u64,
 }
 
+/// How far an engine's log is shipped to an object store, for people.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Shipping {
+    /// The URI, without its secrets.
+    pub place: String,
+    /// Commits wait for it.
+    pub is_sync: bool,
+    /// One more with each start, and each take-over.
+    pub epoch: u64,
+    /// The store can be made again as it was at any time between these two; zero: not yet.
+    pub since: Timestamp,
+    pub until: Timestamp,
+    /// Otherwise `until` stands still, until a new base is shipped.
+    pub has_base: bool,
+    pub waiting_bytes: u64,
+    /// What keeps it from going on.
+    pub error: Option<String>,
+}
+
+impl Shipping {
+    /// The commits of so many milliseconds would be lost with the machine, at store time `now`. `None`: all would.
+    pub fn lag_ms(&self, now: Timestamp) -> Option<u64> {
+        match self.has_base && self.waiting_bytes == 0 {
+            true => Some(0),
+            false => (self.until > Timestamp::ZERO).then(|| now.millis().saturating_sub(self.until.millis())),
+        }
+    }
+}
+
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     /// A timestamp to read at: everything acknowledged before the call is visible at it, nothing committed after
@@ -399,6 +428,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// `None`: the engine is not in this process.
     fn usage(&self) -> Option<Usage> {
+        None
+    }
+
+    /// `None`: the engine ships no log, or is not in this process.
+    fn shipping(&self) -> Option<Shipping> {
         None
     }
 

@@ -21,12 +21,12 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
         "crates/sql/error/src/codes.rs",
-        880,
+        886,
         "one table: every error with its number and text",
     ),
     (
         "crates/sql/parser/src/features.rs",
-        714,
+        715,
         "one table: what is done, refused, and ignored",
     ),
     ("crates/ddl/tests/jobs.rs", 759, "a list of independent cases"),

@@ -95,7 +95,8 @@ impl Backfill {
     /// else.
     pub(crate) async fn read_facts(&self, meta: &BuildMeta) -> Result<ReadFacts, TaskError> {
         let mut tables = Vec::new();
-        for id in meta.ids_read() {
+        let of_import = meta.import.as_ref().map(|import| import.with_rows.clone());
+        for id in of_import.unwrap_or_else(|| meta.ids_read()) {
             let (start, end) = ilmenite_codec::key::record_range(id);
             let all = KeyRange::new(start, end);
             if let Some(range) = self.occupied_range(&all, meta.snapshot).await? {

@@ -44,7 +44,7 @@ pub(crate) struct BuildMeta {
     pub snapshot: Timestamp,
     pub use_cloud_storage: bool,
     pub verify: Verify,
-    /// The table has no rows, and these files are to be its.
+    /// The table has no rows, and these files are to be its, with those of the table whose place it takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<Box<ImportInto>>,
     /// About how many there are; 0: not known.
@@ -201,6 +201,8 @@ pub(crate) struct ReadOutput {
     /// Of files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<JobWarning>,
+    #[serde(default)]
+    pub skipped: u64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -253,6 +255,9 @@ pub(crate) struct ReadMeta {
     /// Instead of the range, this one of the files that are imported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<usize>,
+    /// Which part of it.
+    #[serde(default)]
+    pub part: usize,
     /// About; 0: not known.
     #[serde(default)]
     pub rows: u64,

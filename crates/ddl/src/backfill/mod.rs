@@ -21,7 +21,7 @@
 //!    the pass, and the second row under the key would stay.)
 //! 2. A key nobody noted by then is exact: what is there is what was ingested, and equal keys at S were found by the
 //!    sort. Checks made on it from then on are exact, and ordinary DML keeps it so.
-//! 3. A key noted by then is reconciled under its lock. A transaction that writes or leaves the key locks it from its
+//! 3. A key noted by then that more than one row has had is reconciled under its lock. A transaction that writes or leaves the key locks it from its
 //!    check to its commit, so it comes wholly before (its row and its note are seen: candidates are read under the lock)
 //!    or wholly after (it checks an exact key). So from its reconciling on the key is exact, whatever the order of keys.
 //!
@@ -160,11 +160,12 @@ impl Backfill {
         &self,
         job: JobId,
         file: &SourceFile,
+        part: std::ops::Range<u64>,
         cancel: &CancellationToken,
     ) -> Result<FileText> {
         let uri = self.rows.source_uri(job).await?;
         let missing = || DdlError::permanent("the URI of the job's files is gone");
-        FileText::open(&uri.ok_or_else(missing)?, file, cancel).await
+        FileText::open(&uri.ok_or_else(missing)?, file, part, cancel).await
     }
 
     pub(crate) fn store(&self) -> &StoreRef {

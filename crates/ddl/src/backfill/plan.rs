@@ -15,7 +15,6 @@ use super::meta::{
 };
 use super::sizing::{ingest_target_bytes, merge_budget_bytes};
 use crate::error::DdlError;
-use crate::import::ImportInto;
 
 /// What read-index is planned from: of each partition that had rows at the snapshot, where they are.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -71,7 +70,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     for (range, pieces) in &facts.tables {
         let ranges = cut_range(range, pieces, input.slots);
         check_cover(range, &ranges)?;
-        let whole = ranges.len() == 1;
+        let whole = ranges.len() == 1 && meta.import.is_none();
         let alone = whole && facts.tables.len() == 1;
         let of_table = u128::from(meta.rows) * u128::from(bytes(pieces)) / u128::from(all.max(1));
         let rows = (of_table as u64).div_ceil(ranges.len() as u64);
@@ -81,6 +80,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
                 whole,
                 alone,
                 file: None,
+                part: 0,
                 rows,
             })?);
         }
@@ -89,34 +89,29 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// Each file by itself.
-fn plan_files(import: &ImportInto) -> Result<Plan, TaskError> {
-    let with_text = (0..import.files.len()).filter(|file| import.files[*file].bytes > 0);
-    let subtask = |file| {
-        value(&ReadMeta {
-            range: KeyRange::new(Vec::new(), Vec::new()),
-            whole: false,
-            alone: false,
-            file: Some(file),
-            rows: 0,
-        })
-    };
-    let subtasks = with_text.map(subtask).collect::<Result<Vec<_>, _>>()?;
-    let reason = format!(
-        "{} of {} files have something in them",
-        subtasks.len(),
-        import.files.len()
-    );
-    Ok(Plan { subtasks, reason })
-}
-
-/// The first step of a build.
+/// The first step of a build: the rows that there are, and each part of each file by itself.
 pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let meta: BuildMeta = parse(&input.task.meta)?;
-    match &meta.import {
-        Some(import) => plan_files(import),
-        None => plan_read(input),
+    let mut plan = plan_read(input)?;
+    let Some(import) = &meta.import else {
+        return Ok(plan);
+    };
+    let of_table = plan.subtasks.len();
+    for (at, file) in import.files.iter().enumerate().filter(|(_, file)| file.bytes > 0) {
+        for part in 0..file.parts().count() {
+            plan.subtasks.push(value(&ReadMeta {
+                range: KeyRange::new(Vec::new(), Vec::new()),
+                whole: false,
+                alone: false,
+                file: Some(at),
+                part,
+                rows: 0,
+            })?);
+        }
     }
+    let (parts, files) = (plan.subtasks.len() - of_table, import.files.len());
+    plan.reason = format!("{parts} parts of {files} files; {}", plan.reason);
+    Ok(plan)
 }
 
 /// What a subtask needs to know of a run to read it. Histograms are for planning alone, and most of what a run's

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::background;
 use ilmenite_catalog::TableId;
-use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle, decode_table_id};
+use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle, decode_table_id, record_range};
 use ilmenite_codec::{HandleRef, IndexEncoder};
 use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
@@ -23,8 +23,7 @@ use super::meta::{
 };
 use super::sizing::{BATCH_BYTES, SCAN_BYTES, sorters};
 use crate::error::DdlError;
-use crate::import::{ImportInto, TakeRows};
-use crate::statement::JobWarning;
+use crate::import::{ImportInto, READING_BYTES, Remarks, TakeRows};
 use crate::validate::Look;
 
 pub(super) async fn run(
@@ -38,8 +37,11 @@ pub(super) async fn run(
     let storage = observed(storage, context);
     // As many indexes at once as memory allows; more of them take another scan.
     let least = RunSorter::min_budget_bytes(&storage) as u64;
-    let (at_once, per_index) = sorters(engine.slot_budget_bytes(), meta.index_ids.len(), least);
-    let needed = per_index * at_once as u64 + SCAN_BYTES;
+    let of_file = part
+        .file
+        .map_or(0, |_| READING_BYTES.min(engine.slot_budget_bytes() / 4));
+    let (at_once, per_index) = sorters(engine.slot_budget_bytes() - of_file, meta.index_ids.len(), least);
+    let needed = per_index * at_once as u64 + SCAN_BYTES + of_file;
     let _memory = engine.take_memory(needed, context).await?;
 
     let reading = Reading {
@@ -63,7 +65,8 @@ pub(super) async fn run(
     if let (Some(file), Some(import)) = (part.file, &meta.import) {
         // What is sorted is one thing: whole rows.
         let mut pass = ReadPass::new(&reading, 0, &meta.index_ids)?;
-        (output.rows, output.warnings) = pass.read_file(import, file, &mut progress).await?;
+        let remarks = pass.read_file(import, file, &mut progress).await?;
+        (output.rows, output.warnings, output.skipped) = (progress.rows, remarks.warnings, remarks.skipped);
         output.indexes = pass.finish(&mut progress).await?;
         return Ok(value(&output)?);
     }
@@ -71,7 +74,7 @@ pub(super) async fn run(
         let mut scan = ReadPass::new(&reading, pass, ids)?;
         // Later ones find rows as the first has left them.
         let look = match pass {
-            0 => Look::begin(engine, context, meta, part.range.clone()).await?,
+            0 if meta.import.is_none() => Look::begin(engine, context, meta, part.range.clone()).await?,
             _ => None,
         };
         let rows = scan.read(&part.range, look, &mut progress).await?;
@@ -81,6 +84,10 @@ pub(super) async fn run(
             return Err(DdlError::bug(format!("{rows} rows, and {} at the first scan", output.rows)).into());
         }
         output.indexes.extend(scan.finish(&mut progress).await?);
+    }
+    if meta.import.is_some() {
+        // They were there before.
+        output.rows = 0;
     }
     Ok(value(&output)?)
 }
@@ -217,29 +224,40 @@ impl<'a> ReadPass<'a> {
         Ok(())
     }
 
-    /// Rows of a file instead of a table. How many there were, and what is to be warned of.
+    /// Rows of a file instead of a table.
     async fn read_file(
         &mut self,
         import: &ImportInto,
         file: usize,
         progress: &mut Progress,
-    ) -> Result<(u64, Vec<JobWarning>), TaskError> {
-        let (engine, cancel) = (self.of.engine, &self.of.context.cancel);
+    ) -> Result<Remarks, TaskError> {
+        let Reading {
+            engine,
+            context,
+            meta,
+            ..
+        } = *self.of;
         let file = import.files.get(file);
-        let file = file.ok_or_else(|| DdlError::bug("a file that the import does not have"))?;
-        let text = engine.text_of(self.of.meta.job_id, file, cancel).await?;
+        let part = file.and_then(|file| Some((file, file.parts().nth(self.of.part.part)?)));
+        let (file, part) = part.ok_or_else(|| DdlError::bug("a file that the import does not have"))?;
+        let text = engine
+            .text_of(meta.job_id, file, part.clone(), &context.cancel)
+            .await?;
         let maker = engine.row_maker()?;
+        // No row of the table comes before these.
+        let start = Bytes::from(record_range(meta.table.id).0);
         let mut importing = Importing {
+            look: Look::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,
             pass: self,
             progress,
+            part_bytes: part.end - part.start,
             failure: None,
         };
         let made = maker.make_rows(import, text, &mut importing).await;
         if let Some(failure) = importing.failure {
             return Err(failure);
         }
-        progress.bytes = file.bytes;
-        Ok((progress.rows, made?))
+        Ok(made?)
     }
 
     async fn copy(&mut self, from: TableId, row: &[u8], handle: HandleRef<'_>) -> Result<(), TaskError> {
@@ -345,20 +363,29 @@ impl<'a> ReadPass<'a> {
 /// Sorts the rows of a file as they are made.
 struct Importing<'p, 'a> {
     pass: &'p mut ReadPass<'a>,
+    look: Option<Look<'a>>,
     progress: &'p mut Progress,
+    part_bytes: u64,
     /// Why the last rows were not taken, whole.
     failure: Option<TaskError>,
 }
 
 #[async_trait]
 impl TakeRows for Importing<'_, '_> {
-    async fn take(&mut self, rows: &KvBatch) -> crate::Result<()> {
-        let sorted = match self.pass.of.context.cancel.is_cancelled() {
-            true => Err(cancelled()),
-            false => self.pass.sort(rows).await,
+    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> crate::Result<()> {
+        let sorted = async {
+            if self.pass.of.context.cancel.is_cancelled() {
+                return Err(cancelled());
+            }
+            if let Some(look) = &mut self.look {
+                look.at(rows).await?;
+            }
+            self.pass.sort(rows).await
         };
+        let sorted = sorted.await;
         self.progress.rows += rows.len() as u64;
-        self.progress.bytes += rows.bytes() as u64;
+        self.progress.rows_expected = (self.progress.rows as f64 / share.max(1e-6)) as u64;
+        self.progress.bytes = (self.part_bytes as f64 * share) as u64;
         self.pass.report(*self.progress);
         sorted.map_err(|failure| {
             self.failure = Some(failure);

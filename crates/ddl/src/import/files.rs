@@ -1,5 +1,6 @@
 //! Which files a URI names. In the last part of its path `*` stands for any letters, `[a-c]` for one of these.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -23,6 +24,30 @@ pub struct SourceFile {
     /// When it was written last, in milliseconds since 1970; 0: that is not known.
     #[serde(default)]
     pub modified_ms: u64,
+    /// Where parts of it begin, but for the first: each is read by itself. Ascending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub divisions: Vec<u64>,
+}
+
+impl SourceFile {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = Range<u64>> {
+        let starts = std::iter::once(0).chain(self.divisions.iter().copied());
+        let ends = self.divisions.iter().copied().chain([self.bytes]);
+        starts.zip(ends).map(|(start, end)| start..end)
+    }
+
+    /// Its name without the ending that says how it is packed, and that ending.
+    pub fn packing(&self) -> (&str, Option<&str>) {
+        let is_packed = |ending: &str| {
+            super::unpack::ENDINGS
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(ending))
+        };
+        match self.name.rsplit_once('.') {
+            Some((name, ending)) if is_packed(ending) => (name, Some(ending)),
+            _ => (&self.name, None),
+        }
+    }
 }
 
 /// A URI, taken apart.
@@ -107,7 +132,8 @@ impl Source {
 
     async fn look_at(&self, name: &str, cancel: &CancellationToken) -> Result<SourceFile> {
         let name = name.to_owned();
-        if self.directory.scheme == Scheme::File {
+        // Of one that is encrypted the storage knows the length.
+        if self.directory.scheme == Scheme::File && !self.directory.is_encrypted() {
             let found = std::fs::metadata(Path::new(&self.directory.prefix).join(&name));
             let found = found.map_err(|error| cannot_read(format!("{name}: {error}")))?;
             let modified = found
@@ -118,6 +144,7 @@ impl Source {
                 name,
                 bytes: found.len(),
                 modified_ms: modified.map_or(0, |since| since.as_millis() as u64),
+                divisions: Vec::new(),
             });
         }
         let length = self
@@ -128,13 +155,14 @@ impl Source {
             bytes: length?,
             name,
             modified_ms: 0,
+            divisions: Vec::new(),
         })
     }
 
     /// 8160 where the file is another by now, as far as that can be seen.
     pub(super) async fn check_unchanged(&self, file: &SourceFile, cancel: &CancellationToken) -> Result<()> {
         match self.look_at(&file.name, cancel).await? {
-            found if found == *file => Ok(()),
+            found if (found.bytes, found.modified_ms) == (file.bytes, file.modified_ms) => Ok(()),
             _ => Err(cannot_read(format!(
                 "{} has changed since the import began",
                 file.name

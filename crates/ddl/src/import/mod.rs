@@ -1,13 +1,13 @@
-//! IMPORT INTO: the rows of files become those of an empty table.
+//! IMPORT INTO: the rows of files are added to a table.
 //!
 //! The table gets a successor, another one of the same definition that no schema knows yet, as TRUNCATE makes it. The task
-//! `backfill` fills it: its first step reads files instead of a table, and what it sorts is whole rows with all their
+//! `backfill` fills it: its first step reads parts of files, and the rows that the table has, and what it sorts is whole rows with all their
 //! entries (`COPIES`), as where a table is divided otherwise. What was read, what was ingested, and what is there in the end
 //! add up to the same. Then one schema version puts the successor in the table's place. So nobody sees a row before all are
 //! there; and where anything fails, the successor's keys are deleted, and the table is as it was.
 //!
-//! From the first step to the last, paused or not, the job holds the table's lock to read: others see an empty table, and who
-//! wants to write waits, for no longer than `lock_wait_timeout`. For the switch it has the table for itself.
+//! From the first step to the last, paused or not, the job holds the lock to read of the table, and of those it refers to: others
+//! see them as they were, and who wants to write waits, for no longer than `lock_wait_timeout`. For the switch it has the table for itself.
 //!
 //! Rows are numbered, and defaults evaluated, as they are read. Read again after a failure they may be others, so nothing
 //! is ingested before all files are read: what is ingested comes from sorted runs, and twice is once. A build that begins
@@ -22,11 +22,13 @@ mod text;
 mod unpack;
 
 use async_trait::async_trait;
+use ilmenite_catalog::TableId;
 use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
 
 pub use files::{SourceFile, directory_of_files, find_files};
 pub use text::FileText;
+pub(crate) use text::READING_BYTES;
 
 use crate::error::Result;
 use crate::statement::{JobWarning, TableName};
@@ -50,6 +52,18 @@ pub struct ImportInto {
     pub user: String,
     #[serde(default)]
     pub group_key: String,
+    /// So many records of which no row can be made are left out, in all files together.
+    #[serde(default)]
+    pub tolerated_errors: u64,
+    /// Set by the job: the table's partitions, or itself, where there are rows already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub with_rows: Vec<TableId>,
+    /// Set by the job: the last AUTO_INCREMENT value given out before.
+    #[serde(default)]
+    pub last_auto_id: u64,
+    /// Set by the job: what new rows refer to is looked for.
+    #[serde(default)]
+    pub checks_foreign_keys: bool,
 }
 
 impl ImportInto {
@@ -61,17 +75,25 @@ impl ImportInto {
 /// Makes rows of text.
 #[async_trait]
 pub trait MakeRows: Send + Sync + 'static {
-    /// All rows of one file. Gives what it has to warn of.
+    /// All rows of one part of a file.
     async fn make_rows(
         &self,
         import: &ImportInto,
         text: FileText,
         rows: &mut dyn TakeRows,
-    ) -> Result<Vec<JobWarning>>;
+    ) -> Result<Remarks>;
+}
+
+/// What there is to say of rows that were made.
+#[derive(Debug, Clone, Default)]
+pub struct Remarks {
+    pub warnings: Vec<JobWarning>,
+    /// Records that were left out.
+    pub skipped: u64,
 }
 
 #[async_trait]
 pub trait TakeRows: Send {
-    /// Rows as they are stored, each under the key of a record.
-    async fn take(&mut self, rows: &KvBatch) -> Result<()>;
+    /// Rows as they are stored, each under the key of a record; they may be changed. With them `share` of the part is read, from 0 to 1.
+    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> Result<()>;
 }

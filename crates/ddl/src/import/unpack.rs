@@ -1,6 +1,6 @@
-//! Files that are packed, by what their names end with: gzip and zstd.
+//! Files that are packed, by what their names end with: gzip, zstd, and Snappy in its framing format.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
@@ -9,6 +9,9 @@ use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 
 use crate::error::Result;
 
+pub(super) const ENDINGS: [&str; 5] = ["gz", "gzip", "zst", "zstd", "snappy"];
+/// The frame that each stream of Snappy begins with.
+const SNAPPY: &[u8] = b"\xff\x06\0\0sNaPpY";
 /// Unpacked at once: a little may become a thousand times as much.
 const PACKED_AT_ONCE: usize = 16 << 10;
 const UNPACKED_AT_ONCE: usize = 256 << 10;
@@ -16,6 +19,8 @@ const UNPACKED_AT_ONCE: usize = 256 << 10;
 pub(super) enum Unpacker {
     None,
     Gzip(Box<MultiGzDecoder<Vec<u8>>>),
+    /// The beginning of a frame.
+    Snappy(Vec<u8>),
     Zstd {
         decoder: Decoder<'static>,
         /// All that was begun has come to its end.
@@ -26,11 +31,8 @@ pub(super) enum Unpacker {
 }
 
 impl Unpacker {
-    pub(super) fn of(name: &str) -> Result<Unpacker> {
-        let ending = name
-            .rsplit_once('.')
-            .map_or("", |(_, ending)| ending)
-            .to_ascii_lowercase();
+    pub(super) fn of(ending: Option<&str>) -> Result<Unpacker> {
+        let ending = ending.unwrap_or_default().to_ascii_lowercase();
         Ok(match ending.as_str() {
             "gz" | "gzip" => Unpacker::Gzip(Box::new(MultiGzDecoder::new(Vec::new()))),
             "zst" | "zstd" => Unpacker::Zstd {
@@ -38,15 +40,28 @@ impl Unpacker {
                 whole: true,
                 full: false,
             },
-            "snappy" | "parquet" | "sql" => return Err(Error::import_format_unsupported(ending).into()),
+            "snappy" => Unpacker::Snappy(Vec::new()),
             _ => Unpacker::None,
         })
     }
 
-    /// Takes some of `packed`, or all, and gives what is in it.
-    pub(super) fn unpack(&mut self, packed: &mut Bytes) -> io::Result<Bytes> {
+    /// Takes some of `packed`, or all, and gives what is in it: of a file that is not packed, `plain_bytes` at most.
+    pub(super) fn unpack(&mut self, packed: &mut Bytes, plain_bytes: usize) -> io::Result<Bytes> {
         match self {
-            Unpacker::None => Ok(std::mem::take(packed)),
+            Unpacker::None => Ok(packed.split_to(packed.len().min(plain_bytes))),
+            Unpacker::Snappy(frames) => {
+                frames.extend_from_slice(&packed.split_to(packed.len().min(PACKED_AT_ONCE)));
+                // A kind, and a length of three bytes.
+                let end_of = |at: usize| {
+                    Some(at + 4 + (u32::from_le_bytes(*frames[at..].first_chunk()?) >> 8) as usize)
+                };
+                let ends =
+                    std::iter::successors(Some(0), |at| end_of(*at).filter(|end| *end <= frames.len()));
+                let (whole, mut text) = (ends.last().unwrap_or(0), Vec::new());
+                snap::read::FrameDecoder::new(SNAPPY.chain(&frames[..whole])).read_to_end(&mut text)?;
+                frames.drain(..whole);
+                Ok(text.into())
+            }
             Unpacker::Gzip(decoder) => {
                 decoder.write_all(&packed.split_to(packed.len().min(PACKED_AT_ONCE)))?;
                 decoder.flush()?;
@@ -81,7 +96,8 @@ impl Unpacker {
         match self {
             Unpacker::Gzip(decoder) => decoder.try_finish(),
             Unpacker::Zstd { whole: false, .. } => Err(io::ErrorKind::UnexpectedEof.into()),
-            Unpacker::None | Unpacker::Zstd { .. } => Ok(()),
+            Unpacker::Snappy(frames) if !frames.is_empty() => Err(io::ErrorKind::UnexpectedEof.into()),
+            Unpacker::None | Unpacker::Snappy(_) | Unpacker::Zstd { .. } => Ok(()),
         }
     }
 }
@@ -91,16 +107,29 @@ mod tests {
     use super::*;
 
     fn unpacked(name: &str, packed: &[u8]) -> io::Result<Vec<u8>> {
-        let mut unpacker = Unpacker::of(name).unwrap();
+        let mut unpacker = Unpacker::of(name.rsplit('.').next()).unwrap();
         let mut text = Vec::new();
         for piece in packed.chunks(1000) {
             let mut piece = Bytes::copy_from_slice(piece);
             while !piece.is_empty() || unpacker.has_more() {
-                text.extend_from_slice(&unpacker.unpack(&mut piece)?);
+                text.extend_from_slice(&unpacker.unpack(&mut piece, 300)?);
             }
         }
         unpacker.finish()?;
         Ok(text)
+    }
+
+    #[test]
+    fn frames_of_snappy() {
+        let text: Vec<u8> = (0..100_000u32).flat_map(|n| (n / 7).to_le_bytes()).collect();
+        let mut packed = Vec::new();
+        snap::write::FrameEncoder::new(&mut packed)
+            .write_all(&text)
+            .unwrap();
+        assert!(unpacked("t.csv.snappy", &packed).unwrap() == text);
+        assert!(unpacked("t.csv.snappy", &packed[..packed.len() - 1]).is_err());
+        packed[100] ^= 1;
+        assert!(unpacked("t.csv.snappy", &packed).is_err());
     }
 
     #[test]

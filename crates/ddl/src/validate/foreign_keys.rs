@@ -24,13 +24,14 @@ pub(super) struct ForeignKeysCheck {
 impl ForeignKeysCheck {
     pub(super) fn new(orphans: Orphans, engine: &Backfill, meta: &BuildMeta) -> Self {
         let view = engine.catalog().view();
-        let schema = view.schema_of(meta.table.id);
+        let of_import = meta.import.as_ref().map(|import| &import.table.schema);
+        let schema = of_import.or(view.schema_of(meta.table.id).map(|schema| &schema.name));
         ForeignKeysCheck {
             orphans,
             store: engine.store().clone(),
             snapshot: meta.snapshot,
             table: meta.table.clone(),
-            schema: schema.map_or_else(String::new, |schema| schema.name.original.clone()),
+            schema: schema.map_or_else(String::new, |schema| schema.original.clone()),
         }
     }
 }

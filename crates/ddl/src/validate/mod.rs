@@ -52,7 +52,11 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
     if let Some(types) = ilmenite_table::NewTypes::of(&meta.table)? {
         checks.push(Box::new(new_types::NewTypesCheck::new(types)));
     }
-    if let Some(orphans) = ilmenite_table::Orphans::of(&meta.table)? {
+    let all = meta
+        .import
+        .as_ref()
+        .is_some_and(|import| import.checks_foreign_keys);
+    if let Some(orphans) = ilmenite_table::Orphans::of(&meta.table, all)? {
         checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
             orphans, engine, meta,
         )));

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
+use super::import::note_skipped;
 use super::outcome::{Action, StepError, StepResult};
 use crate::backfill::distinct::{Distinct, KeyColumns};
 use crate::backfill::meta::{
@@ -313,6 +314,7 @@ impl Worker {
         if meta.import.is_some() {
             let warnings = reads.iter().flat_map(|read| &read.warnings).cloned();
             next.warnings = warnings.take(MAX_WARNINGS).collect();
+            note_skipped(next, &meta, &reads)?;
         }
         let mut ingested = 0;
         for &id in &meta.index_ids {

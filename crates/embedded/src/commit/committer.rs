@@ -15,6 +15,7 @@ use super::write::{CommitAt, WriteRequest};
 use crate::core::Core;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
+use crate::log::NewRecord;
 use crate::meta;
 use crate::metrics::{METRICS, count_conflict};
 use crate::read;
@@ -82,6 +83,8 @@ struct Group<'c> {
     next_ts: Timestamp,
     new_bound: Option<Timestamp>,
     batch: OwnedWriteBatch,
+    /// The same for the log, if there is one.
+    record: Option<NewRecord>,
     sync: bool,
     accepted: Vec<Accepted>,
     put_off: Vec<QueuedRequest>,
@@ -109,14 +112,15 @@ impl<'c> Group<'c> {
         };
         let has_preconditions = |queued: &QueuedRequest| !queued.request.preconditions.is_empty();
         let entries = requests.iter().map(|queued| queued.request.entries());
-        // The mark and the bound come besides.
-        let capacity = entries.sum::<usize>() + 2;
+        // The mark, the bound and the position in the log come besides.
+        let capacity = entries.sum::<usize>() + 3;
         Ok(Group {
             core,
             pin,
             next_ts: flight.as_ref().map_or(Timestamp::ZERO, |flight| flight.first),
             new_bound: flight.and_then(|flight| flight.new_bound),
             batch: OwnedWriteBatch::with_capacity(core.keyspaces.db.clone(), capacity),
+            record: core.batch_record(),
             sync: false,
             accepted: Vec::with_capacity(requests.len()),
             put_off: Vec::new(),
@@ -177,29 +181,37 @@ impl<'c> Group<'c> {
         let mut entries = Vec::with_capacity(targets.len());
         for (w, keyspace) in request.versions.iter_mut().zip(targets) {
             let (stored, raw) = w.take(commit_ts);
-            self.batch.insert(&keyspace.inner, stored.clone(), raw.clone());
+            self.put(&keyspace.inner, stored.clone(), Some(raw.clone()));
             entries.push((stored, raw));
             if let Some(written) = &mut self.written {
                 written.insert(w.key.clone());
             }
         }
         for row in std::mem::take(&mut request.rows) {
-            match row.value {
-                Some(value) => self.batch.insert(&row.keyspace, row.key, value),
-                None => self.batch.remove(&row.keyspace, row.key),
-            }
+            self.put(&row.keyspace, row.key.into(), row.value.map(Into::into));
         }
         if let (Some(start_ts), Some(two_phase)) = (request.status_of, &self.core.keyspaces.two_phase) {
             let (key, value) = (start_ts.0.to_be_bytes(), commit_ts.0.to_be_bytes());
-            self.batch.insert(&two_phase.status, key, value);
+            self.put(&two_phase.status, key.into(), Some(value.into()));
         }
         if let Some(staged) = &request.staged {
             for (key, value) in staged.rows(commit_ts) {
-                self.batch.insert(&self.core.keyspaces.meta, key, value);
+                self.put(&self.core.keyspaces.meta, key.into(), Some(value.into()));
             }
         }
         self.sync |= request.sync;
         entries
+    }
+
+    /// `None` removes.
+    fn put(&mut self, keyspace: &fjall::Keyspace, key: UserKey, value: Option<UserValue>) {
+        if let Some(record) = &mut self.record {
+            record.write(keyspace, &key, value.as_deref());
+        }
+        match value {
+            Some(value) => self.batch.insert(keyspace, key, value),
+            None => self.batch.remove(keyspace, key),
+        }
     }
 
     /// Writes the batch, and tells everybody.
@@ -223,7 +235,8 @@ impl<'c> Group<'c> {
             false => PersistMode::Buffer,
         };
         let began = Instant::now();
-        let outcome = apply(core, batch.durability(Some(mode)));
+        let batch = batch.durability(Some(mode));
+        let outcome = core.commit_batch(self.record, batch, |batch| apply(core, batch));
         METRICS
             .commit_batch_seconds
             .observe(began.elapsed().as_secs_f64());

@@ -148,8 +148,9 @@ impl Drop for StagedCommit {
     }
 }
 
-/// The pieces that are stored, when the store is opened: those without a commit are rolled back.
-pub(crate) fn load(keyspaces: &Keyspaces) -> Result<()> {
+/// The pieces that are stored. Those without a commit are rolled back, unless their transaction began at `open_from` or later: in a
+/// store that is opened none goes on, in one that is followed some do.
+pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     let damaged = |what: &str| Error::Damaged {
         path: keyspaces.meta.path().display().to_string(),
         detail: format!("{what} of a staged transaction does not decode"),
@@ -160,9 +161,14 @@ pub(crate) fn load(keyspaces: &Keyspaces) -> Result<()> {
         let ts = timestamp_of(&key, meta::STAGED).ok_or_else(|| damaged("a key"))?;
         let (txn, partitions) = decode_piece_row(&row).ok_or_else(|| damaged("a piece"))?;
         let commit_ts = keyspaces.meta_u64(&commit_key(txn))?;
+        let undecided = if txn < open_from {
+            Fate::RolledBack
+        } else {
+            Fate::Open
+        };
         let piece = Piece {
             txn,
-            fate: commit_ts.map_or(Fate::RolledBack, |ts| Fate::Committed(Timestamp(ts))),
+            fate: commit_ts.map_or(undecided, |ts| Fate::Committed(Timestamp(ts))),
             partitions: partitions.into(),
             writing: Weak::new(),
         };
@@ -172,8 +178,8 @@ pub(crate) fn load(keyspaces: &Keyspaces) -> Result<()> {
         let rolled_back = pieces.values().filter(|piece| piece.fate == Fate::RolledBack);
         let (all, rolled_back) = (pieces.len(), rolled_back.count());
         tracing::info!(all, rolled_back, "pieces of large transactions");
-        keyspaces.staged.change(|known| *known = pieces);
     }
+    keyspaces.staged.change(|known| *known = pieces);
     Ok(())
 }
 

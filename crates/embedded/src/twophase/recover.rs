@@ -86,6 +86,9 @@ fn settle(core: &Core) -> Result<()> {
         if batch.is_empty() {
             break;
         }
+        // No log has this.
+        batch.remove(&core.keyspaces.meta, crate::meta::LOG_POSITION);
+        batch.remove(&core.keyspaces.meta, crate::meta::REPLICA);
         batch
             .durability(Some(PersistMode::SyncData))
             .commit()

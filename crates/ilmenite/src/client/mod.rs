@@ -1,16 +1,18 @@
-//! Commands that ask a running server, by the MySQL protocol: `ilmenite jobs`, `explain`, `backup`, `restore`.
+//! Commands that ask a running server, by the MySQL protocol: `ilmenite jobs`, `explain`, `backup`, `restore`, `import`, `export`, `take-over`.
 
-mod backup;
 mod explain;
 mod grid;
 mod jobs;
+mod take_over;
+mod transfer;
 
 use clap::Args;
 use mysql_async::{Conn, OptsBuilder};
 
-pub(crate) use backup::{BackupArgs, RestoreArgs, backup, restore};
 pub(crate) use explain::{ExplainArgs, run as explain};
 pub(crate) use jobs::{JobsArgs, run as jobs};
+pub(crate) use take_over::{TakeOverArgs, run as take_over};
+pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backup, export, import, restore};
 
 /// Where the server is, and as whom to ask it.
 #[derive(Debug, Clone, Args)]

@@ -57,7 +57,7 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "TIMES")]
     target_p99: Option<f64>,
 
-    /// Show the console in a browser: the schema changes as they run
+    /// Show the console in a browser: the schema changes as they run. The server stays afterwards, until it is interrupted
     #[arg(long)]
     open: bool,
 
@@ -99,6 +99,14 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
         show_in_browser(&format!("http://{}/", node.server.status_address()));
     }
     let result = Demo::new(&node, args.rows).run(&uri, args.target_p99).await;
+    if args.open && result.is_ok() {
+        let interrupted = crate::serve::told_to_stop()?;
+        println!(
+            "\nThe server stays, for changes of your own at http://{}/change: Ctrl-C ends it.",
+            node.server.status_address()
+        );
+        interrupted.await;
+    }
     node.stop().await;
     result
 }

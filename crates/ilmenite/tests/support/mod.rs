@@ -144,6 +144,12 @@ impl Server {
 
     /// Starts the process again on the same directory. Panics with the log when it does not come up.
     pub(crate) async fn restart(&mut self) {
+        let begin = self.spawn();
+        self.ready(begin).await;
+    }
+
+    /// Starts the process, and does not wait for it. Gives what `ready` takes.
+    pub(crate) fn spawn(&mut self) -> u64 {
         assert!(self.child.is_none(), "it runs already");
         let log = OpenOptions::new()
             .create(true)
@@ -158,7 +164,7 @@ impl Server {
             .stderr(log)
             .spawn();
         self.child = Some(command.expect("the server's binary runs"));
-        self.ready(begin).await;
+        begin
     }
 
     /// Other settings from the next start on.

@@ -817,28 +817,34 @@ codes! {
         "A warning. Leave it out.";
     backup_failed(detail) = 8124 b"HY000" Permanent "Backup failed: {detail}",
         "What was written is gone again; mend what it says, and run BACKUP anew.";
+    export_failed(detail) = 8124 b"HY000" Permanent "Export failed: {detail}",
+        "Without its SHA256SUMS an export is not whole; mend what it says, and run EXPORT anew.";
     restore_failed(detail) = 8125 b"HY000" Permanent "Restore failed: {detail}",
         "Nothing was restored; mend what it says, and run RESTORE anew.";
     variable_without_effect(name) = 8144 b"HY000" User "setting {name} has no effect in Ilmenite",
         "A warning: the value is kept, for whoever asks for it. Leave the setting out.";
     import_format_unsupported(format) = 8157 b"HY000" User "The FORMAT '{format}' is not supported",
-        "IMPORT INTO reads 'csv'.";
+        "IMPORT INTO reads, and EXPORT writes, 'csv', 'sql' and 'parquet'.";
     import_invalid_uri(reason) = 8158 b"HY000" User "The URI of the data source is invalid. Reason: {reason}",
         "Write it as file:///directory/name or s3://bucket/prefix/name; '*' and '[ ]' may stand in the name.";
     import_cannot_read(reason) = 8160 b"HY000" User "Failed to read source files. Reason: {reason}",
         "See that the files are there and readable, and stay as they are until the import has ended.";
+    import_lost_nanoseconds() = 8160 b"HY000" User "Times were cut to microseconds",
+        "A warning: no column holds nanoseconds.";
+    import_records_skipped(count) = 8160 b"HY000" User "{count} records were left out",
+        "A warning: those behind it say why, of the first ones.";
     import_option_unknown(name) = 8163 b"HY000" User "Unknown option {name}",
         "See what follows WITH.";
     import_option_value(name) = 8164 b"HY000" User "Invalid option value for {name}",
         "Give the option another value.";
     import_option_twice(name) = 8165 b"HY000" User "Option {name} specified more than once",
         "Say it once.";
-    import_option_unsupported(name) = 8166 b"HY000" User "Unsupported option {name} for IMPORT INTO",
+    import_option_unsupported(name, of) = 8166 b"HY000" User "Unsupported option {name} for {of}",
         "Leave it out.";
     import_job_not_found(id) = 8170 b"HY000" User "Job ID {id} doesn't exist",
         "SHOW IMPORT JOBS names those there are.";
     import_precheck_failed(reason) = 8173 b"HY000" User "PreCheck failed: {reason}",
-        "Import into an empty table.";
+        "Mend what it says, and run IMPORT INTO anew.";
     query_memory_exceeded(conn) = 8175 b"HY000" Resource "Your query has been cancelled due to exceeding the allowed memory limit for a single SQL query. Please try narrowing your query scope or increase the tidb_mem_quota_query limit and try again.[conn={conn}]",
         "Narrow the query or raise tidb_mem_quota_query, which holds up to half of the server's --memory-limit.";
     server_memory_exceeded(conn) = 8175 b"HY000" Resource "Your query has been cancelled: the server has reached its memory limit, and this query held much of it. Please try narrowing your query scope, or start the server with a higher --memory-limit.[conn={conn}]",

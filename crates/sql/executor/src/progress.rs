@@ -20,7 +20,7 @@ impl Progress {
     }
 
     /// Bytes more of a file.
-    pub(crate) fn read(&self, bytes: usize) {
+    pub fn read(&self, bytes: usize) {
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }

@@ -221,6 +221,22 @@ pub(crate) struct Args<'a> {
     pub(crate) ctx: &'a EvalContext,
 }
 
+/// The functions that say whether something is so.
+const PREDICATES: [&str; 12] = [
+    "IS_IPV4",
+    "IS_IPV4_COMPAT",
+    "IS_IPV4_MAPPED",
+    "IS_IPV6",
+    "IS_UUID",
+    "JSON_CONTAINS",
+    "JSON_CONTAINS_PATH",
+    "JSON_OVERLAPS",
+    "JSON_SCHEMA_VALID",
+    "JSON_VALID",
+    "MEMBER OF",
+    "REGEXP_LIKE",
+];
+
 /// Characters of a TEXT.
 const LONG_TEXT: i32 = 65_535;
 
@@ -400,6 +416,7 @@ impl Expr {
         match &self.op {
             Op::Const { written, .. } => *written == Written::Truth,
             Op::Subquery { usage, .. } => *usage != SubqueryUse::Scalar,
+            Op::Func(def) => PREDICATES.contains(&def.name),
             op => matches!(
                 op,
                 Op::And

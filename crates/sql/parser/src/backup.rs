@@ -1,22 +1,15 @@
-//! BACKUP and RESTORE, as TiDB has them.
+//! BACKUP and RESTORE, as TiDB has them; and EXPORT.
 
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, Stop};
+use super::with_options::{With, format, options};
 use ilmenite_error::Error;
 
 pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
     let restores = c.any_word(&["BACKUP", "RESTORE"]) == Some("RESTORE");
-    let of = if c.any_word(&["DATABASE", "SCHEMA"]).is_some() {
-        match c.token(&Token::Mul) {
-            true => BackupOf::Everything,
-            false => BackupOf::Databases(c.list(Cursor::identifier)?),
-        }
-    } else {
-        c.expect_word("TABLE")?;
-        BackupOf::Tables(c.table_names()?)
-    };
+    let of = tables(c)?;
     let to = match (restores && c.word("TO"), &of) {
         (false, _) => None,
         (true, BackupOf::Databases(names)) if names.len() == 1 => Some(TableName {
@@ -34,6 +27,12 @@ pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
         uri: c.string()?,
         bytes_per_second: 0,
         concurrency: 0,
+        snapshot: None,
+        former: None,
+        until: None,
+        keep: None,
+        checksum: true,
+        with_settings: false,
     };
     while !c.at_end() {
         option(c, &mut backup)?;
@@ -41,28 +40,142 @@ pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
     Ok(Statement::Backup(Box::new(backup)))
 }
 
-fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
-    const REFUSED: [&str; 4] = ["LAST_BACKUP", "SNAPSHOT", "CHECKSUM", "SEND_CREDENTIALS_TO_TIKV"];
-    if let Some(name) = c.any_word(&REFUSED) {
-        let statement = if backup.restores { "RESTORE" } else { "BACKUP" };
-        return Err(Stop::Error(Error::not_supported_yet(format!(
-            "{name} of {statement}"
-        ))));
+fn tables(c: &mut Cursor) -> Parse<BackupOf> {
+    if c.any_word(&["DATABASE", "SCHEMA"]).is_none() {
+        c.expect_word("TABLE")?;
+        return Ok(BackupOf::Tables(c.table_names()?));
     }
-    match c.any_word(&["RATE_LIMIT", "CONCURRENCY"]) {
-        Some("RATE_LIMIT") => {
-            c.token(&Token::Eq);
-            let mebibytes = c.unsigned()?;
+    match c.token(&Token::Mul) {
+        true => Ok(BackupOf::Everything),
+        false => Ok(BackupOf::Databases(c.list(Cursor::identifier)?)),
+    }
+}
+
+fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
+    if c.word("SEND_CREDENTIALS_TO_TIKV") {
+        let statement = if backup.restores { "RESTORE" } else { "BACKUP" };
+        let refused = Error::not_supported_yet(format!("SEND_CREDENTIALS_TO_TIKV of {statement}"));
+        return Err(Stop::Error(refused));
+    }
+    let own: &[&str] = match backup.restores {
+        true => &["UNTIL"],
+        false => &["LAST_BACKUP", "INCREMENTAL", "KEEP"],
+    };
+    let of_both = [
+        "RATE_LIMIT",
+        "CONCURRENCY",
+        "SNAPSHOT",
+        "CHECKSUM",
+        "WITH_SYS_TABLE",
+    ];
+    let at = c.offset();
+    let Some(name) = c.any_word(own).or_else(|| c.any_word(&of_both)) else {
+        return c.stop();
+    };
+    c.token(&Token::Eq);
+    let count = |c: &mut Cursor| Ok(u32::try_from(c.unsigned()?).unwrap_or(u32::MAX));
+    match name {
+        "RATE_LIMIT" => {
+            backup.bytes_per_second = c.unsigned()?.saturating_mul(1 << 20);
             c.expect_word("MB")?;
             c.expect_token(&Token::Div)?;
             c.expect_word("SECOND")?;
-            backup.bytes_per_second = mebibytes.saturating_mul(1 << 20);
         }
-        Some(_) => {
-            c.token(&Token::Eq);
-            backup.concurrency = u32::try_from(c.unsigned()?).unwrap_or(u32::MAX);
+        "CONCURRENCY" => backup.concurrency = count(c)?,
+        "SNAPSHOT" => backup.snapshot = Some(moment(c)?),
+        "LAST_BACKUP" => backup.former = Some(moment(c)?),
+        "INCREMENTAL" => backup.former = Some(Moment::Newest),
+        "KEEP" => backup.keep = Some(count(c)?),
+        "CHECKSUM" => backup.checksum = switch(c)?,
+        "WITH_SYS_TABLE" => backup.with_settings = switch(c)?,
+        _ if c.word("END") => backup.until = Some(Moment::Newest),
+        _ => {
+            c.expect_word("TIMESTAMP")?;
+            backup.until = Some(moment(c)?);
         }
-        None => return c.stop(),
     }
-    Ok(())
+    match backup.keep == Some(0) || (backup.until.is_some() && backup.snapshot.is_some()) {
+        true => Err(Stop::At(at)),
+        false => Ok(()),
+    }
+}
+
+fn switch(c: &mut Cursor) -> Parse<bool> {
+    match c.any_word(&["TRUE", "REQUIRED", "OPTIONAL", "FALSE", "OFF"]) {
+        Some(word) => Ok(!matches!(word, "FALSE" | "OFF")),
+        None => Ok(c.unsigned()? != 0),
+    }
+}
+
+fn moment(c: &mut Cursor) -> Parse<Moment> {
+    if c.peek_string() {
+        return Ok(moment_of_text(c.string()?));
+    }
+    let number = c.unsigned()?;
+    let unit_seconds = match c.any_word(&["SECOND", "MINUTE", "HOUR", "DAY"]) {
+        None => return Ok(Moment::Timestamp(number)),
+        Some("SECOND") => 1,
+        Some("MINUTE") => 60,
+        Some("HOUR") => 3600,
+        Some(_) => 24 * 3600,
+    };
+    c.expect_word("AGO")?;
+    Ok(Moment::SecondsAgo(number.saturating_mul(unit_seconds)))
+}
+
+/// More digits than a date and time has are a timestamp.
+fn moment_of_text(text: String) -> Moment {
+    match text.parse() {
+        Ok(timestamp) if text.len() > 14 => Moment::Timestamp(timestamp),
+        _ => Moment::Time(text),
+    }
+}
+
+pub(crate) fn export(c: &mut Cursor) -> Parse<Statement> {
+    c.expect_word("EXPORT")?;
+    let of = match c.word("QUERY") {
+        true => ExportOf::Query(c.string()?),
+        false => ExportOf::Tables(tables(c)?),
+    };
+    c.expect_word("TO")?;
+    let mut export = Export {
+        of,
+        uri: c.string()?,
+        format: format(c)?.unwrap_or_default(),
+        csv: CsvOptions::default(),
+        compression: None,
+        file_bytes: None,
+        concurrency: 0,
+        snapshot: None,
+    };
+    options(c, |with| export_option(&mut export, with))?;
+    Ok(Statement::Export(Box::new(export)))
+}
+
+fn export_option(export: &mut Export, with: &With) -> Result<(), Error> {
+    let (csv, name) = (&mut export.csv, with.name.as_str());
+    match name {
+        "fields_terminated_by" => csv.fields_terminated_by = Some(with.text(1..)?),
+        "fields_enclosed_by" => csv.fields_enclosed_by = Some(with.text(..=1)?),
+        "fields_escaped_by" => csv.fields_escaped_by = Some(with.text(..=1)?),
+        "fields_defined_null_by" => csv.fields_defined_null_by = Some(with.text(..)?),
+        "lines_terminated_by" => csv.lines_terminated_by = Some(with.text(1..)?),
+        "header" => csv.header = with.flag()?,
+        "escape_formulas" => csv.escape_formulas = with.flag()?,
+        "compression" => export.compression = Some(with.one_of(&["gzip", "zstd"])?),
+        "file_size" => export.file_bytes = Some(with.bytes()?),
+        "thread" | "snapshot" if matches!(export.of, ExportOf::Query(_)) => {
+            return Err(Error::import_option_unsupported(name, "EXPORT QUERY"));
+        }
+        "thread" => export.concurrency = u32::try_from(with.number(1)?).unwrap_or(u32::MAX),
+        "snapshot" => {
+            let timestamp = with.number(1).map(|number| Moment::Timestamp(number as u64));
+            export.snapshot = Some(timestamp.or_else(|_| with.text(1..).map(moment_of_text))?);
+        }
+        unknown => return Err(Error::import_option_unknown(unknown)),
+    }
+    match export.format == DataFormat::Csv || *csv == CsvOptions::default() {
+        true => Ok(()),
+        false => Err(Error::import_option_unsupported(name, export.format.as_str())),
+    }
 }

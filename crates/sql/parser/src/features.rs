@@ -279,6 +279,7 @@ pub const FEATURES: &[Feature] = &[
     refused(Statement, "HANDLER", "HANDLER t OPEN"),
     refused(Statement, "HELP", "HELP 'SELECT'"),
     done(Statement, "IMPORT INTO", "IMPORT INTO t FROM 'file:///t.csv'"),
+    done(Statement, "EXPORT", "EXPORT TABLE t TO 'file:///exported'"),
     done(Statement, "SHOW IMPORT JOBS", "SHOW IMPORT JOBS"),
     refused(Statement, "IMPORT TABLE", "IMPORT TABLE FROM 'x.sdi'"),
     refused(Statement, "INSTALL", "INSTALL PLUGIN p SONAME 'x'"),

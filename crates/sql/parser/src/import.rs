@@ -1,16 +1,14 @@
 //! IMPORT INTO, with TiDB's options.
 
 use ilmenite_error::Error;
-use ilmenite_types::Datum;
-use sqlparser::ast as sql;
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, Stop};
-use super::literal::literal_value;
 use super::load_data::{load_into, targets};
+use super::with_options::{With, format, options};
 
-pub(crate) fn import_into(c: &mut Cursor) -> Parse<Statement> {
+pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     c.expect_words(&["IMPORT", "INTO"])?;
     let mut load = LoadData {
         fields_terminated_by: ",".into(),
@@ -20,106 +18,87 @@ pub(crate) fn import_into(c: &mut Cursor) -> Parse<Statement> {
     };
     targets(c, &mut load)?;
     c.expect_word("FROM")?;
-    if !c.peek_string() {
-        let refused = Error::not_supported_yet("IMPORT INTO ... FROM SELECT");
-        return match c.peek_word("SELECT") || c.peek_word("WITH") || c.peek_token(&Token::LParen) {
-            true => Err(Stop::Error(refused)),
-            false => c.stop(),
-        };
-    }
-    load.file = c.string()?;
-    if c.word("FORMAT") {
-        let format = c.string()?;
-        if !format.eq_ignore_ascii_case("csv") {
-            return Err(Stop::Error(Error::import_format_unsupported(format)));
+    let source = if c.peek_word("SELECT") || c.peek_word("WITH") || c.peek_token(&Token::LParen) {
+        let start = c.offset();
+        c.sql(|p| p.parse_query())?;
+        ImportSource::Query(String::from_utf8_lossy(&text[start..c.taken_to()]).into_owned())
+    } else {
+        let is_local = c.word("LOCAL");
+        load.file = c.string()?;
+        if is_local {
+            ImportSource::Client
+        } else {
+            ImportSource::Uri
         }
-    }
+    };
     let mut import = ImportInto {
         load,
+        format: match source {
+            ImportSource::Query(_) => Some(DataFormat::Sql),
+            _ => format(c)?,
+        },
+        source,
+        csv_option: None,
         threads: None,
         max_write_speed: None,
+        part_bytes: None,
+        tolerated_errors: 0,
         without_checksum: false,
+        without_precheck: false,
         detached: false,
         group_key: String::new(),
     };
-    if c.word("WITH") {
-        let mut said: Vec<String> = Vec::new();
-        loop {
-            let name = c.identifier()?.to_lowercase();
-            let value = match c.token(&Token::Eq) {
-                true => Some(c.expr()?),
-                false => None,
-            };
-            if said.contains(&name) {
-                return Err(Stop::Error(Error::import_option_twice(name)));
-            }
-            option(&mut import, &name, value).map_err(Stop::Error)?;
-            said.push(name);
-            if !c.comma() {
-                break;
-            }
-        }
+    options(c, |with| option(&mut import, with))?;
+    if import.detached && import.source != ImportSource::Uri {
+        let refused = Error::import_option_unsupported("detached", "rows of a query or of the client");
+        return Err(Stop::Error(refused));
     }
     Ok(Statement::ImportInto(Box::new(import)))
 }
 
-/// What TiDB has, and what needs none of it here.
-const REFUSED: &[&str] = &[
-    "cloud_storage_uri",
-    "disable_precheck",
-    "disk_quota",
-    "record_errors",
-    "split_file",
-];
-
-fn option(import: &mut ImportInto, name: &str, value: Option<sql::Expr>) -> Result<(), Error> {
-    let wrong = || Error::import_option_value(name);
-    let literal = value.as_ref().and_then(literal_value);
-    let text = || match &literal {
-        Some(Datum::Bytes(bytes)) => String::from_utf8(bytes.to_vec()).map_err(|_| wrong()),
-        _ => Err(wrong()),
-    };
-    let some_text = || text().and_then(|text| if text.is_empty() { Err(wrong()) } else { Ok(text) });
-    let one_byte = || text().and_then(|text| if text.len() > 1 { Err(wrong()) } else { Ok(text) });
-    let one_of = |known: &[&str]| {
-        let text = text()?;
-        let found = known.iter().position(|known| known.eq_ignore_ascii_case(&text));
-        found.ok_or_else(wrong)
-    };
-    let number = || match literal {
-        Some(Datum::Int(number)) => u64::try_from(number).map_err(|_| wrong()),
-        _ => Err(wrong()),
-    };
-    let flag = || if value.is_none() { Ok(()) } else { Err(wrong()) };
-    let load = &mut import.load;
-    match name {
-        "character_set" => load.charset = Some(some_text()?),
-        "fields_terminated_by" => load.fields_terminated_by = some_text()?,
-        "fields_enclosed_by" => load.fields_enclosed_by = one_byte()?,
-        "fields_escaped_by" => load.fields_escaped_by = one_byte()?,
-        "fields_defined_null_by" => load.null = Some(text()?),
-        "lines_terminated_by" => {
-            load.lines_terminated_by = some_text()?;
-            load.lines_end_anyhow = false;
-        }
-        "skip_rows" => load.ignore_lines = number()?,
-        "thread" => match number()? {
-            0 => return Err(wrong()),
-            threads => import.threads = Some(threads),
-        },
-        "max_write_speed" => import.max_write_speed = Some(value.clone().ok_or_else(wrong)?),
-        "checksum_table" => import.without_checksum = one_of(&["required", "off"])? == 1,
+fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
+    if csv_option(&mut import.load, with)? {
+        import.csv_option = Some(with.name.clone());
+        return Ok(());
+    }
+    match with.name.as_str() {
+        "thread" => import.threads = Some(with.number(1)? as u64),
+        "max_write_speed" => import.max_write_speed = Some(with.value.clone().ok_or_else(|| with.wrong())?),
+        "checksum_table" => import.without_checksum = with.one_of(&["required", "optional", "off"])? == "off",
+        // -1: any number.
+        "record_errors" => import.tolerated_errors = with.number(-1)? as u64,
+        // Large files are divided anyway.
+        "split_file" => import.part_bytes = with.value.as_ref().map(|_| with.bytes()).transpose()?,
         // There is nothing else to do about them.
-        "on_duplicate_key" => drop(one_of(&["error"])?),
-        "group_key" => import.group_key = some_text()?,
-        "detached" => {
-            flag()?;
-            import.detached = true;
-        }
+        "on_duplicate_key" => drop(with.one_of(&["error"])?),
+        "group_key" => import.group_key = with.text(1..=256)?,
+        "detached" => import.detached = with.flag()?,
+        "disable_precheck" => import.without_precheck = with.flag()?,
         // There is no such mode.
-        "disable_tikv_import_mode" => flag()?,
-        refused if REFUSED.contains(&refused) => return Err(Error::import_option_unsupported(name)),
+        "disable_tikv_import_mode" => drop(with.flag()?),
+        // `tidb_cloud_storage_uri` says where runs go.
+        name @ ("cloud_storage_uri" | "disk_quota") => {
+            return Err(Error::import_option_unsupported(name, "IMPORT INTO"));
+        }
         unknown => return Err(Error::import_option_unknown(unknown)),
     }
     Ok(())
+}
+
+/// Whether it is one of these.
+fn csv_option(load: &mut LoadData, with: &With) -> Result<bool, Error> {
+    match with.name.as_str() {
+        "character_set" => load.charset = Some(with.text(1..)?),
+        "fields_terminated_by" => load.fields_terminated_by = with.text(1..)?,
+        "fields_enclosed_by" => load.fields_enclosed_by = with.text(..=1)?,
+        "fields_escaped_by" => load.fields_escaped_by = with.text(..=1)?,
+        "fields_defined_null_by" => load.null = Some(with.text(..)?),
+        "lines_terminated_by" => {
+            load.lines_terminated_by = with.text(1..)?;
+            load.lines_end_anyhow = false;
+        }
+        "skip_rows" => load.ignore_lines = with.number(0)? as u64,
+        _ => return Ok(false),
+    }
+    Ok(true)
 }

@@ -72,6 +72,7 @@ mod template;
 mod tests;
 mod values;
 mod view;
+mod with_options;
 
 use std::ops::Range;
 use std::sync::Arc;

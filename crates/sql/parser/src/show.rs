@@ -52,10 +52,8 @@ fn what(c: &mut Cursor) -> Parse<ShowWhat> {
     if c.word("EXTENDED") {
         c.ignore("EXTENDED");
     }
-    if let Some(word) = c.any_word(&["BACKUPS", "RESTORES"]) {
-        return Ok(ShowWhat::Backups {
-            restores: word == "RESTORES",
-        });
+    if let Some(what) = transfers(c) {
+        return Ok(what);
     }
     let full = c.word("FULL");
     if c.word("TABLES") {
@@ -146,7 +144,26 @@ fn what(c: &mut Cursor) -> Parse<ShowWhat> {
     empty(c)
 }
 
+fn transfers(c: &mut Cursor) -> Option<ShowWhat> {
+    if c.words(&["BACKUP", "LOGS", "STATUS"]) {
+        return Some(ShowWhat::BackupLogs);
+    }
+    Some(ShowWhat::Transfers(
+        match c.any_word(&["BACKUPS", "RESTORES", "EXPORTS"])? {
+            "BACKUPS" => Transfer::Backup,
+            "RESTORES" => Transfer::Restore,
+            _ => Transfer::Export,
+        },
+    ))
+}
+
 fn imports(c: &mut Cursor) -> Parse<ShowWhat> {
+    if c.word("GROUPS") {
+        return Ok(ShowWhat::ImportGroups(None));
+    }
+    if c.word("GROUP") {
+        return Ok(ShowWhat::ImportGroups(Some(c.string()?)));
+    }
     if c.word("JOBS") {
         return Ok(ShowWhat::Imports(None));
     }

@@ -59,7 +59,8 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         "ADMIN" => admin::admin(c),
         "SET" => set::set(c),
         "LOAD" => load_data::load_data(c),
-        "IMPORT" => import::import_into(c),
+        "IMPORT" => import::import_into(c, text),
+        "EXPORT" => backup::export(c),
         "CANCEL" => {
             c.expect_words(&["CANCEL", "IMPORT", "JOB"])?;
             Ok(Statement::CancelImport(c.signed()?))

@@ -1,22 +1,24 @@
-//! BACKUP, RESTORE, SHOW BACKUPS and SHOW RESTORES. The work is a task of `ilmenite_backup`; here are names, rights, and, once all
+//! BACKUP, RESTORE, and what is shown of them. The work is a task of `ilmenite_backup`; here are names, rights, and, once all
 //! that was restored is there, the schema change that makes it visible.
 
 use ilmenite_backup::{
-    Backups, Error as BackupError, Ids, JobStatus, Manifest, Request, Scope, TableBackup, Work,
+    BackupSpec, Backups, Error as BackupError, Ids, JobStatus, Manifest, Request, Scope, TableBackup, Work,
+    back_up_log,
 };
 use ilmenite_catalog::{Name, SchemaView, TableId};
 use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_parser::{Backup, BackupOf, TableName};
+use ilmenite_parser::{Backup, BackupOf, Moment, TableName, Transfer};
 use ilmenite_planner::Privilege;
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Task, TaskState};
-use ilmenite_types::{Datum, FieldFlags};
+use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
 
 use crate::context::SessionContext;
 use crate::ddl_translate::submit_and_wait;
 use crate::rowset::{RowSet, datetime_column, int_column, maybe_datetime, text_column, uint_column};
+use crate::scratch::Scratch;
 use crate::storage::{Purpose, open_storage};
 
 pub(crate) async fn run(
@@ -30,20 +32,77 @@ pub(crate) async fn run(
     }
 }
 
-fn failed(ctx: &SessionContext, restores: bool, error: BackupError) -> Error {
-    if matches!(error, BackupError::Cancelled) && ctx.statement.cancel.is_cancelled() {
+pub(crate) fn failed(ctx: &SessionContext, what: Transfer, error: BackupError) -> Error {
+    if ctx.statement.cancel.is_cancelled() && error.class() == ilmenite_base::ErrorClass::Cancelled {
         return ctx.statement.stop_error();
     }
     let class = error.class();
-    let said = match restores {
-        true => Error::restore_failed(error),
-        false => Error::backup_failed(error),
+    let said = match what {
+        Transfer::Backup => Error::backup_failed(error),
+        Transfer::Restore => Error::restore_failed(error),
+        Transfer::Export => Error::export_failed(error),
     };
     said.with_class(class)
 }
 
+/// `None`: none is named, or the latest. 1292 for a text that is no time.
+pub(crate) async fn timestamp_of(ctx: &SessionContext, moment: &Option<Moment>) -> Result<Option<Timestamp>> {
+    let millis = match moment {
+        None | Some(Moment::Newest) => return Ok(None),
+        Some(Moment::Timestamp(ts)) => return Ok(Some(Timestamp(*ts))),
+        Some(Moment::SecondsAgo(seconds)) => {
+            let now = ctx.engine.store.timestamp().await?;
+            now.millis().saturating_sub(seconds.saturating_mul(1000))
+        }
+        Some(Moment::Time(text)) => {
+            let parsed = Time::parse(text.as_bytes(), TimeKind::DateTime, 3, DateFlags::ZEROS).ok();
+            let micros = parsed.filter(|parsed| !parsed.truncated).and_then(|parsed| {
+                let offset = parsed
+                    .offset_seconds
+                    .and_then(|seconds| jiff::tz::Offset::from_seconds(seconds).ok());
+                let zone = offset.map_or_else(|| ctx.vars.time_zone.clone(), jiff::tz::TimeZone::fixed);
+                u64::try_from(parsed.time.to_unix_micros(&zone).ok()?).ok()
+            });
+            let millis = micros
+                .map(|micros| micros / 1000)
+                .filter(|millis| *millis < Timestamp::MAX.millis());
+            millis.ok_or_else(|| Error::truncated_wrong_value("DATETIME", text))?
+        }
+    };
+    // With all of that millisecond.
+    Ok(Some(Timestamp::from_millis(millis + 1).prev()))
+}
+
+/// The same of a time that has been, or of now.
+pub(crate) async fn snapshot_of(
+    ctx: &SessionContext,
+    moment: &Option<Moment>,
+    what: Transfer,
+) -> Result<Timestamp> {
+    let (named, now) = (
+        timestamp_of(ctx, moment).await?,
+        ctx.engine.store.timestamp().await?,
+    );
+    match named {
+        Some(ts) if ts.millis() > now.millis() => Err(failed(
+            ctx,
+            what,
+            BackupError::Refused("the snapshot lies in the future".into()),
+        )),
+        _ => Ok(now.min(named.unwrap_or(now))),
+    }
+}
+
+/// Hashes of passwords, and secrets in variables, are among them.
+fn check_may_have_settings(ctx: &SessionContext, backup: &Backup) -> Result<()> {
+    let needed = [Privilege::Super, Privilege::CreateUser].into_iter();
+    needed
+        .filter(|_| backup.with_settings)
+        .try_for_each(|privilege| ctx.check(privilege, "", ""))
+}
+
 /// Names as they are looked up, those of tables with their databases.
-fn scope(ctx: &SessionContext, of: &BackupOf) -> Result<Scope> {
+pub(crate) fn scope(ctx: &SessionContext, of: &BackupOf) -> Result<Scope> {
     Ok(match of {
         BackupOf::Everything => Scope::Everything,
         BackupOf::Databases(names) => {
@@ -67,7 +126,7 @@ fn database_of(ctx: &SessionContext, table: &TableName) -> Result<String> {
 }
 
 /// 1049 and 1146 for what is not there.
-fn check_there(view: &SchemaView, scope: &Scope) -> Result<()> {
+pub(crate) fn check_there(view: &SchemaView, scope: &Scope) -> Result<()> {
     match scope {
         Scope::Everything => Ok(()),
         Scope::Databases(names) => match names.iter().find(|name| view.schema(name).is_none()) {
@@ -81,20 +140,22 @@ fn check_there(view: &SchemaView, scope: &Scope) -> Result<()> {
     }
 }
 
-/// Has the work done by all nodes, and waits for it.
-async fn wait_for(
-    ctx: &SessionContext,
-    backup: &Backup,
-    work: Work,
-) -> std::result::Result<Task, BackupError> {
-    let node = &ctx.engine.node;
-    let request = Request {
+fn request(ctx: &SessionContext, backup: &Backup, uri: &str, work: Work) -> Request {
+    Request {
         work,
-        uri: backup.uri.clone(),
+        uri: uri.to_owned(),
         bytes_per_second: backup.bytes_per_second,
         concurrency: backup.concurrency,
         connection: ctx.connection_id,
-    };
+    }
+}
+
+/// Has the work done by all nodes, and waits for it.
+pub(crate) async fn wait_for(
+    ctx: &SessionContext,
+    request: Request,
+) -> std::result::Result<Task, BackupError> {
+    let node = &ctx.engine.node;
     let id = node.backups.submit(&node.tasks, request).await?;
     let statement = ctx.statement.clone();
     let moved = move |entries| statement.progress.set_rows(entries);
@@ -109,19 +170,58 @@ async fn back_up(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.check(Privilege::BackupAdmin, "", "")?;
+    check_may_have_settings(ctx, backup)?;
     let scope = scope(ctx, &backup.of)?;
-    check_there(&ctx.engine.catalog.view(), &scope)?;
+    if backup.snapshot.is_none() {
+        check_there(&ctx.engine.catalog.view(), &scope)?;
+    }
     let storage = open_storage(ctx, &backup.uri, Purpose::ReadAndWrite, Error::backup_failed).await?;
-    let cancel = ctx.statement.cancel.clone();
+    let snapshot = snapshot_of(ctx, &backup.snapshot, Transfer::Backup).await?;
+    let (former, cancel) = (
+        timestamp_of(ctx, &backup.former).await?,
+        ctx.statement.cancel.clone(),
+    );
     let done = async {
-        Backups::check_free(&storage, &cancel).await?;
-        let task = wait_for(ctx, backup, Work::Backup(scope)).await?;
-        Ok((task, Manifest::read(&storage, &cancel).await?))
+        let former = match &backup.former {
+            None => Backups::check_free(&storage, &cancel).await.map(|()| None)?,
+            Some(_) => follows(&storage, former, snapshot, &cancel).await?,
+        };
+        if backup.snapshot.is_some() {
+            scope.read_known(&ctx.engine.store, snapshot).await?;
+        }
+        let spec = BackupSpec {
+            scope,
+            snapshot: backup.snapshot.as_ref().map(|_| snapshot),
+            former,
+            keep: backup.keep,
+            checksum: backup.checksum,
+            with_settings: backup.with_settings,
+        };
+        let task = wait_for(ctx, request(ctx, backup, &backup.uri, Work::Backup(spec))).await?;
+        Ok((task, Manifest::read(&storage, None, &cancel).await?))
     };
-    let (task, manifest) = done.await.map_err(|error| failed(ctx, false, error))?;
+    let (task, manifest) = done.await.map_err(|error| failed(ctx, Transfer::Backup, error))?;
     summary(ctx, storage.redacted_uri(), &manifest, &task)?
         .send(sink)
         .await
+}
+
+/// The snapshot of the backup in the place that one of `snapshot` shares runs with: that `named`, else the newest, if there is any.
+async fn follows(
+    storage: &ilmenite_sort::ObjectStorage,
+    named: Option<Timestamp>,
+    snapshot: Timestamp,
+    cancel: &tokio_util::sync::CancellationToken,
+) -> std::result::Result<Option<Timestamp>, BackupError> {
+    match Manifest::read(storage, None, cancel).await {
+        Err(BackupError::Missing) if named.is_none() => Ok(None),
+        Ok(newest) if newest.snapshot >= snapshot => Err(BackupError::Refused(format!(
+            "the place has a backup of {}, which is no older than this would be",
+            newest.snapshot
+        ))),
+        newest if named.is_none() => Ok(Some(newest?.snapshot)),
+        _ => Ok(Some(Manifest::read(storage, named, cancel).await?.snapshot)),
+    }
 }
 
 fn summary(ctx: &SessionContext, place: &str, manifest: &Manifest, task: &Task) -> Result<RowSet> {
@@ -152,9 +252,22 @@ async fn restore(
     ctx.check_writable()?;
     let scope = scope(ctx, &backup.of)?;
     let storage = open_storage(ctx, &backup.uri, Purpose::Read, Error::restore_failed).await?;
-    let manifest = Manifest::read(&storage, &ctx.statement.cancel).await;
-    let mut manifest = manifest.map_err(|error| failed(ctx, true, error))?;
-    choose(&mut manifest, &scope).map_err(|error| failed(ctx, true, error))?;
+    check_may_have_settings(ctx, backup)?;
+    let (at, cancel) = (
+        timestamp_of(ctx, &backup.until.clone().or(backup.snapshot.clone())).await?,
+        &ctx.statement.cancel,
+    );
+    let scratch = backup
+        .until
+        .as_ref()
+        .map(|_| Scratch::new(&ctx.engine.spill_dir))
+        .transpose()?;
+    let manifest = match &scratch {
+        Some(scratch) => back_up_log(&storage, at, &scope, scratch.path(), cancel).await,
+        None => Manifest::read(&storage, at, cancel).await,
+    };
+    let chosen = manifest.and_then(|manifest| choose(manifest, &scope, backup.with_settings));
+    let mut manifest = chosen.map_err(|error| failed(ctx, Transfer::Restore, error))?;
     rename(ctx, backup, &mut manifest)?;
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
 
@@ -164,10 +277,12 @@ async fn restore(
     let work = Work::Restore {
         manifest: manifest.clone(),
         ids: ids.clone(),
+        is_local: scratch.is_some(),
+        checksum: backup.checksum,
     };
-    let done = wait_for(ctx, backup, work)
-        .await
-        .map_err(|error| failed(ctx, true, error));
+    let uri = scratch.as_ref().map_or(&backup.uri, |scratch| &scratch.uri);
+    let done = wait_for(ctx, request(ctx, backup, uri, work)).await;
+    let done = done.map_err(|error| failed(ctx, Transfer::Restore, error));
     let task = match done {
         Ok(task) => {
             let adopt = adopt(ctx, &manifest, &ids);
@@ -184,6 +299,7 @@ async fn restore(
     }
     match task {
         Ok(task) => {
+            put_settings(ctx, &manifest).await?;
             summary(ctx, storage.redacted_uri(), &manifest, &task)?
                 .send(sink)
                 .await
@@ -193,6 +309,17 @@ async fn restore(
             Err(error)
         }
     }
+}
+
+/// Those of the backup take the places of those of their names. Others stay.
+async fn put_settings(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
+    for (of, values) in &manifest.settings {
+        let values = values
+            .iter()
+            .map(|(name, value)| (name.clone(), Some(value.clone())));
+        ctx.engine.catalog.put_settings(*of, values.collect()).await?;
+    }
+    ctx.engine.load_settings().await
 }
 
 /// Statistics of the tables are gathered soon: as if all their rows had been written just now.
@@ -208,16 +335,21 @@ async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &Ids) -> Res
 }
 
 /// Leaves of the backup what is to be restored.
-fn choose(manifest: &mut Manifest, scope: &Scope) -> std::result::Result<(), BackupError> {
-    let known = manifest.databases.iter().flat_map(|database| {
-        let name = database.info.name.lower.as_str();
-        let tables = database
-            .tables
-            .iter()
-            .map(move |table| (name, Some(table.info.name.lower.as_str())));
-        std::iter::once((name, None)).chain(tables)
-    });
-    scope.check_known(known)?;
+fn choose(
+    mut manifest: Manifest,
+    scope: &Scope,
+    with_settings: bool,
+) -> std::result::Result<Manifest, BackupError> {
+    if with_settings && manifest.settings.is_empty() {
+        return Err(BackupError::Refused(
+            "the backup was made without WITH_SYS_TABLE".into(),
+        ));
+    }
+    manifest.settings.retain(|_| with_settings);
+    let known = manifest.databases.iter();
+    scope.check_known(
+        known.map(|database| (&database.info, database.tables.iter().map(|table| &table.info))),
+    )?;
     manifest.databases.retain_mut(|database| {
         let name = &database.info.name.lower;
         database
@@ -225,7 +357,7 @@ fn choose(manifest: &mut Manifest, scope: &Scope) -> std::result::Result<(), Bac
             .retain(|table| scope.has_table(name, &table.info.name.lower));
         scope.has_database(name)
     });
-    Ok(())
+    Ok(manifest)
 }
 
 /// `TO`: another name for the only database, or the only table.
@@ -324,12 +456,52 @@ fn renumbered(
     (adopt, left_out)
 }
 
-/// SHOW BACKUPS, SHOW RESTORES.
-pub(crate) async fn show(ctx: &SessionContext, restores: bool) -> Result<RowSet> {
-    let privilege = if restores {
-        Privilege::RestoreAdmin
-    } else {
-        Privilege::BackupAdmin
+/// SHOW BACKUP LOGS STATUS: no row where this process ships no log.
+pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
+    ctx.check(Privilege::BackupAdmin, "", "")?;
+    let mut shown = RowSet::new(vec![
+        text_column("Destination", 255),
+        text_column("Mode", 5),
+        text_column("State", 12),
+        uint_column("Epoch"),
+        datetime_column("Restorable_from"),
+        datetime_column("Restorable_until"),
+        uint_column("Checkpoint_TS"),
+        int_column("Lag_ms"),
+        uint_column("Waiting_bytes"),
+        text_column("Message", 1024),
+    ]);
+    let Some(log) = ctx.engine.store.shipping() else {
+        return Ok(shown);
+    };
+    let at = |ts: Timestamp| maybe_datetime(Some(ts).filter(|ts| *ts > Timestamp::ZERO), &ctx.vars.time_zone);
+    // Not the store's time: without its lease it has none.
+    let lag_ms = log.lag_ms(Timestamp::from_millis(ilmenite_base::clock::wall_ms()));
+    shown.rows.push(vec![
+        Datum::text(&log.place),
+        Datum::text(if log.is_sync { "sync" } else { "async" }),
+        Datum::text(match (&log.error, log.has_base) {
+            (Some(_), _) => "Failing",
+            (None, false) => "Copying base",
+            (None, true) => "Shipping",
+        }),
+        Datum::UInt(log.epoch),
+        at(log.since)?,
+        at(log.until)?,
+        Datum::UInt(log.until.0),
+        lag_ms.map_or(Datum::Null, |lag_ms| Datum::Int(lag_ms as i64)),
+        Datum::UInt(log.waiting_bytes),
+        Datum::text(log.error.unwrap_or_default()),
+    ]);
+    Ok(shown)
+}
+
+/// SHOW BACKUPS, RESTORES and EXPORTS.
+pub(crate) async fn show(ctx: &SessionContext, what: Transfer) -> Result<RowSet> {
+    let (privilege, kind) = match what {
+        Transfer::Backup => (Privilege::BackupAdmin, "backup"),
+        Transfer::Restore => (Privilege::RestoreAdmin, "restore"),
+        Transfer::Export => (Privilege::File, "export"),
     };
     ctx.check(privilege, "", "")?;
     let at = |ms: Option<u64>| maybe_datetime(ms.map(Timestamp::from_millis), &ctx.vars.time_zone);
@@ -348,8 +520,8 @@ pub(crate) async fn show(ctx: &SessionContext, restores: bool) -> Result<RowSet>
         .backups
         .list(&node.tasks)
         .await
-        .map_err(|error| failed(ctx, restores, error))?;
-    for job in jobs.into_iter().filter(|job| job.restores == restores) {
+        .map_err(|error| failed(ctx, what, error))?;
+    for job in jobs.into_iter().filter(|job| job.task.kind == kind) {
         let JobStatus { task, .. } = &job;
         let message = task.error.as_ref().map(|error| error.message.as_str());
         shown.rows.push(vec![

@@ -310,7 +310,7 @@ impl Session {
                 Box::pin(statement::run_query_into(ctx, query, params, variables)).await
             }
             Statement::LoadData(load) => Box::pin(statement::load_data(ctx, load, sink)).await,
-            Statement::ImportInto(import) => Box::pin(import::import_into(ctx, import, sink)).await,
+            Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,
             Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
             Statement::Explain(explain) => Box::pin(statement::explain(ctx, explain, params, sink)).await,
             Statement::Binding(binding) => Box::pin(statement::binding(ctx, binding, sink)).await,
@@ -325,8 +325,9 @@ impl Session {
             }
             Statement::Backup(statement) => {
                 ctx.txn.commit().await?;
-                Box::pin(backup::run(ctx, statement, sink)).await
+                backup::run(ctx, statement, sink).boxed().await
             }
+            Statement::Export(export) => crate::export::run(ctx, export, sink).boxed().await,
             Statement::Show(show) => Box::pin(show::run(ctx, show, sink)).await,
             Statement::Admin(statement) => Box::pin(admin::run(ctx, statement, sink)).await,
             Statement::Set(items) => Box::pin(variables::run_set(ctx, items, params)).await,

@@ -144,6 +144,7 @@ impl Engine {
             let globals = Arc::new(Globals::new(&fixed_variables(&config)));
             let spill_dir = config.data_dir.join("tmp");
             std::fs::create_dir_all(&spill_dir)
+                .and_then(|()| crate::scratch::remove_left(&spill_dir))
                 .map_err(|e| Error::other(ErrorClass::Permanent, format!("{}: {e}", spill_dir.display())))?;
             let catalog = CatalogConfig {
                 address: config.address,

@@ -4,7 +4,7 @@
 //! has around it. Queries and DML go to `statement`, in the transaction of `txn`; schema changes through `ddl_translate` to
 //! the DDL worker; SET to `variables`; GRANT and its kin to `privilege` and `account`
 //! (`login` lets them in, `guesses` slowly who guesses, `decoy` stands in for accounts that are not there); ADMIN and SHOW to the modules of that
-//! name, and what `information_schema` shows is `infoschema`; BACKUP and RESTORE are `backup`, IMPORT INTO is `import`; which files
+//! name, and what `information_schema` shows is `infoschema`; BACKUP and RESTORE are `backup`, EXPORT is `export`, IMPORT INTO is `import`; which files
 //! and object stores statements may name, `server_files` and `storage` say. KILL reaches connections of all nodes by `steering`.
 //! What the log says of statements is `logged`, their sums by digest are `summary`, where they write is `written_keys`. What all sessions of a node share is [`Engine`];
 //! when memory runs out, `memory` ends who holds the most of it.
@@ -25,6 +25,7 @@ mod ddl_translate;
 mod decoy;
 mod dispatch;
 mod engine;
+mod export;
 mod guesses;
 mod import;
 mod infoschema;
@@ -40,6 +41,7 @@ mod quote;
 mod registry;
 mod requirement;
 mod rowset;
+mod scratch;
 mod sequences;
 mod server_files;
 mod session;

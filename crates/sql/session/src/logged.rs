@@ -41,6 +41,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         | Statement::CancelImport(_)
         | Statement::Account(_)
         | Statement::Backup(_)
+        | Statement::Export(_)
         | Statement::Kill { .. }
         | Statement::ReloadTls => true,
         Statement::Admin(admin) => !matches!(

@@ -172,6 +172,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         } => admin::maintain(ctx, *kind, tables, partitions, &mut captured).await?,
         Statement::Statistics { change, tables } => analyze::change_statistics(ctx, *change, tables).await?,
         Statement::Backup(statement) => backup::run(ctx, statement, &mut captured).await?,
+        Statement::Export(export) => crate::export::run(ctx, export, &mut captured).await?,
         Statement::Show(show) => show::run(ctx, show, &mut captured).await?,
         other => panic!("not for this: {other:?}"),
     };

@@ -29,11 +29,11 @@ pub struct Orphans {
 }
 
 impl Orphans {
-    /// `None`: the table has no such foreign keys.
-    pub fn of(table: &TableInfo) -> Result<Option<Self>> {
+    /// Of its new foreign keys, or of `all`. `None`: the table has no such.
+    pub fn of(table: &TableInfo, all: bool) -> Result<Option<Self>> {
         let is_new = |tie: &Tie| {
             let key = table.foreign_keys.by_id(tie.foreign_key);
-            tie.side == Side::Child && key.is_some_and(|key| key.state != SchemaState::Public)
+            tie.side == Side::Child && key.is_some_and(|key| all || key.state != SchemaState::Public)
         };
         let mut ties = Vec::new();
         for tie in Tie::all(table)?.into_iter().filter(is_new) {

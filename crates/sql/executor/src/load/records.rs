@@ -1,12 +1,17 @@
 //! Bytes of a text file split into records, and those into fields: byte by byte in the order in which MySQL looks at them,
 //! since what overlapping separators, half-quoted fields and stray escapes mean is decided by that order.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::LoadData;
+use ilmenite_types::Datum;
 
 /// A record longer than this is no record: the separators are wrong.
 const MAX_RECORD_BYTES: usize = 64 << 20;
+
+/// Of a text that is to be divided: so many lines are tried, each with so many records behind it.
+const LINES_TRIED: usize = 256;
+const RECORDS_TRIED: usize = 32;
 
 /// How records and fields are told apart.
 pub struct Format {
@@ -20,6 +25,8 @@ pub struct Format {
     null: Option<Vec<u8>>,
     /// Fields have neither an end nor quotes: so many bytes each.
     widths: Option<Vec<usize>>,
+    /// Bytes at which a field without quotes may end, or be other than it stands there.
+    special: [bool; 256],
 }
 
 /// As files have them that come from anywhere.
@@ -43,7 +50,7 @@ impl Format {
             true => COMMON_LINE_ENDS.map(<[u8]>::to_vec).into(),
             false => line_ends(load.lines_terminated_by.as_bytes(), &field_end),
         };
-        Ok(Format {
+        let format = Format {
             field_end,
             quote,
             escape: one(&load.fields_escaped_by)?,
@@ -51,7 +58,45 @@ impl Format {
             line_ends,
             null: load.null.as_ref().map(|null| null.as_bytes().to_vec()),
             widths,
-        })
+            special: [false; 256],
+        };
+        Ok(format.with_special())
+    }
+
+    fn with_special(mut self) -> Format {
+        let ends = self.line_ends.iter().chain([&self.field_end]);
+        for byte in ends.filter_map(|end| end.first()).chain(&self.escape) {
+            self.special[usize::from(*byte)] = true;
+        }
+        self
+    }
+
+    /// Where in `window`, some bytes out of the middle of a file, a record of so many fields seems to begin: behind the end of a
+    /// line, and before several whole ones. Whether it does is known once the text before it is read, and ends with a record.
+    pub(super) fn likely_start(&self, window: &Bytes, fields: usize) -> Option<usize> {
+        if self.line_ends.is_empty() || !self.line_start.is_empty() || self.widths.is_some() {
+            return None;
+        }
+        let text = |at| Text {
+            bytes: window,
+            at,
+            ended: false,
+            hit_end: false,
+            in_quotes: false,
+        };
+        let mut line = text(0);
+        for _ in 0..LINES_TRIED {
+            self.skip_line(&mut line)?;
+            let mut trial = text(line.at);
+            let records = std::iter::from_fn(|| self.record(&mut trial, fields).flatten());
+            let fit = records
+                .take(RECORDS_TRIED)
+                .map(|record| !record.cut && record.fields.len() == fields);
+            if fit.reduce(|all, fits| all && fits) == Some(true) {
+                return Some(line.at);
+            }
+        }
+        None
     }
 }
 
@@ -63,10 +108,10 @@ fn line_ends(line_end: &[u8], field_end: &[u8]) -> Vec<Vec<u8>> {
     }
 }
 
-/// A record's fields: as many as were asked for, or as there are. `None` is NULL.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A record's fields: as many as were asked for, or as there are.
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Record {
-    pub fields: Vec<Option<Bytes>>,
+    pub fields: Vec<Datum>,
     /// The line went on behind the last field.
     pub cut: bool,
 }
@@ -76,7 +121,14 @@ pub(crate) struct RecordReader<'f> {
     format: &'f Format,
     /// Fields to read of each record.
     fields: usize,
-    buffer: BytesMut,
+    /// What is not read is `text` from `at` on, and `pending`. Fields are cut out of `text`.
+    text: Bytes,
+    at: usize,
+    pending: Vec<u8>,
+    /// The last record was ended by the end of the text, and not by that of a line.
+    pub hit_end: bool,
+    /// The text has ended within the quotes of a field.
+    pub in_quotes: bool,
     /// With fewer bytes than this it is not tried again: a long record is not read anew for each piece of it.
     enough: usize,
 }
@@ -86,13 +138,17 @@ impl<'f> RecordReader<'f> {
         RecordReader {
             format,
             fields,
-            buffer: BytesMut::new(),
+            text: Bytes::new(),
+            at: 0,
+            pending: Vec::new(),
+            hit_end: false,
+            in_quotes: false,
             enough: 0,
         }
     }
 
     pub(super) fn feed(&mut self, bytes: &[u8]) {
-        self.buffer.extend_from_slice(bytes);
+        self.pending.extend_from_slice(bytes);
     }
 
     /// The next record; `None` when there is no whole one yet. `ended`: what is there is all there is.
@@ -117,33 +173,42 @@ impl<'f> RecordReader<'f> {
         ended: bool,
         read: impl FnOnce(&mut Text<'_>) -> Option<Option<T>>,
     ) -> Result<Option<T>> {
-        if self.buffer.is_empty() || (!ended && self.buffer.len() < self.enough) {
+        let unread = self.text.len() - self.at + self.pending.len();
+        if unread == 0 || (!ended && unread < self.enough) {
             return Ok(None);
         }
+        if !self.pending.is_empty() {
+            (self.text, self.at) = ([&self.text[self.at..], &self.pending].concat().into(), 0);
+            self.pending.clear();
+        }
         let mut text = Text {
-            bytes: &self.buffer,
-            at: 0,
+            bytes: &self.text,
+            at: self.at,
             ended,
+            hit_end: false,
+            in_quotes: false,
         };
         let Some(found) = read(&mut text) else {
-            if self.buffer.len() > MAX_RECORD_BYTES {
+            if unread > MAX_RECORD_BYTES {
                 return Err(Error::row_too_big(MAX_RECORD_BYTES));
             }
-            self.enough = self.buffer.len() * 2;
+            self.enough = unread * 2;
             return Ok(None);
         };
-        let used = text.at;
-        let _used = self.buffer.split_to(used);
-        self.enough = 0;
+        (self.at, self.hit_end, self.enough) = (text.at, text.hit_end, 0);
+        self.in_quotes |= text.in_quotes;
         Ok(found)
     }
 }
 
 /// Bytes being read. Its functions give `None` where more bytes are needed to answer.
 struct Text<'t> {
-    bytes: &'t [u8],
+    bytes: &'t Bytes,
     at: usize,
     ended: bool,
+    /// A byte was asked for where there was none.
+    hit_end: bool,
+    in_quotes: bool,
 }
 
 impl Text<'_> {
@@ -151,6 +216,7 @@ impl Text<'_> {
     fn get(&mut self) -> Option<Option<u8>> {
         let byte = self.bytes.get(self.at).copied();
         self.at += usize::from(byte.is_some());
+        self.hit_end |= byte.is_none();
         (byte.is_some() || self.ended).then_some(byte)
     }
 
@@ -167,6 +233,12 @@ impl Text<'_> {
     /// Takes `end` where it stands next.
     fn takes(&mut self, end: &[u8]) -> Option<bool> {
         let rest = &self.bytes[self.at..];
+        if let (Some(next), Some(first)) = (rest.first(), end.first())
+            && (next != first || end.len() == 1)
+        {
+            self.at += usize::from(next == first);
+            return Some(next == first);
+        }
         if rest.len() < end.len() && !self.ended && end.starts_with(rest) {
             return None;
         }
@@ -177,7 +249,7 @@ impl Text<'_> {
 }
 
 /// A field, and whether the record ends with it.
-type Field = (Option<Bytes>, bool);
+type Field = (Datum, bool);
 
 impl Format {
     /// `Some(None)`: there is no further record.
@@ -201,7 +273,7 @@ impl Format {
             let mut line = Bytes::from(line);
             for width in widths {
                 if !line.is_empty() {
-                    fields.push(Some(line.split_to((*width).min(line.len()))));
+                    fields.push(Datum::Bytes(line.split_to((*width).min(line.len()))));
                 }
             }
         } else {
@@ -221,8 +293,33 @@ impl Format {
         Some(Some(Record { fields, cut }))
     }
 
+    /// A field that is as it stands there, as most are. `None`: it is another, or that is not known yet.
+    fn plain_field(&self, text: &mut Text<'_>) -> Option<Field> {
+        let quote = self.quote.filter(|quote| text.bytes.get(text.at) == Some(quote));
+        let start = text.at + usize::from(quote.is_some());
+        let rest = &text.bytes[start..];
+        let length = match quote {
+            Some(quote) => memchr::memchr2(quote, self.escape.unwrap_or(quote), rest)
+                .filter(|at| rest[*at] == quote && rest.get(at + 1).is_some_and(|next| *next != quote)),
+            None => {
+                let end = rest.iter().position(|byte| self.special[usize::from(*byte)]);
+                end.filter(|at| Some(rest[*at]) != self.escape)
+            }
+        }?;
+        text.at = start + length + usize::from(quote.is_some());
+        let last = text.takes_any(&self.line_ends)?;
+        let value =
+            (last || text.takes(&self.field_end)?).then(|| text.bytes.slice(start..start + length))?;
+        Some((self.value(value, quote.is_some(), false), last))
+    }
+
     /// One field; `Some(None)` where the file ends.
     fn field(&self, text: &mut Text<'_>) -> Option<Option<Field>> {
+        let start = text.at;
+        if let Some(field) = self.plain_field(text) {
+            return Some(Some(field));
+        }
+        text.at = start;
         let mut value = Vec::new();
         let Some(first) = text.get()? else {
             return Some(None);
@@ -236,11 +333,13 @@ impl Format {
         let mut null = false;
         loop {
             let Some(mut byte) = text.get()? else {
+                text.in_quotes = quote.is_some();
                 return Some(Some(self.finish(value, false, null, true)));
             };
             if Some(byte) == self.escape {
                 let Some(next) = text.get()? else {
                     value.push(byte);
+                    text.in_quotes = quote.is_some();
                     return Some(Some(self.finish(value, false, null, true)));
                 };
                 // Where the quote escapes, it does so for itself only.
@@ -268,6 +367,7 @@ impl Format {
             } else if quote.is_none() {
                 text.at -= 1;
                 if text.takes_any(&self.line_ends)? {
+                    text.in_quotes = quote.is_some();
                     return Some(Some(self.finish(value, false, null, true)));
                 }
                 if text.takes(&self.field_end)? {
@@ -279,20 +379,20 @@ impl Format {
         }
     }
 
+    fn finish(&self, value: Vec<u8>, quoted: bool, null: bool, last: bool) -> Field {
+        let value = Bytes::from(value).slice(usize::from(quoted)..);
+        (self.value(value, quoted, null), last)
+    }
+
     /// `null`: an escaped N was among the bytes.
-    fn finish(&self, mut value: Vec<u8>, quoted: bool, null: bool, last: bool) -> Field {
-        if quoted {
-            value.remove(0);
-        }
-        if let Some(is_null) = &self.null {
-            let escaped = is_null == b"\\N" && null && value.len() == 1;
-            let is_null = escaped || (!quoted && value == *is_null);
-            return ((!is_null).then(|| value.into()), last);
-        }
-        // Where fields may be quoted, the bare word is NULL.
-        let word = self.quote.is_some() && !quoted && value == b"NULL";
-        let is_null = word || (null && value.len() == 1);
-        ((!is_null).then(|| value.into()), last)
+    fn value(&self, value: Bytes, quoted: bool, null: bool) -> Datum {
+        let escaped = null && value.len() == 1;
+        let is_null = match &self.null {
+            Some(is_null) => (is_null == b"\\N" && escaped) || (!quoted && value == *is_null),
+            // Where fields may be quoted, the bare word is NULL.
+            None => escaped || (self.quote.is_some() && !quoted && value == b"NULL"[..]),
+        };
+        if is_null { Datum::Null } else { Datum::Bytes(value) }
     }
 
     /// The bytes of fields of fixed width, and whether their line ended with them.
@@ -359,7 +459,9 @@ mod tests {
             line_ends,
             null: None,
             widths: None,
+            special: [false; 256],
         }
+        .with_special()
     }
 
     /// Records as text, `-` for NULL and `+` behind what was cut; the same however the bytes come.
@@ -370,8 +472,8 @@ mod tests {
             let mut take = |reader: &mut RecordReader<'_>, ended: bool| {
                 while let Some(record) = reader.next(ended).unwrap() {
                     let shown = record.fields.iter().map(|field| match field {
-                        Some(text) => String::from_utf8_lossy(text).into_owned(),
-                        None => "-".into(),
+                        Datum::Bytes(text) => String::from_utf8_lossy(text).into_owned(),
+                        _ => "-".into(),
                     });
                     let end = if record.cut { "+" } else { "" };
                     found.push(shown.collect::<Vec<_>>().join("|") + end);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use ilmenite_base::ErrorClass;
 use ilmenite_codec::encode_record_key;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_error::{Error, Result};
@@ -24,6 +25,14 @@ impl Format {
     /// As the statement says, for the columns that it names.
     pub fn for_plan(load: &LoadData, plan: &LoadPlan) -> Result<Format> {
         Format::of(load, || field_widths(plan))
+    }
+
+    /// Where in `window`, some bytes out of the middle of a file, it may be divided. The part before is to be taken with
+    /// [`StoredRows::ends_with_line`].
+    pub fn divide(&self, plan: &LoadPlan, window: &Bytes) -> Option<usize> {
+        // Of other character sets a part of a character may look like a separator.
+        let is_kept = plan.charset.is_kept();
+        self.likely_start(window, plan.items.len()).filter(|_| is_kept)
     }
 }
 
@@ -61,6 +70,10 @@ pub(super) struct TextRows<'a> {
     to_skip: u64,
     /// A default may wait, for a sequence.
     waits: bool,
+    /// What fields are of.
+    text_type: FieldType,
+    /// Columns that neither a field nor SET gives a value.
+    unnamed: Vec<usize>,
     /// Records read so far.
     pub read: u64,
 }
@@ -73,7 +86,20 @@ impl<'a> TextRows<'a> {
         table: Arc<WritableTable>,
         eval: &'a EvalContext,
     ) -> Self {
+        let mut text_type = FieldType::new(TypeCode::VarString);
+        text_type.collation = plan.charset.default_collation();
+        let mut named = vec![false; table.public];
+        for item in &plan.items {
+            if let LoadItem::Column(column) = item {
+                named[*column] = true;
+            }
+        }
+        for assignment in &plan.assignments {
+            named[assignment.column] = true;
+        }
         TextRows {
+            text_type,
+            unnamed: (0..table.public).filter(|column| !named[*column]).collect(),
             plan,
             table,
             eval,
@@ -114,17 +140,25 @@ impl<'a> TextRows<'a> {
         let Some(record) = self.reader.next(self.ended)? else {
             return Ok(None);
         };
+        Ok(Some(self.make(record).await))
+    }
+
+    async fn make(&mut self, record: Record) -> Made {
         self.read += 1;
         self.eval.row_number.store(self.read, Ordering::Relaxed);
-        let bytes = record.fields.iter().flatten().map(Bytes::len).sum::<usize>();
+        let length = |field: &Datum| match field {
+            Datum::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        };
+        let bytes = record.fields.iter().map(length).sum();
         let row = match self.waits {
             true => {
-                let make = || make_row(self.plan, &self.table, record.clone(), self.eval);
+                let make = || self.make_row(record.clone());
                 Box::pin(self.eval.waiting(make)).await
             }
-            false => make_row(self.plan, &self.table, record, self.eval),
+            false => self.make_row(record),
         };
-        Ok(Some(Made { row, bytes }))
+        Made { row, bytes }
     }
 }
 
@@ -134,6 +168,11 @@ pub struct StoredRows<'a> {
     text: TextRows<'a>,
     write: WriteContext<'a>,
     rows: Vec<Row>,
+    /// Of each, the number of its record.
+    records: Vec<u64>,
+    /// So many records of which no row can be made are warned of and left out; and so many were.
+    tolerated: u64,
+    pub skipped: u64,
     numbered: Inserted,
     encoder: RowWriter,
     key: Vec<u8>,
@@ -147,6 +186,7 @@ impl<'a> StoredRows<'a> {
         load: &LoadData,
         plan: &'a LoadPlan,
         eval: &'a EvalContext,
+        tolerated: u64,
     ) -> Result<Self> {
         let table = env.tables.writable(&plan.table.info)?;
         Ok(StoredRows {
@@ -160,6 +200,9 @@ impl<'a> StoredRows<'a> {
                 partitions: None,
             },
             rows: Vec::with_capacity(WRITE_ROWS),
+            records: Vec::with_capacity(WRITE_ROWS),
+            tolerated,
+            skipped: 0,
             numbered: Inserted::default(),
             encoder: RowWriter::new(),
             key: Vec::new(),
@@ -168,44 +211,92 @@ impl<'a> StoredRows<'a> {
     }
 
     /// Takes the next piece of the text (an empty one: its end), and puts its rows behind what `out` has, each under its record's key.
-    pub async fn take(&mut self, text: &[u8], out: &mut KvBatch) -> Result<()> {
+    /// Without `out` it only looks whether there is something wrong with them, and numbers none.
+    pub async fn take_text(&mut self, text: &[u8], mut out: Option<&mut KvBatch>) -> Result<()> {
         self.text.feed(text);
         while let Some(made) = self.text.next().await? {
-            self.rows.push(made.row?);
+            self.keep(made)?;
             if self.rows.len() >= WRITE_ROWS {
-                self.encode(out).await?;
+                self.encode(out.as_deref_mut()).await?;
             }
         }
         self.encode(out).await
     }
 
-    /// Only looks whether there is something wrong with the first rows.
-    pub async fn check(&mut self, text: &[u8]) -> Result<()> {
-        self.text.feed(text);
-        while let Some(made) = self.text.next().await? {
-            made.row?;
+    /// The same for records whose fields are told apart already.
+    pub async fn take_fields(&mut self, records: Vec<Vec<Datum>>, out: Option<&mut KvBatch>) -> Result<()> {
+        let wanted = self.text.plan.items.len();
+        for fields in records {
+            let made = match fields.len() == wanted {
+                true => self.text.make(Record { fields, cut: false }).await,
+                false => return Err(Error::column_count_mismatch(self.text.read + 1)),
+            };
+            self.keep(made)?;
         }
+        self.encode(out).await
+    }
+
+    /// Of a text that has ended: was that at the end of a record's line? Then another record begins behind it.
+    pub fn ends_with_line(&self) -> bool {
+        !self.text.reader.hit_end
+    }
+
+    /// Has the text ended within the quotes of a field? LOAD DATA takes all the rest for its value.
+    pub fn ends_in_quotes(&self) -> bool {
+        self.text.reader.in_quotes
+    }
+
+    fn keep(&mut self, made: Made) -> Result<()> {
+        match made.row {
+            Ok(row) => {
+                self.rows.push(row);
+                self.records.push(self.text.read);
+                Ok(())
+            }
+            Err(error) => self.tolerate(error),
+        }
+    }
+
+    fn tolerate(&mut self, error: Error) -> Result<()> {
+        if self.skipped == self.tolerated || error.class() != ErrorClass::User {
+            return Err(error);
+        }
+        self.skipped += 1;
+        self.text.eval.warn(error);
         Ok(())
     }
 
-    async fn encode(&mut self, out: &mut KvBatch) -> Result<()> {
-        let table = &self.text.table;
-        let (eval, zone) = (self.text.eval, &self.text.eval.time_zone);
-        let first = self.text.read - self.rows.len() as u64;
-        let numbers = number_rows(table, &mut self.rows, &self.write, &mut self.numbered).await?;
-        for ((mut row, numbers), at) in self.rows.drain(..).zip(numbers).zip(1..) {
-            eval.row_number.store(first + at, Ordering::Relaxed);
-            table.writer.complete(Some(zone), &mut row)?;
-            table.writer.derive(&mut row, Some(zone), eval)?;
-            let handle = table.handle(&row, numbers.handle, Some(zone))?;
-            self.key.clear();
-            self.value.clear();
-            encode_record_key(table.info().id, handle.as_ref(), &mut self.key);
-            let (encoder, value) = (&mut self.encoder, &mut self.value);
-            table.writer.encode_row(&row, Some(zone), encoder, value)?;
-            out.push(&self.key, &self.value);
+    async fn encode(&mut self, out: Option<&mut KvBatch>) -> Result<()> {
+        let (mut rows, mut records) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.records));
+        if let Some(out) = out {
+            let numbers = number_rows(&self.text.table, &mut rows, &self.write, &mut self.numbered).await?;
+            for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {
+                self.text.eval.row_number.store(*record, Ordering::Relaxed);
+                match self.encode_row(row, numbers.handle) {
+                    Ok(()) => out.push(&self.key, &self.value),
+                    Err(error) => self.tolerate(error)?,
+                }
+            }
         }
+        rows.clear();
+        records.clear();
+        (self.rows, self.records) = (rows, records);
         Ok(())
+    }
+
+    /// Into `key` and `value`.
+    fn encode_row(&mut self, row: &mut Row, handle: Option<i64>) -> Result<()> {
+        let (table, eval) = (&self.text.table, self.text.eval);
+        let zone = Some(&eval.time_zone);
+        table.writer.complete(zone, row)?;
+        table.writer.derive(row, zone, eval)?;
+        let handle = table.handle(row, handle, zone)?;
+        self.key.clear();
+        self.value.clear();
+        encode_record_key(table.info().id, handle.as_ref(), &mut self.key);
+        Ok(table
+            .writer
+            .encode_row(row, zone, &mut self.encoder, &mut self.value)?)
     }
 }
 
@@ -221,71 +312,63 @@ fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Re
     convert_for_column(Datum::Time(now), ty, ty, &info.name.original, eval)
 }
 
-fn make_row(plan: &LoadPlan, table: &WritableTable, record: Record, eval: &EvalContext) -> Result<Row> {
-    let mut text = FieldType::new(TypeCode::VarString);
-    text.collation = plan.charset.default_collation();
-    let mut row = vec![Datum::Null; table.public];
-    let mut given = vec![false; table.public];
-    let mut fields = record.fields.into_iter();
-    for item in &plan.items {
-        let field = fields.next();
-        match item {
-            LoadItem::Column(column) => {
-                given[*column] = true;
-                let Some(field) = field else {
-                    // Too few fields: the column's default, as far as the mode allows that.
-                    eval.lossy(Error::too_few_records(eval.row_number()))?;
-                    row[*column] = match &plan.defaults[*column] {
-                        None => missing_value(table, *column, eval)?,
-                        default => default_value(table, *column, default, &row, eval)?,
+impl TextRows<'_> {
+    fn make_row(&self, record: Record) -> Result<Row> {
+        let (plan, table, eval, text) = (self.plan, &*self.table, self.eval, &self.text_type);
+        let mut row = vec![Datum::Null; table.public];
+        let mut fields = record.fields.into_iter();
+        for item in &plan.items {
+            let field = fields.next();
+            match item {
+                LoadItem::Column(column) => {
+                    let Some(field) = field else {
+                        // Too few fields: the column's default, as far as the mode allows that.
+                        eval.lossy(Error::too_few_records(eval.row_number()))?;
+                        row[*column] = match &plan.defaults[*column] {
+                            None => missing_value(table, *column, eval)?,
+                            default => default_value(table, *column, default, &row, eval)?,
+                        };
+                        continue;
                     };
-                    continue;
-                };
-                let info = &table.info().columns[*column];
-                row[*column] = match field {
-                    None if info.field_type.is_not_null() && table.auto_increment != Some(*column) => {
-                        eval.lossy(Error::null_to_not_null(&info.name, eval.row_number()))?;
-                        missing_value(table, *column, eval)?
+                    let info = &table.info().columns[*column];
+                    row[*column] = match field {
+                        Datum::Null
+                            if info.field_type.is_not_null() && table.auto_increment != Some(*column) =>
+                        {
+                            eval.lossy(Error::null_to_not_null(&info.name, eval.row_number()))?;
+                            missing_value(table, *column, eval)?
+                        }
+                        value => column_value(table, *column, value, text, eval, false)?,
+                    };
+                }
+                LoadItem::Variable(name) => {
+                    let variable = UserVariable {
+                        value: field.unwrap_or(Datum::Null),
+                        collation: text.collation,
+                    };
+                    if let Some(variables) = eval.variables.get() {
+                        variables.set_user_variable(name, variable)?;
                     }
-                    field => {
-                        let value = field.map_or(Datum::Null, Datum::Bytes);
-                        column_value(table, *column, value, &text, eval, false)?
-                    }
-                };
-            }
-            LoadItem::Variable(name) => {
-                let variable = UserVariable {
-                    value: field.flatten().map_or(Datum::Null, Datum::Bytes),
-                    collation: text.collation,
-                };
-                if let Some(variables) = eval.variables.get() {
-                    variables.set_user_variable(name, variable)?;
                 }
             }
         }
-    }
-    if record.cut {
-        eval.lossy(Error::too_many_records(eval.row_number()))?;
-    }
-    for column in 0..table.public {
-        let assigned = plan
-            .assignments
-            .iter()
-            .any(|assignment| assignment.column == column);
-        if !given[column] && !assigned {
+        if record.cut {
+            eval.lossy(Error::too_many_records(eval.row_number()))?;
+        }
+        for &column in &self.unnamed {
             row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;
         }
+        for assignment in &plan.assignments {
+            let value = assignment.value.eval(&row, eval)?;
+            row[assignment.column] = column_value(
+                table,
+                assignment.column,
+                value,
+                assignment.value.field_type(),
+                eval,
+                false,
+            )?;
+        }
+        Ok(row)
     }
-    for assignment in &plan.assignments {
-        let value = assignment.value.eval(&row, eval)?;
-        row[assignment.column] = column_value(
-            table,
-            assignment.column,
-            value,
-            assignment.value.field_type(),
-            eval,
-            false,
-        )?;
-    }
-    Ok(row)
 }

@@ -70,6 +70,17 @@ struct Target<'a> {
     ctx: &'a EvalContext,
 }
 
+/// Of a text that is digits and nothing else but a minus, as most of a file are.
+fn plain_integer(text: &[u8]) -> Option<i64> {
+    let digits = text.strip_prefix(b"-").unwrap_or(text);
+    if !(1..=18).contains(&digits.len()) {
+        return None;
+    }
+    let add = |sum: i64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0'));
+    let size = digits.iter().try_fold(0, add)?;
+    Some(if digits.len() < text.len() { -size } else { size })
+}
+
 /// The least and greatest integer of a type.
 fn int_limits(ty: &FieldType) -> (i128, i128) {
     let bits = match ty.tp {
@@ -141,10 +152,10 @@ impl Target<'_> {
         let number = match value {
             Datum::Int(n) => i128::from(*n),
             Datum::UInt(n) => i128::from(*n),
-            Datum::Bytes(b) => {
-                let d = self.number_of_text(b, "integer")?;
-                value::to_i128(&Datum::Decimal(d), self.ctx)?
-            }
+            Datum::Bytes(b) => match plain_integer(b) {
+                Some(n) => n.into(),
+                None => value::to_i128(&Datum::Decimal(self.number_of_text(b, "integer")?), self.ctx)?,
+            },
             other => value::to_i128(other, self.ctx)?,
         };
         let (least, greatest) = int_limits(self.ty);

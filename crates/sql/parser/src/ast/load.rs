@@ -51,11 +51,56 @@ pub enum OnDuplicate {
     Ignore,
 }
 
-/// IMPORT INTO t FROM 'uri'.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DataFormat {
+    #[default]
+    Csv,
+    Sql,
+    Parquet,
+}
+
+impl DataFormat {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            DataFormat::Csv => "csv",
+            DataFormat::Sql => "sql",
+            DataFormat::Parquet => "parquet",
+        }
+    }
+
+    pub fn by_name(name: &str) -> Option<DataFormat> {
+        let all = [DataFormat::Csv, DataFormat::Sql, DataFormat::Parquet];
+        all.into_iter()
+            .find(|format| format.as_str().eq_ignore_ascii_case(name))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImportSource {
+    Uri,
+    /// LOCAL: a file that the client sends.
+    Client,
+    /// Its text.
+    Query(String),
+}
+
+/// IMPORT INTO t FROM ….
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportInto {
-    /// `file` is the URI.
+    /// `file` is the URI, or what the client calls it.
     pub load: LoadData,
+    pub source: ImportSource,
+    /// `None`: as the names of the files say.
+    pub format: Option<DataFormat>,
+    /// One of the options that only CSV has, if any was given.
+    pub csv_option: Option<String>,
+    /// SPLIT_FILE = size
+    pub part_bytes: Option<u64>,
+    /// RECORD_ERRORS
+    pub tolerated_errors: u64,
+    /// DISABLE_PRECHECK
+    pub without_precheck: bool,
     /// THREAD
     pub threads: Option<u64>,
     /// MAX_WRITE_SPEED, as the variable of that name is set.

@@ -102,6 +102,7 @@ pub enum Statement {
         partitions: Option<Vec<String>>,
     },
     Backup(Box<Backup>),
+    Export(Box<Export>),
     /// DROP, LOCK and UNLOCK STATS.
     Statistics {
         change: StatisticsChange,

@@ -80,10 +80,12 @@ pub enum ShowWhat {
         table: TableName,
         index: Option<String>,
     },
-    /// SHOW BACKUPS, SHOW RESTORES.
-    Backups {
-        restores: bool,
-    },
+    /// SHOW BACKUP LOGS STATUS.
+    BackupLogs,
+    /// SHOW IMPORT GROUPS, or GROUP of this key.
+    ImportGroups(Option<String>),
+    /// SHOW BACKUPS, RESTORES and EXPORTS.
+    Transfers(super::Transfer),
     /// SHOW STATS_META and its like.
     Statistics(StatisticsView),
     /// SHOW IMPORT JOBS, or JOB of this id.

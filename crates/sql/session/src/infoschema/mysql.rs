@@ -176,6 +176,28 @@ pub(super) const TABLES: &[Definition] = &[
             Time_zone_id int unsigned not null",
         source: Source::Empty,
     },
+    Definition {
+        schema: "mysql",
+        name: "tidb_import_jobs",
+        columns: "
+            id bigint not null
+            create_time datetime not null
+            start_time datetime
+            update_time datetime not null
+            end_time datetime
+            table_schema varchar(64) not null
+            table_name varchar(64) not null
+            table_id bigint not null
+            created_by varchar(300) not null
+            group_key varchar(256) not null
+            parameters json not null
+            source_file_size bigint not null
+            status varchar(64) not null
+            step varchar(64) not null
+            summary json not null
+            error_message text",
+        source: Source::Store(|ctx, _| Box::pin(crate::import::job_rows(ctx))),
+    },
 ];
 
 /// The privileges of `mysql.db`, in the order of its columns.

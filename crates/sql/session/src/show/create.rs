@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use ilmenite_catalog::{CheckInfo, ColumnInfo, TableInfo, ViewCheck};
+use ilmenite_catalog::{CheckInfo, ColumnInfo, SequenceInfo, TableInfo, ViewCheck, ViewInfo};
 use ilmenite_types::{Collation, Datum, FieldFlags, TypeCode};
 
 use super::columns;
@@ -49,19 +49,7 @@ pub(super) fn view(ctx: &SessionContext, database: &str, table: &TableInfo) -> R
         ("character_set_client", "varchar(64) not null"),
         ("collation_connection", "varchar(64) not null"),
     ]));
-    let names = view.columns.iter().map(|name| identifier(&name.original));
-    let mut text = format!(
-        "CREATE ALGORITHM={} DEFINER={} SQL SECURITY {} VIEW {} ({}) AS {}",
-        view.algorithm.as_str(),
-        authorization(&view.definer.user, &view.definer.host),
-        view.security.as_str(),
-        identifier(&table.name.original),
-        names.collect::<Vec<_>>().join(","),
-        view.select,
-    );
-    if view.check != ViewCheck::None {
-        let _ = write!(text, " WITH {} CHECK OPTION", view.check.as_str());
-    }
+    let text = create_view_text(&table.name.original, view);
     rows.rows.push(vec![
         Datum::text(&table.name.original),
         Datum::text(text),
@@ -89,22 +77,7 @@ pub(super) fn sequence(ctx: &SessionContext, name: &TableName) -> Result<RowSet>
         let name = format!("{}.{}", found.schema(), found.name());
         return Err(Error::wrong_object(name, "SEQUENCE"));
     };
-    let cache = match of.cache {
-        true => format!("cache {}", of.cache_size),
-        false => "nocache".to_owned(),
-    };
-    let mut text = format!(
-        "CREATE SEQUENCE {} start with {} minvalue {} maxvalue {} increment by {} {cache} {} ENGINE=InnoDB",
-        identifier(found.name()),
-        of.start,
-        of.min,
-        of.max,
-        of.increment,
-        if of.cycle { "cycle" } else { "nocycle" },
-    );
-    if !of.comment.is_empty() {
-        let _ = write!(text, " COMMENT={}", quoted(&of.comment));
-    }
+    let text = create_sequence_text(found.name(), of);
     let mut rows = RowSet::new(columns(&[
         ("Sequence", "varchar(64) not null"),
         ("Create Sequence", "longtext not null"),
@@ -125,17 +98,67 @@ pub(super) fn database(ctx: &SessionContext, name: &str, if_not_exists: bool) ->
         ("Database", "varchar(64) not null"),
         ("Create Database", "varchar(1024) not null"),
     ]));
+    let text = create_database_text(&name, charset, collate, if_not_exists);
+    rows.rows.push(vec![Datum::text(&name), Datum::text(text)]);
+    Ok(rows)
+}
+
+/// The statement that makes a table, a view or a sequence of `schema`.
+pub(crate) fn create_text(table: &TableInfo, schema: &str) -> String {
+    match (&table.view, &table.sequence) {
+        (Some(view), _) => create_view_text(&table.name.original, view),
+        (_, Some(sequence)) => create_sequence_text(&table.name.original, sequence),
+        _ => create_table_text(table, schema, None),
+    }
+}
+
+fn create_view_text(name: &str, view: &ViewInfo) -> String {
+    let names = view.columns.iter().map(|name| identifier(&name.original));
+    let mut text = format!(
+        "CREATE ALGORITHM={} DEFINER={} SQL SECURITY {} VIEW {} ({}) AS {}",
+        view.algorithm.as_str(),
+        authorization(&view.definer.user, &view.definer.host),
+        view.security.as_str(),
+        identifier(name),
+        names.collect::<Vec<_>>().join(","),
+        view.select,
+    );
+    if view.check != ViewCheck::None {
+        let _ = write!(text, " WITH {} CHECK OPTION", view.check.as_str());
+    }
+    text
+}
+
+fn create_sequence_text(name: &str, of: &SequenceInfo) -> String {
+    let cache = match of.cache {
+        true => format!("cache {}", of.cache_size),
+        false => "nocache".to_owned(),
+    };
+    let mut text = format!(
+        "CREATE SEQUENCE {} start with {} minvalue {} maxvalue {} increment by {} {cache} {} ENGINE=InnoDB",
+        identifier(name),
+        of.start,
+        of.min,
+        of.max,
+        of.increment,
+        if of.cycle { "cycle" } else { "nocycle" },
+    );
+    if !of.comment.is_empty() {
+        let _ = write!(text, " COMMENT={}", quoted(&of.comment));
+    }
+    text
+}
+
+pub(crate) fn create_database_text(name: &str, charset: &str, collate: &str, if_not_exists: bool) -> String {
     let condition = if if_not_exists {
         "/*!32312 IF NOT EXISTS*/ "
     } else {
         ""
     };
-    let text = format!(
+    format!(
         "CREATE DATABASE {condition}{} /*!40100 DEFAULT CHARACTER SET {charset} COLLATE {collate} */",
-        identifier(&name)
-    );
-    rows.rows.push(vec![Datum::text(&name), Datum::text(text)]);
-    Ok(rows)
+        identifier(name)
+    )
 }
 
 /// The statement that makes the table, in MySQL's words and order: tools take it apart with regular expressions.

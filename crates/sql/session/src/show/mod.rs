@@ -12,9 +12,10 @@ mod tests;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
+pub(crate) use create::{create_database_text, create_text};
+
 use crate::backup;
 use crate::context::SessionContext;
-use crate::import;
 use crate::infoschema::{self, PRIVILEGES, TableLike, column_type, find_table, table_entries};
 use crate::rowset::RowSet;
 use ilmenite_error::{Error, Result};
@@ -111,9 +112,11 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
         ShowWhat::Plugins => whole(ctx, "PLUGINS", PLUGINS).await,
         ShowWhat::Privileges => Ok(privileges()),
         ShowWhat::Regions { table, index } => regions::rows(ctx, table, index.as_deref()).await,
-        ShowWhat::Backups { restores } => backup::show(ctx, *restores).await,
+        ShowWhat::Transfers(what) => backup::show(ctx, *what).await,
+        ShowWhat::BackupLogs => backup::show_log(ctx).await,
+        ShowWhat::ImportGroups(key) => crate::import::groups(ctx, key.as_deref()).await,
         ShowWhat::Statistics(view) => statistics::rows(ctx, *view).await,
-        ShowWhat::Imports(id) => import::jobs(ctx, *id).await,
+        ShowWhat::Imports(id) => crate::import::jobs(ctx, *id).await,
         ShowWhat::Empty(what) => empty(ctx, *what).await,
     }
 }

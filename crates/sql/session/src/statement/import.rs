@@ -1,18 +1,22 @@
 //! Rows of files for IMPORT INTO: made as LOAD DATA makes them, but on whichever node, and whenever, the job's task asks for them.
 
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::TableInfo;
-use ilmenite_ddl::{FileText, JobWarning, SourceFile, TakeRows};
+use ilmenite_ddl::{FileText, ImportInto, JobWarning, Remarks, TakeRows};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Format, StoredRows};
-use ilmenite_parser::LoadData;
-use ilmenite_store::{KvBatch, StoreRef, Timestamp};
-use ilmenite_table::row_handles;
+use ilmenite_parser::{DataFormat, LoadData, LoadTarget};
+use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
 
 use super::eval_context::eval_context;
 use super::load::{plan, tables_of};
+use super::records::{Piece, Records};
 use crate::context::SessionContext;
+use crate::engine::Engine;
+use crate::session::Session;
 use crate::variables::Scope;
 
 /// What of a session decides what text means.
@@ -33,112 +37,220 @@ const VARIABLES: &[&str] = &[
 /// Kept of each file.
 const MAX_WARNINGS: usize = 64;
 
+/// Where a text is to be divided, so much of it is looked at; in so many places at once.
+const WINDOW_BYTES: u64 = 256 << 10;
+const WINDOWS_AT_ONCE: usize = 16;
+
 /// How files are to be read, as a job keeps it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Reading {
-    pub load: LoadData,
-    pub variables: Vec<(String, String)>,
+    load: LoadData,
+    variables: Vec<(String, String)>,
+    #[serde(default)]
+    format: DataFormat,
+    /// What USER(), CURRENT_USER() and CURRENT_ROLE() are.
+    #[serde(default)]
+    users: [String; 3],
 }
 
-/// `load`: with its database, and without the URI, which has secrets. `time_zone`: as all nodes know it.
-pub(crate) fn reading(ctx: &SessionContext, load: LoadData, time_zone: &str) -> Result<serde_json::Value> {
-    let value = |name: &&str| {
-        Ok((
-            (*name).to_owned(),
-            ctx.variable(name, Scope::Session)?.to_string(),
-        ))
-    };
-    let mut variables = VARIABLES.iter().map(value).collect::<Result<Vec<_>>>()?;
-    let now_micros = match ctx.vars.fixed_timestamp {
-        Some(seconds) => (seconds * 1e6) as i64,
-        None => ctx.statement.now.as_microsecond(),
-    };
-    let now = format!("{}.{:06}", now_micros / 1_000_000, now_micros % 1_000_000);
-    variables.push(("timestamp".into(), now));
-    variables.push(("time_zone".into(), time_zone.into()));
-    let reading = Reading { load, variables };
-    serde_json::to_value(reading).map_err(|error| Error::bug(error.to_string()))
-}
-
-/// Looks at the statement, and at the beginning of the first file: what is wrong with these needs no job to be found.
-pub(crate) async fn check_import(
-    ctx: &mut SessionContext,
-    load: &LoadData,
-    file: Option<&SourceFile>,
-) -> Result<()> {
-    let cancel = ctx.statement.cancel.clone();
-    let checked = async {
-        let text = match file {
-            Some(file) => Some(FileText::open(&load.file, file, &cancel).await?),
-            None => None,
+impl Reading {
+    /// `load`: with its database, and without the URI, which has secrets. `time_zone`: as all nodes know it.
+    pub(crate) fn of(
+        ctx: &SessionContext,
+        load: LoadData,
+        format: DataFormat,
+        time_zone: &str,
+    ) -> Result<Reading> {
+        let value = |name: &&str| {
+            Ok((
+                (*name).to_owned(),
+                ctx.variable(name, Scope::Session)?.to_string(),
+            ))
         };
-        make_rows(ctx, load, text, None).await
-    };
-    let checked = checked.await.map(drop);
-    ctx.txn.statement_done();
-    checked
+        let mut variables = VARIABLES.iter().map(value).collect::<Result<Vec<_>>>()?;
+        let now_micros = match ctx.vars.fixed_timestamp {
+            Some(seconds) => (seconds * 1e6) as i64,
+            None => ctx.statement.now.as_microsecond(),
+        };
+        let now = format!("{}.{:06}", now_micros / 1_000_000, now_micros % 1_000_000);
+        variables.push(("timestamp".into(), now));
+        variables.push(("time_zone".into(), time_zone.into()));
+        Ok(Reading {
+            load,
+            variables,
+            format,
+            users: [&ctx.users.user, &ctx.users.account, &ctx.users.roles].map(String::clone),
+        })
+    }
 }
 
-/// The job looks again, once nobody writes.
-async fn check_empty(store: &StoreRef, table: &TableInfo, ts: Timestamp) -> Result<()> {
-    for id in table.physical_ids() {
-        if row_handles(store, id, ts).await?.is_some() {
-            return Err(Error::import_precheck_failed("target table is not empty"));
+/// Looks at the statement, and if it `checks`, at the beginning of the first file: what is wrong with these needs no job to be found.
+/// Divides the files into parts of about `part_bytes`, where they can be.
+pub(crate) async fn prepare_import(
+    ctx: &SessionContext,
+    import: &mut ImportInto,
+    reading: &Reading,
+    part_bytes: Option<u64>,
+    checks: bool,
+) -> Result<()> {
+    let (load, cancel) = (&reading.load, &ctx.statement.cancel);
+    let (tables, eval) = (tables_of(ctx, load, false).await?, eval_context(ctx, true, &[]));
+    let (plan, _) = plan(ctx, load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
+    let format = Format::for_plan(load, &plan)?;
+    // Lines that are left out might reach into the second part.
+    let part_bytes = part_bytes.filter(|_| reading.format != DataFormat::Sql && load.ignore_lines <= 1);
+    let part_bytes = part_bytes.unwrap_or(u64::MAX);
+    let divided = import.files.iter_mut();
+    for file in divided.filter(|file| file.bytes > part_bytes && file.packing().1.is_none()) {
+        let (bytes, parts) = (file.bytes, file.bytes.div_ceil(part_bytes));
+        let places = (1..parts).map(|part| bytes / parts * part);
+        if reading.format == DataFormat::Parquet {
+            // Each has the row groups that begin in it.
+            file.divisions = places.collect();
+            continue;
         }
+        let text = FileText::open(&import.uri, file, 0..bytes, cancel).await?;
+        let windows = places
+            .map(|at| text.reader()(at..bytes.min(at + WINDOW_BYTES)))
+            .collect::<Vec<_>>();
+        let mut windows = stream::iter(windows).buffered(WINDOWS_AT_ONCE);
+        for at in (1..parts).map(|part| bytes / parts * part) {
+            let start = windows
+                .try_next()
+                .await?
+                .and_then(|window| format.divide(&plan, &window));
+            let start = start.map(|start| at + start as u64);
+            file.divisions
+                .extend(start.filter(|start| file.divisions.last().is_none_or(|last| last < start)));
+        }
+    }
+    if let Some(file) = import.files.iter().find(|file| checks && file.bytes > 0) {
+        let text = FileText::open(&import.uri, file, 0..file.bytes, cancel).await?;
+        Box::pin(make_rows(&ctx.engine, import, text, None)).await?;
     }
     Ok(())
 }
 
-/// Makes all rows of the text for `rows`. Without these, only the first are looked at.
+/// Makes all rows of the text for `rows`, in a session of their own. Without these, only the first are looked at.
 pub(crate) async fn make_rows(
-    ctx: &SessionContext,
-    load: &LoadData,
-    text: Option<FileText>,
-    mut rows: Option<&mut dyn TakeRows>,
-) -> Result<Vec<JobWarning>> {
-    let tables = tables_of(ctx, load, false).await?;
-    let eval = eval_context(ctx, true, &[]);
-    let read_ts = ctx.engine.store.timestamp().await?;
-    let (plan, _) = plan(ctx, load, &tables, &eval, read_ts)?;
-    if rows.is_none() {
-        check_empty(&ctx.engine.store, &plan.table.info, read_ts).await?;
+    engine: &Arc<Engine>,
+    import: &ImportInto,
+    text: FileText,
+    rows: Option<&mut dyn TakeRows>,
+) -> Result<Remarks> {
+    let reading = Reading::deserialize(&import.reading);
+    let reading =
+        reading.map_err(|error| Error::other(ErrorClass::Permanent, format!("damaged import: {error}")))?;
+    let mut session = Session::internal(engine);
+    for (name, value) in &reading.variables {
+        session.ctx.vars.set_by_name(name, value);
     }
-    let format = Format::for_plan(load, &plan)?;
-    let env = ctx.statement_env();
-    let mut stored = StoredRows::new(&env, &format, load, &plan, &eval)?;
-    let Some(mut text) = text else {
-        return Ok(Vec::new());
+    session.ctx.database = Some(import.table.schema.original.clone());
+    let place = match text.part().start {
+        0 => format!("file '{}'", text.file().name),
+        start => format!("the part of file '{}' from byte {start} on", text.file().name),
     };
-    let in_file = |mut error: Error, name: &str| {
-        if error.class() == ErrorClass::User {
-            error.message = format!("{}, in file '{name}'", error.message);
+    let made = make(&mut session.ctx, import, reading, text, rows).await;
+    session.close().await;
+    let mut remarks = made.map_err(|mut error| {
+        if error.class() == ErrorClass::User && error.code != ilmenite_error::code::import_cannot_read {
+            error.message = format!("{}, in {place}", error.message);
         }
         error
+    })?;
+    for warning in &mut remarks.warnings {
+        warning.message = format!("{}, in {place}", warning.message);
+    }
+    Ok(remarks)
+}
+
+/// The session and the statement become what the file says of itself.
+fn heed(ctx: &mut SessionContext, load: &mut LoadData, records: &Records) -> Result<()> {
+    if records.text.part().start > 0 {
+        load.ignore_lines = 0;
+    }
+    let Some(heading) = records.heading() else {
+        return Ok(());
     };
+    if load.columns.is_empty() {
+        load.columns = heading.columns.iter().cloned().map(LoadTarget::Column).collect();
+    }
+    if let Some(zone) = &heading.time_zone {
+        let unknown = || {
+            records
+                .text
+                .cannot_read(format!("no time zone is called '{zone}'"))
+        };
+        ilmenite_types::time_zone(zone).ok_or_else(unknown)?;
+        ctx.vars.set_by_name("time_zone", zone);
+    }
+    // What a table had is to be what this one has, be it 0 or the date of zeros.
+    if heading.keeps_zero {
+        let mode = ctx.variable("sql_mode", Scope::Session)?.to_string();
+        let kept = mode
+            .split(',')
+            .filter(|mode| !["", "NO_ZERO_DATE", "NO_ZERO_IN_DATE", "TRADITIONAL"].contains(mode));
+        let mode: Vec<&str> = kept.chain(["NO_AUTO_VALUE_ON_ZERO"]).collect();
+        ctx.vars.set_by_name("sql_mode", &mode.join(","));
+    }
+    Ok(())
+}
+
+async fn make(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    reading: Reading,
+    text: FileText,
+    mut rows: Option<&mut dyn TakeRows>,
+) -> Result<Remarks> {
+    let Reading { mut load, format, .. } = reading;
+    let [user, account, roles] = reading.users;
+    ctx.users = Arc::new(ilmenite_expr::UserNames { user, account, roles });
+    let mut records = Records::open(format, text, &ctx.vars.time_zone)?;
+    let mut piece = records.next().await?;
+    heed(ctx, &mut load, &records)?;
+    let (tables, eval) = (tables_of(ctx, &load, false).await?, eval_context(ctx, true, &[]));
+    let (plan, _) = plan(ctx, &load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
+    let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
+    let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
     let mut batch = KvBatch::new();
     loop {
-        let piece = text.next().await?;
-        let Some(rows) = &mut rows else {
-            stored
-                .check(&piece)
-                .await
-                .map_err(|error| in_file(error, text.name()))?;
-            break;
-        };
         batch.clear();
-        let taken = stored.take(&piece, &mut batch).await;
-        taken.map_err(|error| in_file(error, text.name()))?;
-        if !batch.is_empty() {
-            rows.take(&batch).await?;
+        let (ends, out) = (piece.is_end(), rows.is_some().then_some(&mut batch));
+        let taken = match piece {
+            Piece::Text(text) => stored.take_text(&text, out).await,
+            Piece::Fields(fields) => stored.take_fields(fields, out).await,
+        };
+        let end = records.text.part().end;
+        if ends && end < records.text.file().bytes && !stored.ends_with_line() {
+            let said = format!(
+                "what looks like a record at byte {end} lies within another; with thread = 1 it is not divided"
+            );
+            return Err(records.text.cannot_read(said));
         }
-        if piece.is_empty() {
+        if stored.ends_in_quotes() {
+            return Err(records.text.cannot_read("it ends within the quotes of a field"));
+        }
+        taken?;
+        let Some(rows) = &mut rows else { break };
+        if !batch.is_empty() {
+            rows.take(&mut batch, records.share_read()).await?;
+        }
+        if ends {
             break;
         }
+        piece = records.next().await?;
+    }
+    if records.lost_nanoseconds {
+        eval.warn(Error::import_lost_nanoseconds());
     }
     let warnings = eval.warnings.list().into_iter().take(MAX_WARNINGS);
     let warning = |warning: ilmenite_error::Warning| JobWarning {
         code: warning.code,
-        message: format!("{}, in file '{}'", warning.message, text.name()),
+        message: warning.message,
     };
-    Ok(warnings.map(warning).collect())
+    Ok(Remarks {
+        warnings: warnings.map(warning).collect(),
+        skipped: stored.skipped,
+    })
 }

@@ -2,7 +2,7 @@
 //!
 //! `tables` finds and pins what a statement names, and waits for it (`lock_wait`); `eval_context` is what its expressions
 //! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain`, `recommend` and `evaluate` are
-//! the statements around it; `import` makes rows for IMPORT INTO. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
+//! the statements around it; `import` makes rows for IMPORT INTO, of `records`. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
 //! columns a table made of a query has.
 
 mod binding;
@@ -17,6 +17,7 @@ mod lock_wait;
 mod plan;
 mod prepared;
 mod recommend;
+mod records;
 mod run;
 mod tables;
 mod trial;
@@ -41,7 +42,7 @@ pub(crate) use binding::binding;
 pub(crate) use definitions::column_definitions;
 pub(crate) use evaluate::{evaluate, evaluate_variable};
 pub(crate) use explain::{Discard, explain};
-pub(crate) use import::{Reading, check_import, make_rows, reading};
+pub(crate) use import::{Reading, make_rows, prepare_import};
 pub(crate) use load::load_data;
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub(crate) use recommend::recommend;

@@ -10,11 +10,11 @@ use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
-fn uri(directory: &Path, name: &str) -> String {
+pub(super) fn uri(directory: &Path, name: &str) -> String {
     format!("'file://{}/{name}'", directory.display())
 }
 
-fn write(directory: &Path, name: &str, text: &str) {
+pub(super) fn write(directory: &Path, name: &str, text: &str) {
     std::fs::write(directory.join(name), text).unwrap();
 }
 
@@ -60,8 +60,6 @@ async fn files_become_the_rows_of_an_empty_table() {
     ok(s, "ADMIN CHECK TABLE t").await;
     ok(s, "INSERT INTO t (name, n) VALUES ('next', 1)").await;
     assert_eq!(rows(s, "SELECT id FROM t WHERE name = 'next'").await, ["8"]);
-    // It has rows now.
-    assert_eq!(fails(s, &import).await, 8173);
     assert_eq!(ok(s, "SHOW IMPORT JOBS").await.column("Status"), ["finished"]);
     node.stop().await;
 }
@@ -108,7 +106,7 @@ async fn an_import_that_fails_leaves_nothing() {
         (format!("IMPORT INTO t FROM {}", uri(dir, "none.csv")), 8160),
         (format!("IMPORT INTO t FROM {}", uri(dir, "*.none")), 8173),
         (
-            format!("IMPORT INTO t FROM {} FORMAT 'sql'", uri(dir, "f.csv")),
+            format!("IMPORT INTO t FROM {} FORMAT 'avro'", uri(dir, "f.csv")),
             8157,
         ),
         (
@@ -151,7 +149,7 @@ async fn an_import_that_fails_leaves_nothing() {
     .await;
     write(dir, "f.csv", "1\n");
     let into_child = format!("IMPORT INTO child FROM {}", uri(dir, "f.csv"));
-    assert_eq!(fails(s, &into_child).await, 8200);
+    assert_eq!(fails(s, &into_child).await, 1452);
     ok(s, "SET foreign_key_checks = OFF").await;
     ok(s, &into_child).await;
     ok(s, "SET foreign_key_checks = ON").await;

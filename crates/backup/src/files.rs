@@ -1,0 +1,155 @@
+//! Rows become files of a bounded size in an object store, named as Dumpling and mydumper name them.
+
+use bytes::Bytes;
+use ilmenite_base::off_the_runtime;
+use ilmenite_formats::{Compression, Content, FileFormat, FileWriter};
+use ilmenite_sort::ObjectStorage;
+use ilmenite_types::Datum;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use tokio_util::sync::CancellationToken;
+
+use crate::error::{Error, Result};
+
+/// Written last, as `sha256sum` reads it.
+const SUMS: &str = "SHA256SUMS";
+
+/// What the files of an export are like.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Layout {
+    pub format: FileFormat,
+    pub compression: Option<Compression>,
+    /// A file ends once it is so long: a text before it is packed. It is in memory until then.
+    pub file_bytes: u64,
+}
+
+impl Layout {
+    pub const FILE_BYTES: u64 = 64 << 20;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ExportedFile {
+    pub name: String,
+    pub rows: u64,
+    pub bytes: u64,
+    pub sha256: String,
+}
+
+impl ExportedFile {
+    pub(crate) fn of(name: String, rows: u64, data: &[u8]) -> ExportedFile {
+        ExportedFile {
+            name,
+            rows,
+            bytes: data.len() as u64,
+            sha256: hex::encode(Sha256::digest(data)),
+        }
+    }
+}
+
+/// A name of a database or table as a part of that of a file. What may not stand there is written as MySQL writes it: `@002e`.
+pub fn file_stem(name: &str) -> String {
+    let letter = |letter: char| match letter.is_alphanumeric() || letter == '_' {
+        true => letter.to_string(),
+        false => format!("@{:04x}", u32::from(letter)),
+    };
+    name.chars().map(letter).collect()
+}
+
+/// `{begin}0000.csv`, `{begin}0001.csv`, …. The same rows make the same files.
+pub struct Files<'a> {
+    storage: &'a ObjectStorage,
+    cancel: &'a CancellationToken,
+    layout: &'a Layout,
+    content: Content,
+    begin: String,
+    writer: FileWriter,
+    written: Vec<ExportedFile>,
+}
+
+impl<'a> Files<'a> {
+    pub fn new(
+        storage: &'a ObjectStorage,
+        layout: &'a Layout,
+        content: Content,
+        begin: String,
+        cancel: &'a CancellationToken,
+    ) -> Result<Files<'a>> {
+        Ok(Files {
+            writer: FileWriter::new(&layout.format, layout.compression, &content)?,
+            storage,
+            cancel,
+            layout,
+            content,
+            begin,
+            written: Vec::new(),
+        })
+    }
+
+    pub async fn push(&mut self, row: &[Datum]) -> Result<()> {
+        self.writer.push(row)?;
+        match self.writer.bytes() as u64 >= self.layout.file_bytes {
+            true => Box::pin(self.end_file()).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn end_file(&mut self) -> Result<()> {
+        let Layout {
+            format, compression, ..
+        } = self.layout;
+        let next = FileWriter::new(format, *compression, &self.content)?;
+        let writer = std::mem::replace(&mut self.writer, next);
+        let name = format!(
+            "{}{:04}.{}",
+            self.begin,
+            self.written.len(),
+            format.ending(*compression)
+        );
+        let (file, data) = off_the_runtime(|| {
+            let (rows, data) = (writer.rows(), writer.finish()?);
+            Ok::<_, Error>((ExportedFile::of(name, rows, &data), data))
+        })?;
+        self.storage.put(&file.name, data.into(), self.cancel).await?;
+        self.written.push(file);
+        Ok(())
+    }
+
+    /// `at_least_one`: also where there is no row.
+    pub async fn finish(mut self, at_least_one: bool) -> Result<Vec<ExportedFile>> {
+        if self.writer.rows() > 0 || (at_least_one && self.written.is_empty()) {
+            self.end_file().await?;
+        }
+        Ok(self.written)
+    }
+}
+
+/// Makes an export of the files.
+pub async fn write_sums(
+    storage: &ObjectStorage,
+    files: &[ExportedFile],
+    cancel: &CancellationToken,
+) -> Result<()> {
+    let lines = files
+        .iter()
+        .map(|file| format!("{}  {}\n", file.sha256, file.name));
+    Ok(storage
+        .put(SUMS, Bytes::from(lines.collect::<String>()), cancel)
+        .await?)
+}
+
+/// Deletes the files of an export that has failed: all whose names begin with one of the `stems`, and a point or a hyphen.
+pub async fn delete_files(storage: &ObjectStorage, stems: &[String]) -> Result<()> {
+    let never = CancellationToken::new();
+    let is_own = |name: &String| {
+        let stem = name.split(['.', '-']).next();
+        name == SUMS || stems.iter().any(|own| Some(own.as_str()) == stem)
+    };
+    let there = storage
+        .list("", &never)
+        .await?
+        .into_iter()
+        .map(|object| object.path);
+    Ok(storage
+        .delete(&there.filter(is_own).collect::<Vec<_>>(), &never)
+        .await?)
+}

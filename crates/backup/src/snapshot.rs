@@ -1,0 +1,136 @@
+//! What copies and exports have in common: a timestamp that is held for them, its keys in pieces, and reading these.
+
+use std::collections::VecDeque;
+
+use ilmenite_sort::PlannedRange;
+use ilmenite_store::{GcHold, KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Timestamp};
+use ilmenite_task::TaskId;
+
+use crate::error::{Error, Result};
+use crate::scope::overlap;
+
+/// What a subtask reads: less is not worth its objects, more would be long to begin anew.
+const PIECE_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
+/// Subtasks for each slot, so that none is idle for long in the end.
+const PIECES_OF_SLOT: u64 = 4;
+const BATCH_BYTES: usize = 1 << 20;
+
+fn hold_id(task: TaskId) -> String {
+    format!("backup/{task}")
+}
+
+/// Keeps the versions of that time for the task; `None`: of now.
+pub(crate) async fn hold(store: &StoreRef, task: TaskId, at: Option<Timestamp>) -> Result<()> {
+    let ts = at.unwrap_or(store.timestamp().await?);
+    let held = store
+        .set_gc_hold(GcHold {
+            id: hold_id(task),
+            ts,
+        })
+        .await;
+    match store.gc_safe_point().await? {
+        safe_point if safe_point <= ts => Ok(held?),
+        _ if at.is_some() => Err(Error::Refused(format!("the versions of snapshot {ts} are gone"))),
+        // The next attempt takes another.
+        safe_point => Err(ilmenite_store::Error::SnapshotTooOld { ts, safe_point }.into()),
+    }
+}
+
+/// The timestamp whose versions are held for the task.
+pub(crate) async fn held(store: &StoreRef, task: TaskId) -> Result<Timestamp> {
+    let holds = store.gc_holds().await?;
+    let hold = holds.into_iter().find(|hold| hold.id == hold_id(task));
+    hold.map(|hold| hold.ts)
+        .ok_or_else(|| Error::Bug("the snapshot is not held any more".into()))
+}
+
+pub(crate) async fn release(store: &StoreRef, task: TaskId) -> Result<()> {
+    Ok(store.release_gc_hold(&hold_id(task)).await?)
+}
+
+/// The regions with keys of `ranges`, which are in order.
+pub(crate) async fn regions(store: &StoreRef, ranges: &[KeyRange]) -> Result<Vec<PlannedRange>> {
+    let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
+        return Ok(Vec::new());
+    };
+    let whole = KeyRange::new(first.start.clone(), last.end.clone());
+    let wanted = store.regions(&whole).await?.into_iter().filter(|region| {
+        let next = ranges.partition_point(|range| range.end <= region.range.start);
+        ranges
+            .get(next)
+            .is_some_and(|range| overlap(range, &region.range).is_some())
+    });
+    let piece = |region: ilmenite_store::Region| PlannedRange {
+        start: region.range.start,
+        end: region.range.end,
+        bytes: region.approximate_bytes,
+        entries: region.approximate_keys,
+    };
+    Ok(wanted.map(piece).collect())
+}
+
+/// What one subtask is to read of so many bytes in all.
+pub(crate) fn piece_bytes(all_bytes: u64, slots: u32) -> u64 {
+    (all_bytes / (u64::from(slots.max(1)) * PIECES_OF_SLOT)).clamp(*PIECE_BYTES.start(), *PIECE_BYTES.end())
+}
+
+/// Neighbours together, until there is enough for a subtask.
+pub(crate) fn join(regions: Vec<PlannedRange>, piece_bytes: u64) -> Vec<PlannedRange> {
+    let mut joined: Vec<PlannedRange> = Vec::new();
+    for region in regions {
+        match joined.last_mut() {
+            Some(last) if last.bytes + region.bytes <= piece_bytes => {
+                last.end = region.end;
+                last.bytes += region.bytes;
+                last.entries += region.entries;
+            }
+            _ => joined.push(region),
+        }
+    }
+    joined
+}
+
+/// The pairs of several ranges at a timestamp, in order. No batch has any of two ranges.
+pub(crate) struct Pairs<'a> {
+    store: &'a StoreRef,
+    ts: Timestamp,
+    ranges: VecDeque<KeyRange>,
+    scan: Option<Box<dyn Scan>>,
+}
+
+impl<'a> Pairs<'a> {
+    /// Of what `ranges` have `within` that one.
+    pub(crate) fn new(
+        store: &'a StoreRef,
+        ts: Timestamp,
+        ranges: &[KeyRange],
+        within: &KeyRange,
+    ) -> Pairs<'a> {
+        Pairs {
+            store,
+            ts,
+            ranges: ranges.iter().filter_map(|range| overlap(range, within)).collect(),
+            scan: None,
+        }
+    }
+
+    /// Replaces the batch's content with the next ones; `false` means the end.
+    pub(crate) async fn next(&mut self, batch: &mut KvBatch) -> Result<bool> {
+        loop {
+            if let Some(scan) = &mut self.scan
+                && scan.next_batch(batch).await?
+            {
+                return Ok(true);
+            }
+            let Some(range) = self.ranges.pop_front() else {
+                return Ok(false);
+            };
+            let options = ScanOptions {
+                batch_bytes: BATCH_BYTES,
+                bypass_cache: true,
+                ..Default::default()
+            };
+            self.scan = Some(self.store.scan(range, self.ts, options)?);
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! What the log is made of. Integers are little-endian.
+//!
+//! ```text
+//! record  := length u32, checksum u32 (the low half of xxh3_64 of the body), body
+//! body    := 1, timestamp u64, (keyspace, key, 0 | 1 value)*        a batch: 0 removes
+//!          | 2, stream u64, keyspace, (key, value)*                 entries in their order, of an ingest or a base
+//!          | 3, start, end                                          a range is deleted
+//!          | 4, safe point u64, oldest status u64                   what garbage collection may remove
+//! keyspace, key, value, start, end := length (LEB128), bytes
+//! ```
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use ilmenite_store::{KeyRange, Timestamp};
+
+pub(crate) const HEAD_BYTES: usize = 8;
+const BATCH: u8 = 1;
+const ENTRIES: u8 = 2;
+const DELETE_RANGE: u8 = 3;
+const SAFE_POINT: u8 = 4;
+
+/// A record while it is made.
+pub(crate) struct NewRecord(Vec<u8>);
+
+impl NewRecord {
+    fn of(kind: u8, number: Option<u64>) -> Self {
+        let mut bytes = Vec::with_capacity(1 << 10);
+        bytes.extend_from_slice(&[0; HEAD_BYTES]);
+        bytes.push(kind);
+        bytes.extend(number.iter().flat_map(|number| number.to_le_bytes()));
+        NewRecord(bytes)
+    }
+
+    /// No commit of it is later than `ts`.
+    pub(crate) fn batch(ts: Timestamp) -> Self {
+        NewRecord::of(BATCH, Some(ts.0))
+    }
+
+    /// Those of one `stream` ascend over all its records.
+    pub(crate) fn entries(stream: u64, keyspace: &fjall::Keyspace) -> Self {
+        let mut record = NewRecord::of(ENTRIES, Some(stream));
+        record.put(keyspace.name().as_bytes());
+        record
+    }
+
+    pub(crate) fn delete_range(range: &KeyRange) -> Self {
+        let mut record = NewRecord::of(DELETE_RANGE, None);
+        record.entry(&range.start, &range.end);
+        record
+    }
+
+    pub(crate) fn safe_point(safe_point: Timestamp, oldest_status: Timestamp) -> Self {
+        let mut record = NewRecord::of(SAFE_POINT, Some(safe_point.0));
+        record.0.extend_from_slice(&oldest_status.0.to_le_bytes());
+        record
+    }
+
+    /// One more of a batch.
+    pub(crate) fn write(&mut self, keyspace: &fjall::Keyspace, key: &[u8], value: Option<&[u8]>) {
+        self.entry(keyspace.name().as_bytes(), key);
+        self.0.push(u8::from(value.is_some()));
+        if let Some(value) = value {
+            self.put(value);
+        }
+    }
+
+    /// One more of entries.
+    pub(crate) fn entry(&mut self, key: &[u8], value: &[u8]) {
+        self.put(key);
+        self.put(value);
+    }
+
+    fn put(&mut self, bytes: &[u8]) {
+        let mut length = bytes.len();
+        while length >= 0x80 {
+            self.0.push(length as u8 | 0x80);
+            length >>= 7;
+        }
+        self.0.push(length as u8);
+        self.0.extend_from_slice(bytes);
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        let (head, body) = self.0.split_at_mut(HEAD_BYTES);
+        head[..4].copy_from_slice(&(body.len() as u32).to_le_bytes());
+        head[4..].copy_from_slice(&(xxh3_64(body) as u32).to_le_bytes());
+        self.0
+    }
+}
+
+/// A record that was read.
+pub(crate) enum Record<'a> {
+    Batch(Timestamp, Fields<'a>),
+    Entries {
+        stream: u64,
+        keyspace: &'a [u8],
+        entries: Fields<'a>,
+    },
+    DeleteRange(KeyRange),
+    SafePoint {
+        safe_point: Timestamp,
+        oldest_status: Timestamp,
+    },
+}
+
+/// The bytes of the record that begins so, if its head is there.
+pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
+    Some(HEAD_BYTES + u32::from_le_bytes(*bytes.first_chunk()?) as usize)
+}
+
+impl<'a> Record<'a> {
+    /// Takes the first off `bytes`. `None`: no whole and sound one is there.
+    pub(crate) fn take(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
+        let (whole, rest) = bytes.split_at_checked(length(bytes)?)?;
+        let (head, body) = whole.split_at(HEAD_BYTES);
+        if head[4..] != (xxh3_64(body) as u32).to_le_bytes() {
+            return None;
+        }
+        let mut fields = Fields(body);
+        let record = match fields.byte()? {
+            BATCH => Record::Batch(Timestamp(fields.number()?), fields),
+            ENTRIES => Record::Entries {
+                stream: fields.number()?,
+                keyspace: fields.bytes()?,
+                entries: fields,
+            },
+            DELETE_RANGE => {
+                let (start, end) = fields.entry()?;
+                Record::DeleteRange(KeyRange::new(start.to_vec(), end.to_vec()))
+            }
+            SAFE_POINT => Record::SafePoint {
+                safe_point: Timestamp(fields.number()?),
+                oldest_status: Timestamp(fields.number()?),
+            },
+            _ => return None,
+        };
+        *bytes = rest;
+        Some(record)
+    }
+}
+
+/// The name of a keyspace, a key, and its value unless it is removed.
+type Write<'a> = (&'a [u8], &'a [u8], Option<&'a [u8]>);
+
+/// What is left of a body. Its functions give `None` where that is something else.
+pub(crate) struct Fields<'a>(&'a [u8]);
+
+impl<'a> Fields<'a> {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn write(&mut self) -> Option<Write<'a>> {
+        let (keyspace, key) = self.entry()?;
+        match self.byte()? {
+            0 => Some((keyspace, key, None)),
+            _ => Some((keyspace, key, Some(self.bytes()?))),
+        }
+    }
+
+    pub(crate) fn entry(&mut self) -> Option<(&'a [u8], &'a [u8])> {
+        Some((self.bytes()?, self.bytes()?))
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.0.split_off_first().copied()
+    }
+
+    fn number(&mut self) -> Option<u64> {
+        Some(u64::from_le_bytes(self.0.split_off(..8)?.try_into().ok()?))
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let mut length = 0;
+        for shift in [0, 7, 14, 21, 28] {
+            let byte = self.byte()?;
+            length |= usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return self.0.split_off(..length);
+            }
+        }
+        None
+    }
+}

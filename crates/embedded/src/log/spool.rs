@@ -1,0 +1,169 @@
+//! The files in which records wait until they are shipped: `log/TIMELINE-OFFSET.log`. They are not synced: they outlive the
+//! process, and when they have not outlived the machine, that is noticed.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::Position;
+use super::record::{self, HEAD_BYTES, Record};
+
+/// A file is followed by another once it is so long. No record lies in two.
+const FILE_BYTES: u64 = 32 << 20;
+
+pub(super) struct Spool {
+    directory: PathBuf,
+    timeline: u64,
+    /// By the offset of their first bytes.
+    files: BTreeMap<u64, Arc<File>>,
+}
+
+impl Spool {
+    /// Without any record. What the directory had goes.
+    pub(super) fn begin(directory: &Path, at: Position) -> io::Result<Spool> {
+        let mut spool = Spool::empty(directory, at.timeline);
+        fs::create_dir_all(directory)?;
+        for (timeline, offset) in names(directory)? {
+            fs::remove_file(path(directory, timeline, offset))?;
+        }
+        spool.add_file(at.offset)?;
+        Ok(spool)
+    }
+
+    pub(super) fn empty(directory: &Path, timeline: u64) -> Spool {
+        Spool {
+            directory: directory.to_owned(),
+            timeline,
+            files: BTreeMap::new(),
+        }
+    }
+
+    /// As a process has left it whose last batch ended at `applied`, and where its records end. `None`: something is missing.
+    pub(super) fn recover(directory: &Path, applied: Position) -> io::Result<Option<(Spool, u64)>> {
+        let mut spool = Spool::empty(directory, applied.timeline);
+        let names = names(directory)?.into_iter();
+        for (_, offset) in names.filter(|(timeline, _)| *timeline == applied.timeline) {
+            let mut options = File::options();
+            let file = options.read(true).write(true);
+            let file = file.open(path(directory, applied.timeline, offset))?;
+            spool.files.insert(offset, Arc::new(file));
+        }
+        let mut end = applied.offset;
+        let Some(place) = spool.place(end) else {
+            return Ok(None);
+        };
+        if place.file.metadata()?.len() < place.at {
+            return Ok(None);
+        }
+        // What is no batch was done when it was written, and may have been shipped. A batch from here on was never applied.
+        while let Some(place) = spool.place(end) {
+            match place.read(1, place.file.metadata()?.len() - place.at) {
+                Ok(bytes) if !matches!(Record::take(&mut &bytes[..]), None | Some(Record::Batch(..))) => {
+                    end += bytes.len() as u64;
+                }
+                _ => {
+                    place.file.set_len(place.at)?;
+                    break;
+                }
+            }
+        }
+        for offset in spool.files.split_off(&(end + 1)).into_keys() {
+            fs::remove_file(path(directory, applied.timeline, offset))?;
+        }
+        Ok(Some((spool, end)))
+    }
+
+    fn add_file(&mut self, offset: u64) -> io::Result<()> {
+        let file = File::create_new(path(&self.directory, self.timeline, offset))?;
+        self.files.insert(offset, Arc::new(file));
+        Ok(())
+    }
+
+    /// The offset of the first record that is still there.
+    pub(super) fn start(&self) -> u64 {
+        self.files.keys().next().copied().unwrap_or(0)
+    }
+
+    /// Where the record lies, or would, that begins at `offset`.
+    pub(super) fn place(&self, offset: u64) -> Option<Place> {
+        let (start, file) = self.files.range(..=offset).next_back()?;
+        let next = self.files.range(offset + 1..).next();
+        Some(Place {
+            file: file.clone(),
+            at: offset - start,
+            file_end: next.map_or(u64::MAX, |(next, _)| *next),
+        })
+    }
+
+    /// Where the next record is to be written.
+    pub(super) fn place_for(&mut self, end: u64) -> io::Result<Place> {
+        if self.place(end).is_none_or(|place| place.at >= FILE_BYTES) {
+            fs::create_dir_all(&self.directory)?;
+            self.add_file(end)?;
+        }
+        self.place(end).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    /// Gives up the files that have nothing from `offset` on: for the caller to remove, which takes a while.
+    pub(super) fn trim(&mut self, offset: u64) -> Vec<(PathBuf, Arc<File>)> {
+        let first = self.files.range(..=offset).next_back();
+        let kept = self.files.split_off(&first.map_or(0, |(start, _)| *start));
+        let gone = std::mem::replace(&mut self.files, kept).into_iter();
+        gone.map(|(start, file)| (path(&self.directory, self.timeline, start), file))
+            .collect()
+    }
+}
+
+/// A place in one of the files.
+pub(super) struct Place {
+    file: Arc<File>,
+    at: u64,
+    /// The offset in the log at which the next file begins.
+    pub file_end: u64,
+}
+
+impl Place {
+    pub(super) fn write(&self, record: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(record, self.at)
+    }
+
+    /// Whole records, unchecked, out of the `there` bytes that follow: as many as `wanted_bytes` hold, and one at least.
+    pub(super) fn read(&self, wanted_bytes: usize, there: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; there.min(wanted_bytes.max(HEAD_BYTES) as u64) as usize];
+        self.file.read_exact_at(&mut bytes, self.at)?;
+        let first = record::length(&bytes).filter(|length| *length as u64 <= there);
+        let mut end = first.ok_or(io::ErrorKind::UnexpectedEof)?;
+        if end > bytes.len() {
+            bytes.resize(end, 0);
+            self.file.read_exact_at(&mut bytes, self.at)?;
+        }
+        while let Some(length) = record::length(&bytes[end..]).filter(|length| end + length <= bytes.len()) {
+            end += length;
+        }
+        bytes.truncate(end);
+        Ok(bytes)
+    }
+}
+
+fn path(directory: &Path, timeline: u64, offset: u64) -> PathBuf {
+    directory.join(format!("{timeline:016x}-{offset:016x}.log"))
+}
+
+/// Timeline and offset of each file.
+fn names(directory: &Path) -> io::Result<Vec<(u64, u64)>> {
+    let parse = |name: &str| {
+        let (timeline, offset) = name.strip_suffix(".log")?.split_once('-')?;
+        let number = |digits| u64::from_str_radix(digits, 16).ok();
+        Some((number(timeline)?, number(offset)?))
+    };
+    let mut names = Vec::new();
+    if directory.exists() {
+        for entry in fs::read_dir(directory)? {
+            names.extend(entry?.file_name().to_str().and_then(parse));
+        }
+    }
+    Ok(names)
+}

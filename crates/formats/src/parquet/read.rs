@@ -1,0 +1,248 @@
+//! The rows of a Parquet file. Of each column one page and its dictionary are in memory, however large a row group is.
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use ilmenite_types::Datum;
+use jiff::tz::TimeZone;
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
+use parquet::data_type::DataType;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
+use parquet::file::reader::{ChunkReader, Length};
+use parquet::file::serialized_reader::SerializedPageReader;
+
+use super::values::{Meaning, Reading};
+use crate::{Error, Result};
+
+/// Fetched ahead, of all columns together, and of one.
+const AHEAD_BYTES: u64 = 16 << 20;
+const COLUMN_AHEAD_BYTES: Range<u64> = 4 << 10..4 << 20;
+/// Values in a batch, about.
+const BATCH_VALUES: usize = 16 << 10;
+/// Of a batch's rows, as their row group says.
+const BATCH_BYTES: i64 = 4 << 20;
+
+/// The bytes of a file. It may block.
+pub trait ReadAt: Send + Sync + 'static {
+    fn bytes(&self) -> u64;
+    /// All of the range, which lies within the file.
+    fn read_at(&self, range: Range<u64>) -> io::Result<Bytes>;
+}
+
+/// A part of the file that is read from its beginning to its end.
+#[derive(Clone)]
+struct Window {
+    file: Arc<dyn ReadAt>,
+    end: u64,
+    ahead_bytes: u64,
+    /// What was fetched last, and from where.
+    held: Arc<Mutex<(u64, Bytes)>>,
+}
+
+impl Window {
+    /// What there is from `start` on: `least` bytes at least.
+    fn from(&self, start: u64, least: u64) -> io::Result<Bytes> {
+        let end = start.checked_add(least).filter(|end| *end <= self.file.bytes());
+        let end = end.ok_or_else(|| io::Error::other("it points behind its end"))?;
+        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        if start < held.0 || end > held.0 + held.1.len() as u64 {
+            let ahead = (start + self.ahead_bytes).min(self.end).min(self.file.bytes());
+            *held = (start, self.file.read_at(start..end.max(ahead))?);
+        }
+        Ok(held.1.slice((start - held.0) as usize..))
+    }
+}
+
+struct WindowRead(Window, u64, Bytes);
+
+impl io::Read for WindowRead {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let WindowRead(window, at, held) = self;
+        if held.is_empty() && *at < window.file.bytes() {
+            *held = window.from(*at, 1)?;
+        }
+        let taken = held.split_to(out.len().min(held.len()));
+        out[..taken.len()].copy_from_slice(&taken);
+        *at += taken.len() as u64;
+        Ok(taken.len())
+    }
+}
+
+impl Length for Window {
+    fn len(&self) -> u64 {
+        self.file.bytes()
+    }
+}
+
+impl ChunkReader for Window {
+    type T = WindowRead;
+
+    fn get_read(&self, start: u64) -> std::result::Result<WindowRead, ParquetError> {
+        Ok(WindowRead(self.clone(), start, Bytes::new()))
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> std::result::Result<Bytes, ParquetError> {
+        Ok(self.from(start, length as u64)?.slice(..length))
+    }
+}
+
+/// Its functions block, and may panic over a damaged file: for a thread of their own.
+pub struct ParquetFile {
+    file: Arc<dyn ReadAt>,
+    meta: ParquetMetaData,
+    meanings: Vec<Meaning>,
+}
+
+impl ParquetFile {
+    /// Reads the footer. Refuses columns of types that no column of ours can hold.
+    pub fn open(file: Arc<dyn ReadAt>) -> Result<ParquetFile> {
+        let whole = Window {
+            end: file.bytes(),
+            file: file.clone(),
+            ahead_bytes: 0,
+            held: Arc::default(),
+        };
+        let meta = ParquetMetaDataReader::new().parse_and_finish(&whole)?;
+        let columns = meta.file_metadata().schema_descr().columns().iter();
+        let meanings = columns
+            .map(|column| Meaning::of(column))
+            .collect::<Result<Vec<_>>>()?;
+        let groups = meta.row_groups().iter();
+        if meanings.is_empty() || groups.clone().any(|group| group.num_rows() < 0) {
+            return Err(Error::of("its footer names no columns, or fewer rows than none"));
+        }
+        if groups.map(|group| i128::from(group.num_rows())).sum::<i128>()
+            != i128::from(meta.file_metadata().num_rows())
+        {
+            return Err(Error::of("its footer contradicts itself in the number of rows"));
+        }
+        Ok(ParquetFile { file, meta, meanings })
+    }
+
+    /// The names of its columns.
+    pub fn columns(&self) -> Vec<String> {
+        let columns = self.meta.file_metadata().schema_descr().columns().iter();
+        columns.map(|column| column.name().to_owned()).collect()
+    }
+
+    /// The rows of the groups that begin within those bytes of the file. `zone`: in which instants are to be stored.
+    pub fn rows(self, part: Range<u64>, zone: TimeZone) -> ParquetRows {
+        let last = self.file.bytes().saturating_sub(1);
+        let begins = |group: &RowGroupMetaData| group.column(0).byte_range().0.min(last);
+        let groups = self.meta.row_groups().iter().enumerate();
+        let groups: Vec<_> = groups
+            .filter(|(_, group)| part.contains(&begins(group)))
+            .collect();
+        ParquetRows {
+            expected: groups.iter().map(|(_, group)| group.num_rows() as u64).sum(),
+            groups: groups.into_iter().map(|(at, _)| at).collect(),
+            reading: Reading::new(self.meta.file_metadata(), zone),
+            file: self,
+            readers: Vec::new(),
+            left: 0,
+            batch_rows: 1,
+        }
+    }
+}
+
+pub struct ParquetRows {
+    /// How many there are.
+    pub expected: u64,
+    file: ParquetFile,
+    reading: Reading,
+    groups: VecDeque<usize>,
+    /// Of the group that is being read.
+    readers: Vec<ColumnReader>,
+    left: usize,
+    batch_rows: usize,
+}
+
+impl ParquetRows {
+    /// Has a time had nanoseconds, which are gone?
+    pub fn lost_nanoseconds(&self) -> bool {
+        self.reading.lost_nanoseconds.get()
+    }
+
+    fn open_group(&mut self, at: usize) -> Result<()> {
+        let group = self.file.meta.row_group(at);
+        let ahead_bytes = AHEAD_BYTES / group.num_columns() as u64;
+        self.left = group.num_rows() as usize;
+        let row_bytes = group.total_byte_size() / group.num_rows().max(1);
+        self.batch_rows = (BATCH_VALUES / group.num_columns()).min((BATCH_BYTES / row_bytes.max(1)) as usize);
+        self.readers.clear();
+        for column in group.columns() {
+            let (start, length) = column.byte_range();
+            let window = Window {
+                file: self.file.file.clone(),
+                end: start.saturating_add(length),
+                ahead_bytes: ahead_bytes.clamp(COLUMN_AHEAD_BYTES.start, COLUMN_AHEAD_BYTES.end),
+                held: Arc::default(),
+            };
+            let pages = SerializedPageReader::new(Arc::new(window), column, self.left, None)?;
+            self.readers
+                .push(get_column_reader(column.column_descr_ptr(), Box::new(pages)));
+        }
+        Ok(())
+    }
+
+    /// The next rows; none at the end.
+    pub fn next_batch(&mut self) -> Result<Vec<Vec<Datum>>> {
+        while self.left == 0 {
+            match self.groups.pop_front() {
+                Some(at) => self.open_group(at)?,
+                None => return Ok(Vec::new()),
+            }
+        }
+        let count = self.left.min(self.batch_rows.max(1));
+        self.left -= count;
+        let mut rows: Vec<_> = (0..count)
+            .map(|_| Vec::with_capacity(self.readers.len()))
+            .collect();
+        for (at, (reader, meaning)) in self.readers.iter_mut().zip(&self.file.meanings).enumerate() {
+            let (rows, of) = (&mut rows[..], &self.reading);
+            let read = match reader {
+                ColumnReader::BoolColumnReader(r) => fill(r, rows, |v| Ok(Datum::Int(v.into()))),
+                ColumnReader::Int32ColumnReader(r) => fill(r, rows, |v| of.int32(*meaning, v)),
+                ColumnReader::Int64ColumnReader(r) => fill(r, rows, |v| of.integer(*meaning, v)),
+                ColumnReader::Int96ColumnReader(r) => fill(r, rows, |v| of.int96(v.data())),
+                ColumnReader::FloatColumnReader(r) => fill(r, rows, |v| Reading::real(v.into())),
+                ColumnReader::DoubleColumnReader(r) => fill(r, rows, Reading::real),
+                ColumnReader::ByteArrayColumnReader(r) => {
+                    fill(r, rows, |v| Reading::bytes(*meaning, v.data()))
+                }
+                ColumnReader::FixedLenByteArrayColumnReader(r) => {
+                    fill(r, rows, |v| Reading::bytes(*meaning, v.data()))
+                }
+            };
+            read.map_err(|error| Error(format!("column '{}': {error}", self.file.columns()[at])))?;
+        }
+        Ok(rows)
+    }
+}
+
+/// Gives each row its next value.
+fn fill<T: DataType>(
+    reader: &mut ColumnReaderImpl<T>,
+    rows: &mut [Vec<Datum>],
+    datum: impl Fn(T::T) -> Result<Datum>,
+) -> Result<()> {
+    let (mut levels, mut values) = (Vec::new(), Vec::with_capacity(rows.len()));
+    let (records, ..) = reader.read_records(rows.len(), Some(&mut levels), None, &mut values)?;
+    let too_few = || Error::of("it has fewer values than its row group has rows");
+    if records != rows.len() {
+        return Err(too_few());
+    }
+    let mut values = values.into_iter();
+    for (at, row) in rows.iter_mut().enumerate() {
+        // A column that is required has no levels.
+        row.push(match levels.get(at) {
+            Some(0) => Datum::Null,
+            _ => datum(values.next().ok_or_else(too_few)?)?,
+        });
+    }
+    Ok(())
+}

@@ -1,0 +1,248 @@
+//! What the values of Parquet's types are. Decimals and times become the texts that SQL has for them.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use ethnum::I256;
+use ilmenite_types::Datum;
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
+use jiff::tz::TimeZone;
+use parquet::basic::{ConvertedType, LogicalType, TimeUnit};
+use parquet::file::metadata::FileMetaData;
+use parquet::schema::types::ColumnDescriptor;
+
+use crate::{Error, Result};
+
+const DAY_NANOS: i128 = 86_400_000_000_000;
+/// The Julian day of 1970-01-01.
+const EPOCH_DAY: i128 = 2_440_588;
+
+/// What a column's numbers or bytes stand for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Meaning {
+    Themselves,
+    Unsigned,
+    Decimal { scale: usize },
+    Date,
+    Time { unit_nanos: i64 },
+    Timestamp { unit_nanos: i64, is_instant: bool },
+    Uuid,
+    Float16,
+}
+
+impl Meaning {
+    /// The logical type decides; the older converted one where there is none.
+    pub(super) fn of(column: &ColumnDescriptor) -> Result<Meaning> {
+        use ConvertedType as C;
+        let refused = |what: &dyn std::fmt::Debug| {
+            let name = column.path().parts().join(".");
+            Err(Error(format!(
+                "column '{name}' is of a type that cannot be imported: {what:?}"
+            )))
+        };
+        if column.path().parts().len() > 1 || column.max_rep_level() > 0 {
+            return refused(&format_args!("a list, map or struct"));
+        }
+        let nanos = |unit: &TimeUnit| match unit {
+            TimeUnit::MILLIS => 1_000_000,
+            TimeUnit::MICROS => 1000,
+            TimeUnit::NANOS => 1,
+        };
+        let instant = |unit_nanos| Meaning::Timestamp {
+            unit_nanos,
+            is_instant: true,
+        };
+        Ok(match (column.logical_type_ref(), column.converted_type()) {
+            (Some(LogicalType::Timestamp(of)), _) => Meaning::Timestamp {
+                unit_nanos: nanos(&of.unit),
+                is_instant: of.is_adjusted_to_u_t_c,
+            },
+            (Some(LogicalType::Time(of)), _) => Meaning::Time {
+                unit_nanos: nanos(&of.unit),
+            },
+            (Some(LogicalType::Integer(of)), _) if !of.is_signed => Meaning::Unsigned,
+            (Some(LogicalType::Decimal(_)), _) | (None, C::DECIMAL) => {
+                match usize::try_from(column.type_scale()) {
+                    Ok(scale) if scale <= 100 => Meaning::Decimal { scale },
+                    _ => return refused(&format_args!("a decimal of scale {}", column.type_scale())),
+                }
+            }
+            (Some(LogicalType::Date), _) | (None, C::DATE) => Meaning::Date,
+            (Some(LogicalType::Uuid), _) => Meaning::Uuid,
+            (Some(LogicalType::Float16), _) => Meaning::Float16,
+            (Some(LogicalType::String | LogicalType::Enum | LogicalType::Json), _)
+            | (Some(LogicalType::Integer(_) | LogicalType::Unknown), _)
+            | (None, C::NONE | C::UTF8 | C::ENUM | C::JSON | C::INT_8 | C::INT_16 | C::INT_32 | C::INT_64) => {
+                Meaning::Themselves
+            }
+            (Some(other), _) => return refused(other),
+            (None, C::UINT_8 | C::UINT_16 | C::UINT_32 | C::UINT_64) => Meaning::Unsigned,
+            (None, C::TIME_MILLIS) => Meaning::Time {
+                unit_nanos: 1_000_000,
+            },
+            (None, C::TIME_MICROS) => Meaning::Time { unit_nanos: 1000 },
+            (None, C::TIMESTAMP_MILLIS) => instant(1_000_000),
+            (None, C::TIMESTAMP_MICROS) => instant(1000),
+            (None, other) => return refused(&other),
+        })
+    }
+}
+
+/// How the values of one file are read.
+pub(super) struct Reading {
+    /// Its writer counts old days by the Julian calendar, and old hours by a zone that it does not name.
+    has_old_calendar: bool,
+    zone: TimeZone,
+    pub lost_nanoseconds: Cell<bool>,
+}
+
+impl Reading {
+    pub(super) fn new(file: &FileMetaData, zone: TimeZone) -> Reading {
+        let find = |key: &str| file.key_value_metadata()?.iter().find(|pair| pair.key == key);
+        let spark = find("org.apache.spark.version").and_then(|pair| pair.value.as_deref());
+        let spark = spark.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+        // Hive, and Spark before it said its version.
+        let is_of_java = file.created_by().is_some_and(|by| by.starts_with("parquet-mr"));
+        let is_proleptic =
+            find("writer.date.proleptic").is_some_and(|pair| pair.value.as_deref() == Some("true"));
+        Reading {
+            has_old_calendar: find("org.apache.spark.legacyDateTime").is_some()
+                || find("org.apache.spark.legacyINT96").is_some()
+                || spark.map_or(is_of_java && !is_proleptic, |major| major < 3),
+            zone,
+            lost_nanoseconds: Cell::new(false),
+        }
+    }
+
+    pub(super) fn int32(&self, meaning: Meaning, value: i32) -> Result<Datum> {
+        match meaning {
+            Meaning::Unsigned => Ok(Datum::UInt((value as u32).into())),
+            _ => self.integer(meaning, value.into()),
+        }
+    }
+
+    pub(super) fn integer(&self, meaning: Meaning, value: i64) -> Result<Datum> {
+        let nanos = |unit_nanos: i64| i128::from(value) * i128::from(unit_nanos);
+        Ok(match meaning {
+            Meaning::Unsigned => Datum::UInt(value as u64),
+            Meaning::Decimal { scale } => decimal(value.into(), scale),
+            Meaning::Date => {
+                let day = self.civil(i128::from(value) * DAY_NANOS, date(1582, 10, 15).into())?;
+                Datum::text(day.date().to_string())
+            }
+            Meaning::Time { unit_nanos } if (0..=DAY_NANOS).contains(&nanos(unit_nanos)) => {
+                let micros = self.micros(nanos(unit_nanos));
+                let (seconds, fraction) = (micros / 1_000_000, micros % 1_000_000);
+                let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+                Datum::text(format!(
+                    "{hours:02}:{minutes:02}:{:02}.{fraction:06}",
+                    seconds % 60
+                ))
+            }
+            Meaning::Time { .. } => return Err(Error(format!("{value} is no time of a day"))),
+            Meaning::Timestamp {
+                unit_nanos,
+                is_instant,
+            } => self.timestamp(nanos(unit_nanos), is_instant)?,
+            Meaning::Themselves | Meaning::Uuid | Meaning::Float16 => Datum::Int(value),
+        })
+    }
+
+    /// Nanoseconds of the day in two words, and the Julian day: an instant, as Hive, Impala and Spark write it.
+    pub(super) fn int96(&self, words: &[u32]) -> Result<Datum> {
+        let of_day = i128::from((u64::from(words[1]) << 32 | u64::from(words[0])) as i64);
+        self.timestamp(
+            (i128::from(words[2] as i32) - EPOCH_DAY) * DAY_NANOS + of_day,
+            true,
+        )
+    }
+
+    pub(super) fn real(value: f64) -> Result<Datum> {
+        match value.is_finite() {
+            true => Ok(Datum::Double(value)),
+            false => Err(Error(format!("no column can hold {value}"))),
+        }
+    }
+
+    pub(super) fn bytes(meaning: Meaning, bytes: &[u8]) -> Result<Datum> {
+        match (meaning, bytes) {
+            (Meaning::Decimal { scale }, [first, ..]) if bytes.len() <= 32 => {
+                let mut all = [if *first >= 0x80 { 0xff } else { 0 }; 32];
+                all[32 - bytes.len()..].copy_from_slice(bytes);
+                Ok(decimal(I256::from_be_bytes(all), scale))
+            }
+            (Meaning::Uuid, _) if bytes.len() == 16 => {
+                let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex::encode(&bytes[group]));
+                Ok(Datum::text(groups.join("-")))
+            }
+            (Meaning::Float16, [low, high]) => {
+                let (exponent, fraction) = (
+                    i32::from(high >> 2 & 0x1f),
+                    f64::from(u16::from_le_bytes([*low, high & 3])),
+                );
+                let size = match exponent {
+                    0 => fraction * 2f64.powi(-24),
+                    31 => f64::NAN,
+                    _ => (1024.0 + fraction) * 2f64.powi(exponent - 25),
+                };
+                Reading::real(if *high >= 0x80 { -size } else { size })
+            }
+            (Meaning::Themselves, _) => Ok(Datum::Bytes(Bytes::copy_from_slice(bytes))),
+            _ => Err(Error(format!("{} bytes are no {meaning:?}", bytes.len()))),
+        }
+    }
+
+    fn micros(&self, nanos: i128) -> i128 {
+        if nanos % 1000 != 0 {
+            self.lost_nanoseconds.set(true);
+        }
+        nanos.div_euclid(1000)
+    }
+
+    /// So long after 1970. `sure_from`: where calendars agree.
+    fn civil(&self, nanos: i128, sure_from: DateTime) -> Result<DateTime> {
+        let since = i64::try_from(self.micros(nanos))
+            .ok()
+            .map(SignedDuration::from_micros);
+        let time = since.and_then(|since| DateTime::from(date(1970, 1, 1)).checked_add(since).ok());
+        match time.filter(|time| time.year() >= 0) {
+            None => Err(Error::of("a time before the year 0 or after 9999")),
+            Some(time) if self.has_old_calendar && time < sure_from => Err(Error(format!(
+                "{time} was written by the old calendar of Spark or Hive, and may mean another day: write it anew with the rebase mode CORRECTED"
+            ))),
+            Some(time) => Ok(time),
+        }
+    }
+
+    /// An instant becomes the time that it is in the zone; a local time stays what it is.
+    fn timestamp(&self, nanos: i128, is_instant: bool) -> Result<Datum> {
+        let mut time = self.civil(nanos, date(1900, 1, 1).into())?;
+        if is_instant {
+            // The last day of 9999 is none of the library's instants; its zones are as those of the day before.
+            let instant = jiff::Timestamp::from_nanosecond(nanos.div_euclid(1000) * 1000);
+            let offset = self
+                .zone
+                .to_offset(instant.clone().unwrap_or(jiff::Timestamp::MAX));
+            time = time
+                .checked_add(SignedDuration::from_secs(offset.seconds().into()))
+                .map_err(Error::of)?;
+            if instant.is_ok_and(|instant| self.zone.to_timestamp(time).is_ok_and(|read| read != instant)) {
+                return Err(Error(format!(
+                    "{time} is there twice in the session's time zone: SET time_zone = '+00:00' first"
+                )));
+            }
+        }
+        Ok(Datum::text(format!("{} {:.6}", time.date(), time.time())))
+    }
+}
+
+fn decimal(unscaled: I256, scale: usize) -> Datum {
+    let digits = format!("{:0>1$}", unscaled.unsigned_abs().to_string(), scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let (sign, point) = (
+        if unscaled < 0 { "-" } else { "" },
+        if scale > 0 { "." } else { "" },
+    );
+    Datum::text([sign, whole, point, fraction].concat())
+}

@@ -1,0 +1,284 @@
+//! Rows become Parquet.
+//!
+//! | Ours | Theirs |
+//! |---|---|
+//! | integers, YEAR, BIT | INT of that width and sign; 16 bits; 64 without a sign |
+//! | DECIMAL | DECIMAL of that precision and scale |
+//! | DATE, DATETIME, TIMESTAMP | DATE; TIMESTAMP in microseconds, local and adjusted to UTC |
+//! | TIME | STRING: theirs is of one day, ours is of 838 hours either way |
+//! | texts, ENUM, SET; JSON; binary strings | STRING; JSON; bytes |
+
+use std::sync::Arc;
+
+use ethnum::I256;
+use ilmenite_types::{Datum, FieldType, Time, TypeCode};
+use jiff::civil::{DateTime, date};
+use jiff::tz::TimeZone;
+use parquet::basic::{Compression as Codec, LogicalType, Repetition, TimeUnit, Type as Physical};
+use parquet::data_type::{
+    ByteArray, ByteArrayType, DoubleType, FixedLenByteArray, FixedLenByteArrayType, FloatType, Int32Type,
+    Int64Type,
+};
+use parquet::file::properties::WriterProperties;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::Type;
+
+use crate::file::{Column, Compression, Content};
+use crate::{Error, Result};
+
+/// A row group ends once its values take so much memory.
+const GROUP_BYTES: usize = 16 << 20;
+
+enum Values {
+    Int32(Vec<i32>),
+    Int64(Vec<i64>),
+    Float(Vec<f32>),
+    Double(Vec<f64>),
+    Bytes(Vec<ByteArray>),
+    /// Of so many bytes each.
+    Fixed(usize, Vec<FixedLenByteArray>),
+}
+
+struct Buffer {
+    column: Column,
+    /// Of each row: 0 for NULL.
+    levels: Vec<i16>,
+    values: Values,
+}
+
+pub(crate) struct ParquetWriter {
+    file: SerializedFileWriter<Vec<u8>>,
+    buffers: Vec<Buffer>,
+    buffered_bytes: usize,
+    zone: TimeZone,
+}
+
+fn type_of(field_type: &FieldType) -> (Values, Option<LogicalType>) {
+    let integer = |bits| Some(LogicalType::integer(bits, !field_type.is_unsigned()));
+    let (small, large, bytes) = (
+        Values::Int32(vec![]),
+        Values::Int64(vec![]),
+        Values::Bytes(vec![]),
+    );
+    match field_type.tp {
+        TypeCode::Tiny => (small, integer(8)),
+        TypeCode::Short => (small, integer(16)),
+        TypeCode::Year => (small, Some(LogicalType::integer(16, true))),
+        TypeCode::Int24 | TypeCode::Long => (small, integer(32)),
+        TypeCode::LongLong => (large, integer(64)),
+        TypeCode::Bit => (large, Some(LogicalType::integer(64, false))),
+        TypeCode::Float => (Values::Float(vec![]), None),
+        TypeCode::Double => (Values::Double(vec![]), None),
+        TypeCode::NewDecimal => {
+            let (precision, scale) = shape(field_type);
+            let values = match precision {
+                ..=9 => small,
+                10..=18 => large,
+                19..=38 => Values::Fixed(16, vec![]),
+                _ => Values::Fixed(32, vec![]),
+            };
+            (values, Some(LogicalType::decimal(scale, precision)))
+        }
+        TypeCode::Date => (small, Some(LogicalType::Date)),
+        TypeCode::DateTime => (large, Some(LogicalType::timestamp(false, TimeUnit::MICROS))),
+        TypeCode::Timestamp => (large, Some(LogicalType::timestamp(true, TimeUnit::MICROS))),
+        TypeCode::Json => (bytes, Some(LogicalType::Json)),
+        _ if field_type.is_binary_string() => (bytes, None),
+        _ => (bytes, Some(LogicalType::String)),
+    }
+}
+
+/// Precision and scale.
+fn shape(field_type: &FieldType) -> (i32, i32) {
+    let (precision, scale) = field_type.decimal_shape();
+    (precision.max(scale).max(1).into(), scale.into())
+}
+
+impl ParquetWriter {
+    pub(crate) fn new(content: &Content, compression: Option<Compression>) -> Result<ParquetWriter> {
+        let (mut fields, mut buffers) = (Vec::new(), Vec::<Buffer>::new());
+        for (at, column) in content.columns.iter().enumerate() {
+            if content.columns[..at]
+                .iter()
+                .any(|other| other.name == column.name)
+            {
+                return Err(Error(format!("two columns are called '{}'", column.name)));
+            }
+            let (values, logical) = type_of(&column.field_type);
+            let (physical, length) = match values {
+                Values::Int32(_) => (Physical::INT32, -1),
+                Values::Int64(_) => (Physical::INT64, -1),
+                Values::Float(_) => (Physical::FLOAT, -1),
+                Values::Double(_) => (Physical::DOUBLE, -1),
+                Values::Bytes(_) => (Physical::BYTE_ARRAY, -1),
+                Values::Fixed(length, _) => (Physical::FIXED_LEN_BYTE_ARRAY, length as i32),
+            };
+            let mut field = Type::primitive_type_builder(&column.name, physical)
+                .with_repetition(Repetition::OPTIONAL)
+                .with_logical_type(logical)
+                .with_length(length);
+            if column.field_type.tp == TypeCode::NewDecimal {
+                let (precision, scale) = shape(&column.field_type);
+                field = field.with_precision(precision).with_scale(scale);
+            }
+            fields.push(Arc::new(field.build()?));
+            buffers.push(Buffer {
+                column: column.clone(),
+                levels: Vec::new(),
+                values,
+            });
+        }
+        let schema = Type::group_type_builder("schema").with_fields(fields).build()?;
+        let properties = WriterProperties::builder().set_compression(match compression {
+            None => Codec::SNAPPY,
+            Some(Compression::Gzip) => Codec::GZIP(Default::default()),
+            Some(Compression::Zstd) => Codec::ZSTD(Default::default()),
+        });
+        Ok(ParquetWriter {
+            file: SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties.build()))?,
+            buffers,
+            buffered_bytes: 0,
+            zone: content.zone.0.clone(),
+        })
+    }
+
+    pub(crate) fn push(&mut self, row: &[Datum]) -> Result<()> {
+        for (buffer, value) in self.buffers.iter_mut().zip(row) {
+            buffer.levels.push(i16::from(!value.is_null()));
+            let pushed = if value.is_null() {
+                Some(0)
+            } else {
+                buffer.push(value, &self.zone)
+            };
+            let Some(bytes) = pushed else {
+                let Column { name, field_type } = &buffer.column;
+                let text = value.to_text(field_type).unwrap_or_default();
+                return Err(Error(format!(
+                    "Parquet cannot hold '{}' of column '{name}': export it as 'csv' or 'sql', or by a query that casts it",
+                    String::from_utf8_lossy(&text)
+                )));
+            };
+            self.buffered_bytes += bytes + size_of::<i16>();
+        }
+        match self.buffered_bytes >= GROUP_BYTES {
+            true => self.end_group(),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.file.bytes_written()
+    }
+
+    fn end_group(&mut self) -> Result<()> {
+        let mut group = self.file.next_row_group()?;
+        for Buffer {
+            column,
+            levels,
+            values,
+        } in &mut self.buffers
+        {
+            let mut writer = group
+                .next_column()?
+                .ok_or_else(|| Error::of("a column too many"))?;
+            let levels = std::mem::take(levels);
+            let levels = Some(&levels[..]);
+            match std::mem::replace(values, type_of(&column.field_type).0) {
+                Values::Int32(values) => writer.typed::<Int32Type>().write_batch(&values, levels, None),
+                Values::Int64(values) => writer.typed::<Int64Type>().write_batch(&values, levels, None),
+                Values::Float(values) => writer.typed::<FloatType>().write_batch(&values, levels, None),
+                Values::Double(values) => writer.typed::<DoubleType>().write_batch(&values, levels, None),
+                Values::Bytes(values) => writer.typed::<ByteArrayType>().write_batch(&values, levels, None),
+                Values::Fixed(_, values) => writer
+                    .typed::<FixedLenByteArrayType>()
+                    .write_batch(&values, levels, None),
+            }?;
+            writer.close()?;
+        }
+        self.buffered_bytes = 0;
+        Ok(group.close().map(drop)?)
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Vec<u8>> {
+        if self.buffered_bytes > 0 {
+            self.end_group()?;
+        }
+        Ok(self.file.into_inner()?)
+    }
+}
+
+impl Buffer {
+    /// The memory that it takes. `None`: the column cannot hold it.
+    fn push(&mut self, value: &Datum, zone: &TimeZone) -> Option<usize> {
+        let field_type = &self.column.field_type;
+        // Those without a sign are stored by their bits.
+        let (small, large) =
+            match field_type.is_unsigned() && field_type.is_integer() || field_type.tp == TypeCode::Bit {
+                true => (I256::ZERO..=u32::MAX.into(), I256::ZERO..=u64::MAX.into()),
+                false => (
+                    i32::MIN.into()..=i32::MAX.into(),
+                    i64::MIN.into()..=i64::MAX.into(),
+                ),
+            };
+        let number = || number(value, field_type, zone);
+        match (&mut self.values, value) {
+            (Values::Int32(values), _) => values.push(number().filter(|n| small.contains(n))?.as_i32()),
+            (Values::Int64(values), _) => values.push(number().filter(|n| large.contains(n))?.as_i64()),
+            (Values::Float(values), Datum::Float(number)) => values.push(*number),
+            (Values::Float(values), Datum::Double(number)) => values.push(*number as f32),
+            (Values::Double(values), Datum::Float(number)) => values.push((*number).into()),
+            (Values::Double(values), Datum::Double(number)) => values.push(*number),
+            (Values::Float(_) | Values::Double(_), _) => return None,
+            (Values::Fixed(length, values), _) => {
+                values.push(number()?.to_be_bytes()[32 - *length..].to_vec().into());
+                return Some(*length + size_of::<ByteArray>());
+            }
+            (Values::Bytes(values), _) => {
+                // A copy: what it is cut from may be much longer.
+                let mut text = Vec::new();
+                value.write_text(field_type, &mut text);
+                let bytes = text.len() + size_of::<ByteArray>();
+                (field_type.is_binary_string() || std::str::from_utf8(&text).is_ok())
+                    .then(|| values.push(text.into()))?;
+                return Some(bytes);
+            }
+        }
+        Some(size_of::<i64>())
+    }
+}
+
+/// The integer that stands for the value.
+fn number(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<I256> {
+    let (precision, scale) = shape(field_type);
+    let unit = || I256::from(10).pow(scale as u32);
+    Some(match (value, field_type.tp) {
+        (Datum::Decimal(number), TypeCode::NewDecimal) => {
+            let fitted = number
+                .fit(precision as u8, scale as u8)
+                .ok()?
+                .with_scale(scale as u8);
+            let long = || I256::from_str_radix(&fitted.to_string().replace('.', ""), 10).ok();
+            fitted.to_unscaled().map(I256::from).or_else(long)?
+        }
+        (Datum::Int(number), TypeCode::NewDecimal) => I256::from(*number) * unit(),
+        (Datum::UInt(number), TypeCode::NewDecimal) => I256::from(*number) * unit(),
+        (Datum::Int(number), _) => (*number).into(),
+        (Datum::UInt(number) | Datum::Bit(number), _) => (*number).into(),
+        (Datum::Time(time), TypeCode::Date) => local_micros(time)?.div_euclid(86_400_000_000).into(),
+        (Datum::Time(time), TypeCode::DateTime) => local_micros(time)?.into(),
+        (Datum::Time(time), TypeCode::Timestamp) if !time.is_zero() => time.to_unix_micros(zone).ok()?.into(),
+        _ => return None,
+    })
+}
+
+/// Since 1970. `None`: there is no such day.
+fn local_micros(time: &Time) -> Option<i128> {
+    let (hour, minute, second) = (time.hour() as i8, time.minute() as i8, time.second() as i8);
+    let (month, day, nanos) = (
+        time.month() as i8,
+        time.day() as i8,
+        time.microsecond() as i32 * 1000,
+    );
+    let civil = DateTime::new(time.year() as i16, month, day, hour, minute, second, nanos).ok()?;
+    Some(civil.duration_since(date(1970, 1, 1).into()).as_micros())
+}

@@ -1,0 +1,288 @@
+//! Rows as text that reads back as the same values: CSV as LOAD DATA has it, and INSERT statements.
+
+use std::io::Write;
+
+use ilmenite_types::{Datum, FieldType};
+use serde::{Deserialize, Serialize};
+
+use crate::file::Content;
+use crate::{Error, Result};
+
+/// An INSERT ends once it is so long: every server takes that.
+const STATEMENT_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Csv {
+    pub field_end: String,
+    pub line_end: String,
+    pub quote: Option<u8>,
+    /// Without one, quotes are doubled, as RFC 4180 has it.
+    pub escape: Option<u8>,
+    /// `None`: as LOAD DATA reads it.
+    pub null: Option<String>,
+    /// The first line has the columns' names.
+    pub header: bool,
+    /// Text that a spreadsheet would run gets an apostrophe before it.
+    pub escapes_formulas: bool,
+}
+
+impl Default for Csv {
+    fn default() -> Self {
+        Csv {
+            field_end: ",".into(),
+            line_end: "\n".into(),
+            quote: Some(b'"'),
+            escape: Some(b'\\'),
+            null: None,
+            header: false,
+            escapes_formulas: false,
+        }
+    }
+}
+
+impl Csv {
+    /// Can every value be told from every other, and from what lies between them?
+    pub fn check(&self) -> Result<()> {
+        let ends = [self.field_end.as_bytes(), self.line_end.as_bytes()];
+        let marks = || self.quote.into_iter().chain(self.escape);
+        let in_ends = |byte: u8| ends.iter().any(|end| end.contains(&byte));
+        let null = self.null.as_deref().filter(|null| *null != "\\N");
+        let wrong = if ends[0].starts_with(ends[1]) || ends[1].starts_with(ends[0]) {
+            "one terminator begins with the other"
+        } else if marks().any(in_ends)
+            || marks()
+                .chain(ends.map(|end| end[0]))
+                .any(|b| b.is_ascii_alphanumeric())
+        {
+            "terminators, quote and escape must be other than each other, letters and digits"
+        } else if self.quote.is_none() && (self.escape.is_none() || null.is_some()) {
+            "without a quote it takes an escape, and NULL is \\N"
+        } else if null.is_some_and(|null| null.bytes().any(|b| in_ends(b) || marks().any(|mark| mark == b))) {
+            "NULL has a terminator, quote or escape in it"
+        } else {
+            return Ok(());
+        };
+        Err(Error::of(wrong))
+    }
+}
+
+/// The value's text, with all digits that it takes to be the same again.
+fn write_exactly(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
+    // Writing to a vector cannot fail.
+    let _ = match value {
+        Datum::Double(number) => write!(out, "{number:?}"),
+        Datum::Float(number) => {
+            // It is read as a double first.
+            let short = format!("{number:?}");
+            let fits = |read: f64| read as f32 == *number && read.abs() <= f64::from(f32::MAX);
+            match short.parse().is_ok_and(fits) {
+                true => out.write_all(short.as_bytes()),
+                false => write!(out, "{:?}", f64::from(*number)),
+            }
+        }
+        _ => {
+            value.write_text(field_type, out);
+            Ok(())
+        }
+    };
+}
+
+fn is_number(value: &Datum) -> bool {
+    matches!(
+        value,
+        Datum::Int(_) | Datum::UInt(_) | Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_)
+    )
+}
+
+pub(crate) struct CsvWriter {
+    pub out: Vec<u8>,
+    csv: Csv,
+    types: Vec<FieldType>,
+    null: Vec<u8>,
+    /// Bytes that do not stand for themselves in a field without quotes.
+    special: [bool; 256],
+    text: Vec<u8>,
+}
+
+impl CsvWriter {
+    pub(crate) fn new(csv: &Csv, content: &Content) -> Result<CsvWriter> {
+        csv.check()?;
+        let escape = csv.escape.filter(|escape| Some(*escape) != csv.quote);
+        let mut special = [false; 256];
+        let firsts = [
+            csv.field_end.as_bytes()[0],
+            csv.line_end.as_bytes()[0],
+            0,
+            b'\n',
+            b'\r',
+        ];
+        for byte in firsts.into_iter().chain(csv.quote).chain(escape) {
+            special[usize::from(byte)] = true;
+        }
+        let mut writer = CsvWriter {
+            out: Vec::new(),
+            types: content
+                .columns
+                .iter()
+                .map(|column| column.field_type.clone())
+                .collect(),
+            null: match (&csv.null, escape) {
+                (Some(null), _) => null.clone().into(),
+                (None, Some(escape)) => vec![escape, b'N'],
+                (None, None) => b"NULL".into(),
+            },
+            csv: Csv {
+                escape,
+                ..csv.clone()
+            },
+            special,
+            text: Vec::new(),
+        };
+        if csv.header {
+            let names = content.columns.iter().map(|column| Datum::text(&column.name));
+            writer.push(&names.collect::<Vec<_>>());
+        }
+        Ok(writer)
+    }
+
+    pub(crate) fn push(&mut self, row: &[Datum]) {
+        for (at, value) in row.iter().enumerate() {
+            if at > 0 {
+                self.out.extend_from_slice(self.csv.field_end.as_bytes());
+            }
+            self.text.clear();
+            write_exactly(value, &self.types[at], &mut self.text);
+            let is_plain = is_number(value) || matches!(value, Datum::Time(_) | Datum::Duration(_));
+            let is_special = || self.text.iter().any(|byte| self.special[usize::from(*byte)]);
+            match value {
+                Datum::Null => self.out.extend_from_slice(&self.null),
+                _ if is_plain && !is_special() && self.text != self.null => {
+                    self.out.extend_from_slice(&self.text)
+                }
+                _ => self.field(!is_plain && self.csv.escapes_formulas),
+            }
+        }
+        self.out.extend_from_slice(self.csv.line_end.as_bytes());
+    }
+
+    /// Of `text`.
+    fn field(&mut self, defuses: bool) {
+        let (out, Csv { quote, escape, .. }) = (&mut self.out, &self.csv);
+        out.extend(*quote);
+        if defuses && matches!(self.text.first(), Some(b'=' | b'+' | b'-' | b'@' | b'\t' | b'\r')) {
+            self.text.insert(0, b'\'');
+        }
+        let mut rest = &self.text[..];
+        while let Some(at) = rest.iter().position(|byte| self.special[usize::from(*byte)]) {
+            out.extend_from_slice(&rest[..at]);
+            match (rest[at], *escape) {
+                (0, Some(escape)) => out.extend([escape, b'0']),
+                (b'\n', Some(escape)) => out.extend([escape, b'n']),
+                (b'\r', Some(escape)) => out.extend([escape, b'r']),
+                (byte, Some(escape)) if byte == escape || quote.is_none_or(|quote| quote == byte) => {
+                    out.extend([escape, byte]);
+                }
+                (byte, None) if Some(byte) == *quote => out.extend([byte, byte]),
+                (byte, _) => out.push(byte),
+            }
+            rest = &rest[at + 1..];
+        }
+        out.extend_from_slice(rest);
+        out.extend(*quote);
+    }
+}
+
+pub(crate) struct SqlWriter {
+    pub out: Vec<u8>,
+    types: Vec<FieldType>,
+    insert: String,
+    /// Where the statement begins that is not ended.
+    open: Option<usize>,
+    text: Vec<u8>,
+}
+
+impl SqlWriter {
+    pub(crate) fn new(content: &Content) -> SqlWriter {
+        let name = |name: &str| format!("`{}`", name.replace('`', "``"));
+        let names: Vec<String> = content.columns.iter().map(|column| name(&column.name)).collect();
+        let (columns, zero) = match content.names_columns {
+            true => (
+                format!(" ({})", names.join(",")),
+                "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO';\n",
+            ),
+            false => (String::new(), ""),
+        };
+        let zone = &content.zone.1;
+        SqlWriter {
+            out: format!(
+                "SET NAMES utf8mb4;\nSET time_zone = '{zone}';\n{zero}SET foreign_key_checks = 0;\n"
+            )
+            .into(),
+            types: content
+                .columns
+                .iter()
+                .map(|column| column.field_type.clone())
+                .collect(),
+            insert: format!("INSERT INTO {}{columns} VALUES\n(", name(&content.table)),
+            open: None,
+            text: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, row: &[Datum]) {
+        let out = &mut self.out;
+        let start = self.open.unwrap_or(out.len());
+        out.extend_from_slice(if self.open.is_some() {
+            b",\n("
+        } else {
+            self.insert.as_bytes()
+        });
+        for (at, (value, field_type)) in row.iter().zip(&self.types).enumerate() {
+            if at > 0 {
+                out.push(b',');
+            }
+            match value {
+                Datum::Null => out.extend_from_slice(b"NULL"),
+                Datum::Bit(bits) => out.extend_from_slice(bits.to_string().as_bytes()),
+                Datum::Bytes(bytes)
+                    if field_type.is_binary_string() || std::str::from_utf8(bytes).is_err() =>
+                {
+                    out.extend([b"x'", hex::encode(bytes).as_bytes(), b"'"].into_iter().flatten());
+                }
+                _ if is_number(value) => write_exactly(value, field_type, out),
+                _ => {
+                    self.text.clear();
+                    value.write_text(field_type, &mut self.text);
+                    write_string(&self.text, out);
+                }
+            }
+        }
+        out.push(b')');
+        self.open = Some(start).filter(|start| out.len() - start < STATEMENT_BYTES);
+        if self.open.is_none() {
+            out.extend_from_slice(b";\n");
+        }
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        if self.open.is_some() {
+            self.out.extend_from_slice(b";\n");
+        }
+        self.out
+    }
+}
+
+fn write_string(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'\'');
+    for byte in text {
+        match byte {
+            0 => out.extend(b"\\0"),
+            b'\n' => out.extend(b"\\n"),
+            b'\r' => out.extend(b"\\r"),
+            26 => out.extend(b"\\Z"),
+            b'\'' | b'\\' => out.extend([b'\\', *byte]),
+            _ => out.push(*byte),
+        }
+    }
+    out.push(b'\'');
+}

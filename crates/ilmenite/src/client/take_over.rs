@@ -1,0 +1,245 @@
+//! `ilmenite take-over`: databases of another server, as they are at one moment, made here and compared.
+//!
+//! Each table's rows are read by the binary protocol, which has every bit of a FLOAT, and are sent on as a dump that `IMPORT INTO`
+//! takes. Then they are read here in the same way: count and hash are to be the same.
+
+use std::io::Write;
+
+use bytes::Bytes;
+use clap::Args;
+use futures::StreamExt;
+use ilmenite_store::EntryDigest;
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Opts, OptsBuilder, Row, Value};
+use tokio::sync::mpsc;
+
+use super::grid::cell;
+use super::transfer::{name, quoted};
+use super::{ClientArgs, text};
+
+const PIECE_BYTES: usize = 256 << 10;
+/// Whatever a table has is taken as it is; what that changes shows in the sums.
+const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', \
+    foreign_key_checks = 0, net_write_timeout = 86400, wait_timeout = 604800";
+
+/// Copy databases from a MySQL, MariaDB or TiDB as they are at one moment, and compare every table by count and hash. What is
+/// written there meanwhile is not copied: stop the application first. Exit code 1: something differs or is missing.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct TakeOverArgs {
+    /// The other server: mysql://USER:PASSWORD@HOST:PORT, without TLS. Better set the variable, if it has a password
+    #[arg(long, env = "ILMENITE_FROM", value_name = "URL", hide_env_values = true)]
+    from: String,
+
+    /// Its databases; here they must have none of their tables
+    #[arg(value_name = "DATABASE", required = true)]
+    databases: Vec<String>,
+
+    #[command(flatten)]
+    server: ClientArgs,
+}
+
+struct TakeOver {
+    there: Conn,
+    here: Conn,
+    /// What was not taken over.
+    missing: usize,
+}
+
+pub(crate) async fn run(args: TakeOverArgs) -> Result<(), String> {
+    let from = Opts::from_url(&args.from).map_err(|e| format!("--from: {e}"))?;
+    let there = Conn::new(OptsBuilder::from_opts(from).prefer_socket(Some(false))).await;
+    let mut work = TakeOver {
+        there: there.map_err(|e| format!("--from: {}", text(e)))?,
+        here: args.server.connect(None).await?,
+        missing: 0,
+    };
+    let begin =
+        "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT";
+    work.here.query_drop(SETTINGS).await.map_err(text)?;
+    for sql in begin.split("; ").chain([SETTINGS]) {
+        work.there.query_drop(sql).await.map_err(text)?;
+    }
+    let mut views = Vec::new();
+    for database in &args.databases {
+        let of_database = work
+            .database(database)
+            .await
+            .map_err(|e| format!("{database}: {e}"))?;
+        views.extend(of_database.into_iter().map(|view| (database.as_str(), view)));
+    }
+    work.views(views).await;
+    match work.missing {
+        0 => Ok(()),
+        count => Err(format!("{count} of them are not here as they are there")),
+    }
+}
+
+impl TakeOver {
+    fn say(&mut self, database: &str, object: &str, outcome: Result<String, String>) {
+        self.missing += usize::from(outcome.is_err());
+        let said = outcome.unwrap_or_else(|error| format!("NOT TAKEN OVER: {error}"));
+        println!("{database}.{object}: {said}");
+    }
+
+    /// Makes here what SHOW CREATE says there.
+    async fn create(&mut self, what: &str, database: &str, object: &str) -> Result<(), String> {
+        let enter = format!("USE {}", name(database));
+        self.there.query_drop(&enter).await.map_err(text)?;
+        self.here.query_drop(&enter).await.map_err(text)?;
+        self.create_as_shown(&format!("{what} {}", name(object))).await
+    }
+
+    async fn create_as_shown(&mut self, what: &str) -> Result<(), String> {
+        let shown: Option<Row> = self
+            .there
+            .query_first(format!("SHOW CREATE {what}"))
+            .await
+            .map_err(text)?;
+        let create = shown.and_then(|row| row.get_opt::<String, _>(1)?.ok());
+        self.here
+            .query_drop(create.ok_or("it has no definition")?)
+            .await
+            .map_err(text)
+    }
+
+    /// With its tables. Gives its views.
+    async fn database(&mut self, database: &str) -> Result<Vec<String>, String> {
+        self.create_as_shown(&format!("DATABASE IF NOT EXISTS {}", name(database)))
+            .await?;
+        let of = quoted(database);
+        let objects = format!(
+            "SELECT TABLE_NAME AS name, TABLE_TYPE AS kind FROM information_schema.TABLES WHERE TABLE_SCHEMA = {of}
+            UNION ALL SELECT TRIGGER_NAME, 'TRIGGER' FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {of}
+            UNION ALL SELECT ROUTINE_NAME, ROUTINE_TYPE FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {of}
+            UNION ALL SELECT EVENT_NAME, 'EVENT' FROM information_schema.EVENTS WHERE EVENT_SCHEMA = {of} ORDER BY 1"
+        );
+        let mut views = Vec::new();
+        for row in self.there.query::<Row, _>(objects).await.map_err(text)? {
+            let (object, kind) = (cell(&row, "name"), cell(&row, "kind"));
+            let outcome = match kind.as_str() {
+                "BASE TABLE" => self.table(database, &object).await,
+                "VIEW" => {
+                    views.push(object);
+                    continue;
+                }
+                _ => Err(format!("it is a {}", kind.to_lowercase())),
+            };
+            self.say(database, &object, outcome);
+        }
+        Ok(views)
+    }
+
+    /// Those that others are made of first, whichever they are.
+    async fn views(&mut self, mut views: Vec<(&str, String)>) {
+        while !views.is_empty() {
+            let (count, mut failed) = (views.len(), Vec::new());
+            for (database, view) in std::mem::take(&mut views) {
+                match self.create("VIEW", database, &view).await {
+                    Ok(()) => self.say(database, &view, Ok("a view".into())),
+                    Err(error) => failed.push((database, view, error)),
+                }
+            }
+            let is_stuck = failed.len() == count;
+            for (database, view, error) in failed {
+                match is_stuck {
+                    true => self.say(database, &view, Err(error)),
+                    false => views.push((database, view)),
+                }
+            }
+        }
+    }
+
+    async fn table(&mut self, database: &str, table: &str) -> Result<String, String> {
+        self.create("TABLE", database, table).await?;
+        let columns = self
+            .there
+            .query::<Row, _>(format!("SHOW COLUMNS FROM {}", name(table)))
+            .await;
+        let is_stored = |row: &&Row| {
+            !["VIRTUAL", "STORED"]
+                .iter()
+                .any(|word| cell(row, "Extra").contains(word))
+        };
+        let columns = columns.map_err(text)?;
+        let columns: Vec<String> = columns
+            .iter()
+            .filter(is_stored)
+            .map(|row| name(&cell(row, "Field")))
+            .collect();
+        let select = format!("SELECT {} FROM {}", columns.join(", "), name(table));
+        let insert = format!("INSERT INTO {} ({}) VALUES ", name(table), columns.join(", "));
+        let (sender, mut pieces) = mpsc::channel::<Bytes>(4);
+        let pieces = futures::stream::poll_fn(move |context| pieces.poll_recv(context));
+        self.here
+            .set_infile_handler(async move { Ok(pieces.map(Ok).boxed()) });
+        let import = format!("IMPORT INTO {} FROM LOCAL 'rows.sql'", name(table));
+        let importing = async {
+            let imported = self.here.query_drop(import).await;
+            // One that was not asked for would leave its sender waiting.
+            self.here
+                .set_infile_handler(async { Ok(futures::stream::empty().boxed()) });
+            imported
+        };
+        let (there, imported) =
+            tokio::join!(read(&mut self.there, &select, Some((insert, sender))), importing);
+        let there = there?;
+        imported.map_err(text)?;
+        let here = read(&mut self.here, &select, None).await?;
+        let said = |digest: EntryDigest| format!("{} rows, hash {:032x}", digest.entries, digest.sum);
+        match here == there {
+            true => Ok(format!("{}: equal", said(here))),
+            false => Err(format!("there {}; here {}", said(there), said(here))),
+        }
+    }
+}
+
+/// Adds up the rows of the query. `dump`: what stands before them, and where they go. It is one statement, so that a dump that is cut
+/// short is never taken for a whole one.
+async fn read(
+    conn: &mut Conn,
+    select: &str,
+    mut dump: Option<(String, mpsc::Sender<Bytes>)>,
+) -> Result<EntryDigest, String> {
+    let (mut digest, mut piece) = (EntryDigest::default(), Vec::new());
+    let mut rows = conn.exec_iter(select, ()).await.map_err(text)?;
+    while let Some(row) = rows.next().await.map_err(text)? {
+        match &dump {
+            Some((insert, _)) if digest.entries == 0 => piece.extend_from_slice(insert.as_bytes()),
+            _ => piece.push(b','),
+        }
+        let start = piece.len();
+        for (at, value) in row.unwrap().iter().enumerate() {
+            piece.push(if at == 0 { b'(' } else { b',' });
+            write_literal(value, &mut piece);
+        }
+        piece.push(b')');
+        digest.add(&piece[start..], &[]);
+        if piece.len() >= PIECE_BYTES {
+            let full = Bytes::from(std::mem::take(&mut piece));
+            if let Some((_, sender)) = &dump
+                && sender.send(full).await.is_err()
+            {
+                // The import has its reason.
+                dump = None;
+            }
+        }
+    }
+    if let Some((_, sender)) = dump.filter(|_| digest.entries > 0) {
+        piece.push(b';');
+        drop(sender.send(piece.into()).await);
+    }
+    Ok(digest)
+}
+
+fn write_literal(value: &Value, out: &mut Vec<u8>) {
+    // Writing to a vector cannot fail.
+    let _ = match value {
+        Value::Bytes(bytes) if bytes.contains(&b'\'') || bytes.contains(&b'\\') => {
+            write!(out, "x'{}'", hex::encode(bytes))
+        }
+        Value::Bytes(bytes) => out.write_all(&[b"'", &bytes[..], b"'"].concat()),
+        Value::Float(number) => write!(out, "{:e}", f64::from(*number)),
+        Value::Double(number) => write!(out, "{number:e}"),
+        other => out.write_all(other.as_sql(false).as_bytes()),
+    };
+}

@@ -1,0 +1,342 @@
+//! `ilmenite backup`, `restore`, `import` and `export`: the statements of these names, for scripts and cron.
+
+use std::io::{IsTerminal, Read, Write};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use futures::{Stream, StreamExt};
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Row};
+
+use super::grid::cell;
+use super::{ClientArgs, text};
+
+const EVERY: Duration = Duration::from_secs(1);
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Copy databases or tables, as they are at one moment, to object storage or a directory of the server's.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BackupArgs {
+    /// Where to: s3://, gcs://, azure:// or file://
+    #[arg(value_name = "URI")]
+    uri: String,
+
+    /// Follow the backups that are there, and write only what has changed
+    #[arg(long)]
+    incremental: bool,
+
+    /// Afterwards delete all but so many of the backups there
+    #[arg(long, value_name = "N")]
+    keep: Option<std::num::NonZeroU32>,
+
+    #[command(flatten)]
+    how: How,
+
+    #[command(flatten)]
+    what: What,
+
+    #[command(flatten)]
+    server: ClientArgs,
+}
+
+/// Bring back what a backup has. Either all of it becomes visible, or nothing.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RestoreArgs {
+    /// Where the backup is
+    #[arg(value_name = "URI")]
+    uri: String,
+
+    /// Another name for the only database, or DATABASE.TABLE for the only table
+    #[arg(long = "as", value_name = "NAME")]
+    to: Option<String>,
+
+    /// Not the newest backup of the place, but the last one until this time or timestamp
+    #[arg(long, value_name = "TIME", conflicts_with = "until")]
+    snapshot: Option<String>,
+
+    /// The place is a log (--ship-to): as things were at this time or timestamp, or at its `end`
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+
+    #[command(flatten)]
+    how: How,
+
+    #[command(flatten)]
+    what: What,
+
+    #[command(flatten)]
+    server: ClientArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+struct What {
+    /// Only this database; may be given several times
+    #[arg(long, value_name = "NAME", conflicts_with = "table")]
+    database: Vec<String>,
+
+    /// Only this table; may be given several times
+    #[arg(long, value_name = "DATABASE.TABLE")]
+    table: Vec<String>,
+}
+
+#[derive(Debug, Clone, Args)]
+struct How {
+    /// Accounts, global variables and bindings, too
+    #[arg(long)]
+    with_settings: bool,
+
+    /// On each node, at most
+    #[arg(long, value_name = "N")]
+    mb_per_second: Option<u32>,
+}
+
+/// Add the rows of files to a table. Either all of them become visible, or none.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ImportArgs {
+    #[arg(value_name = "DATABASE.TABLE")]
+    table: String,
+
+    /// A file of this machine, which is sent; or a URI of files that the server reads, with * in their name
+    #[arg(value_name = "FILE|URI")]
+    from: String,
+
+    #[command(flatten)]
+    with: With,
+
+    #[command(flatten)]
+    server: ClientArgs,
+}
+
+/// Write tables as they are at one moment, or the rows of a query, to object storage or a directory of the server's.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ExportArgs {
+    /// Where to: s3://, gcs://, azure:// or file://, and empty
+    #[arg(value_name = "URI")]
+    uri: String,
+
+    /// Its rows instead of tables
+    #[arg(long, value_name = "SELECT", conflicts_with_all = ["database", "table"])]
+    query: Option<String>,
+
+    #[command(flatten)]
+    what: What,
+
+    #[command(flatten)]
+    with: With,
+
+    #[command(flatten)]
+    server: ClientArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+struct With {
+    /// Of the files [default: as their names end, else csv]
+    #[arg(long, value_parser = ["csv", "sql", "parquet"])]
+    format: Option<String>,
+
+    /// Options as the statement has them behind WITH: "skip_rows = 1, fields_terminated_by = ';'"
+    #[arg(long, value_name = "OPTIONS")]
+    with: Option<String>,
+}
+
+impl With {
+    fn options(&self) -> String {
+        clause("FORMAT", self.format.as_deref().map(quoted)) + &clause("WITH", self.with.as_ref())
+    }
+}
+
+/// Nothing where there is no value.
+fn clause(words: &str, value: Option<impl std::fmt::Display>) -> String {
+    value.map_or_else(String::new, |value| format!(" {words} {value}"))
+}
+
+pub(super) fn name(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// `database.table`, or what has no point.
+fn path(path: &str) -> String {
+    match path.split_once('.') {
+        Some((database, table)) => format!("{}.{}", name(database), name(table)),
+        None => name(path),
+    }
+}
+
+impl What {
+    fn names(&self) -> String {
+        let list = |names: &[String], name: fn(&str) -> String| {
+            names.iter().map(|one| name(one)).collect::<Vec<_>>().join(", ")
+        };
+        match (&self.database[..], &self.table[..]) {
+            ([], []) => "DATABASE *".into(),
+            ([], tables) => format!("TABLE {}", list(tables, path)),
+            (databases, _) => format!("DATABASE {}", list(databases, name)),
+        }
+    }
+}
+
+impl How {
+    fn options(&self) -> String {
+        let rate = self.mb_per_second.map(|n| format!("{n} MB/SECOND"));
+        clause("RATE_LIMIT =", rate) + &clause("WITH_SYS_TABLE =", self.with_settings.then_some("TRUE"))
+    }
+}
+
+pub(super) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+pub(crate) async fn backup(args: BackupArgs) -> Result<(), String> {
+    let incremental = if args.incremental { " INCREMENTAL" } else { "" };
+    let options = args.how.options() + incremental + &clause("KEEP =", args.keep);
+    let sql = format!("BACKUP {} TO {}{options}", args.what.names(), quoted(&args.uri));
+    let conn = args.server.connect(None).await?;
+    print_backup(&run(&args.server, conn, &sql, Watched::Task("SHOW BACKUPS")).await?);
+    Ok(())
+}
+
+fn print_backup(row: &Row) {
+    let (place, bytes) = (cell(row, "Destination"), cell(row, "Size"));
+    println!("{place}: {bytes} bytes, as of {}", cell(row, "BackupTS"));
+}
+
+pub(crate) async fn restore(args: RestoreArgs) -> Result<(), String> {
+    let to = args
+        .to
+        .as_deref()
+        .map(if args.what.table.is_empty() { name } else { path });
+    let until = args.until.map(|until| match until.eq_ignore_ascii_case("end") {
+        true => "END".to_owned(),
+        false => format!("TIMESTAMP {}", quoted(&until)),
+    });
+    let options = args.how.options()
+        + &clause("UNTIL", until)
+        + &clause("SNAPSHOT =", args.snapshot.as_deref().map(quoted));
+    let sql = format!(
+        "RESTORE {}{} FROM {}{options}",
+        args.what.names(),
+        clause("TO", to),
+        quoted(&args.uri)
+    );
+    let conn = args.server.connect(None).await?;
+    print_backup(&run(&args.server, conn, &sql, Watched::Task("SHOW RESTORES")).await?);
+    Ok(())
+}
+
+pub(crate) async fn export(args: ExportArgs) -> Result<(), String> {
+    let query = args
+        .query
+        .as_deref()
+        .map(|query| format!("QUERY {}", quoted(query)));
+    let what = query.unwrap_or_else(|| args.what.names());
+    let sql = format!("EXPORT {what} TO {}{}", quoted(&args.uri), args.with.options());
+    let conn = args.server.connect(None).await?;
+    let row = run(&args.server, conn, &sql, Watched::Task("SHOW EXPORTS")).await?;
+    let [place, rows, files, bytes] = ["Destination", "Rows", "Files", "Size"].map(|name| cell(&row, name));
+    println!("{place}: {rows} rows in {files} files, {bytes} bytes");
+    Ok(())
+}
+
+pub(crate) async fn import(args: ImportArgs) -> Result<(), String> {
+    let mut conn = args.server.connect(None).await?;
+    let is_local = !args.from.contains("://");
+    if is_local {
+        let file = std::fs::File::open(&args.from).map_err(|e| format!("{}: {e}", args.from))?;
+        conn.set_infile_handler(async move { Ok(pieces(file).boxed()) });
+    }
+    let (table, local) = (path(&args.table), if is_local { "LOCAL " } else { "" });
+    let sql = format!(
+        "IMPORT INTO {table} FROM {local}{}{}",
+        quoted(&args.from),
+        args.with.options()
+    );
+    let rows = match answer(&args.server, conn, &sql, Watched::Import(&table)).await? {
+        (Some(row), _) => cell(&row, "Imported_Rows"),
+        (None, affected) => affected.to_string(),
+    };
+    println!("{table}: {rows} rows");
+    Ok(())
+}
+
+/// The protocol cannot say that a file is not whole: where it cannot be read to its end the process ends, and its connection with it.
+fn pieces(mut file: std::fs::File) -> impl Stream<Item = std::io::Result<Bytes>> {
+    futures::stream::iter(std::iter::from_fn(move || {
+        let mut piece = Vec::new();
+        if let Err(error) = (&mut file).take(PIECE_BYTES).read_to_end(&mut piece) {
+            eprintln!("ilmenite: reading the file: {error}");
+            std::process::exit(1);
+        }
+        (!piece.is_empty()).then(|| Ok(piece.into()))
+    }))
+}
+
+/// Where the server says how far a statement is.
+#[derive(Clone, Copy)]
+enum Watched<'a> {
+    Task(&'a str),
+    /// Into this table.
+    Import(&'a str),
+}
+
+/// The row that the statement answers with.
+async fn run(server: &ClientArgs, conn: Conn, sql: &str, watched: Watched<'_>) -> Result<Row, String> {
+    let (row, _) = answer(server, conn, sql, watched).await?;
+    row.ok_or_else(|| "the server has not said what it did".into())
+}
+
+/// Its first row, and how many it has affected. Its warnings are shown.
+async fn answer(
+    server: &ClientArgs,
+    mut conn: Conn,
+    sql: &str,
+    watched: Watched<'_>,
+) -> Result<(Option<Row>, u64), String> {
+    let id = conn.id();
+    let watching = async {
+        if std::io::stderr().is_terminal()
+            && let Ok(conn) = server.connect(None).await
+        {
+            watch(conn, watched, id).await;
+        }
+        std::future::pending::<()>().await
+    };
+    let row = tokio::select! {
+        done = conn.query_first::<Row, _>(sql) => done.map_err(text)?,
+        () = watching => None,
+    };
+    let affected = conn.affected_rows();
+    for warning in conn.query::<Row, _>("SHOW WARNINGS").await.map_err(text)? {
+        eprintln!(
+            "warning {}: {}",
+            cell(&warning, "Code"),
+            cell(&warning, "Message")
+        );
+    }
+    Ok((row, affected))
+}
+
+/// One line that changes, as long as the connection `id` has something under way.
+async fn watch(mut conn: Conn, watched: Watched<'_>, id: u32) {
+    let (show, own, state, percent) = match watched {
+        Watched::Task(show) => (show, ("Connection", id.to_string()), "State", "Progress"),
+        Watched::Import(table) => (
+            "SHOW IMPORT JOBS",
+            ("Target_Table", table.to_owned()),
+            "Status",
+            "Progress_Pct",
+        ),
+    };
+    let is_own = |row: &&Row| cell(row, own.0) == own.1 && cell(row, state).eq_ignore_ascii_case("running");
+    while let Ok(rows) = conn.query::<Row, _>(show).await {
+        if let Some(Ok(percent)) = rows
+            .iter()
+            .find(is_own)
+            .map(|row| cell(row, percent).parse::<u32>())
+        {
+            // Who shows it does not matter to the work.
+            drop(write!(std::io::stderr(), "\r{percent} %  \r"));
+        }
+        tokio::time::sleep(EVERY).await;
+    }
+}

@@ -1,0 +1,264 @@
+//! The log of a real server: moments restored and take-overs, while others write and processes are killed. `ILMENITE_ROUNDS` says how
+//! often; by default a few times.
+
+mod support;
+
+use std::time::{Duration, Instant};
+
+use ilmenite_base::clock::wall_ms;
+use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use support::s3::S3;
+use support::{Server, admin_check, binary, code, output, rows, run, seed, wait_until, within};
+
+const SLOTS: u64 = 100;
+const LEASE_MS: &str = "4000";
+
+fn rounds() -> u32 {
+    std::env::var("ILMENITE_ROUNDS").map_or(3, |count| count.parse().expect("ILMENITE_ROUNDS is a number"))
+}
+
+async fn create(conn: &mut Conn) {
+    run(
+        conn,
+        "CREATE TABLE history (n BIGINT PRIMARY KEY, of_slot INT, KEY (of_slot))",
+    )
+    .await;
+    run(
+        conn,
+        "CREATE TABLE slot (id INT PRIMARY KEY, sum BIGINT, KEY (sum))",
+    )
+    .await;
+    let values: Vec<String> = (0..SLOTS).map(|id| format!("({id}, 0)")).collect();
+    run(conn, &format!("INSERT INTO slot VALUES {}", values.join(", "))).await;
+}
+
+/// The `n`th transaction.
+#[derive(Debug, Clone, Copy)]
+struct Acknowledged {
+    n: u64,
+    sent_ms: u64,
+    answered_ms: u64,
+}
+
+/// Transactions 1, 2, …, from behind the last that is there, until one fails.
+async fn write(mut conn: Conn) -> Vec<Acknowledged> {
+    let (mut done, last) = (Vec::new(), conn.query_first("SELECT COUNT(*) FROM history").await);
+    for n in last.ok().flatten().map_or(0..0, |last: u64| last + 1..u64::MAX) {
+        let (slot, sent_ms) = (n % SLOTS, wall_ms());
+        let sql = format!(
+            "BEGIN; INSERT INTO history VALUES ({n}, {slot}); UPDATE slot SET sum = sum + {n} WHERE id = {slot}; COMMIT"
+        );
+        for statement in sql.split("; ") {
+            if conn.query_drop(statement).await.is_err() {
+                return done;
+            }
+        }
+        let answered_ms = wall_ms();
+        done.push(Acknowledged {
+            n,
+            sent_ms,
+            answered_ms,
+        });
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    done
+}
+
+/// Builds and drops an index until it is cut off: ingests and deleted ranges are in the log, and jobs under way at most moments.
+async fn change_schema(mut conn: Conn) {
+    let statements = [
+        "SET ilmenite_ddl_undo_hours = 0",
+        "CREATE INDEX two ON history (of_slot, n)",
+        "DROP INDEX two ON history",
+    ];
+    for sql in statements.iter().cycle() {
+        if let Err(mysql_async::Error::Io(_) | mysql_async::Error::Driver(_)) = conn.query_drop(*sql).await {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// It has the first so many transactions, whole, and nothing else.
+async fn prefix(conn: &mut Conn, database: &str) -> u64 {
+    let sql = format!(
+        "SELECT COUNT(*), COALESCE(MAX(n), 0), (SELECT SUM(sum) FROM {database}.slot) FROM {database}.history"
+    );
+    let found: Vec<u64> = rows(conn, &sql).await[0]
+        .iter()
+        .map(|n| n.parse().unwrap())
+        .collect();
+    assert_eq!(found, [found[0], found[0], found[0] * (found[0] + 1) / 2]);
+    admin_check(conn, &format!("{database}.history")).await;
+    admin_check(conn, &format!("{database}.slot")).await;
+    found[0]
+}
+
+/// Every commit before this millisecond is shipped.
+async fn checkpoint_ms(conn: &mut Conn) -> u64 {
+    rows(conn, "SHOW BACKUP LOGS STATUS").await[0][6]
+        .parse::<u64>()
+        .unwrap()
+        >> 18
+}
+
+async fn wait_for_checkpoint(server: &Server) {
+    let now_ms = wall_ms();
+    let has_passed = || async { checkpoint_ms(&mut server.connect().await).await > now_ms };
+    wait_until(90, "the log is shipped", has_passed).await;
+}
+
+async fn moments(count: u32, seed: u64) {
+    let (rng, s3) = (&mut StdRng::seed_from_u64(seed), S3::start(&[]).await);
+    let uri = format!("{}&encryption-key={}", s3.uri(), "17".repeat(32));
+    let mut server = Server::with_args(&["--ship-to", &uri]).await;
+    create(&mut server.connect().await).await;
+    wait_for_checkpoint(&server).await;
+    let mut history = Vec::new();
+    for round in 0..count {
+        let changing = tokio::spawn(change_schema(server.connect().await));
+        let writing = tokio::spawn(write(server.connect().await));
+        tokio::time::sleep(Duration::from_millis(rng.random_range(500..2000))).await;
+        server.kill();
+        history.extend(writing.await.unwrap());
+        changing.await.unwrap();
+        server.restart().await;
+        wait_for_checkpoint(&server).await;
+        let Some(drawn) = history.get(rng.random_range(0..history.len().max(1))) else {
+            continue;
+        };
+        let until_ms = drawn.answered_ms;
+        let until = ((until_ms + 1) << 18) - 1;
+        let restored = if round % 2 == 0 {
+            let conn = &mut server.connect().await;
+            run(
+                conn,
+                &format!("RESTORE DATABASE test TO past FROM '{uri}' UNTIL TIMESTAMP {until}"),
+            )
+            .await;
+            let restored = prefix(conn, "past").await;
+            run(conn, "DROP DATABASE past").await;
+            restored
+        } else {
+            let (mut copy, mut command) = (Server::stopped(None, &[]), binary());
+            command.args(["restore-store", &uri, "--until", &until.to_string(), "--store"]);
+            command.arg(copy.data_dir());
+            let (status, said) = output(command, 300).await;
+            assert_eq!(status, Some(0), "{said}");
+            copy.restart().await;
+            prefix(&mut copy.connect().await, "test").await
+        };
+        // For a moment after a crash the store's time is ahead of the clock, by a second at most.
+        let least = history.iter().rfind(|done| done.answered_ms + 1000 <= until_ms);
+        let first_not = history.iter().find(|done| done.sent_ms > until_ms);
+        println!(
+            "round {round}: {restored} transactions, where {} was drawn",
+            drawn.n
+        );
+        assert!(restored >= least.map_or(0, |done| done.n), "{least:?}");
+        assert!(
+            restored < first_not.map_or(u64::MAX, |done| done.n),
+            "{first_not:?}"
+        );
+    }
+    assert!(!history.is_empty());
+    assert!(!server.log().contains("has a gap"), "the log goes on over a kill");
+    assert!(!server.log().contains(&"17".repeat(32)));
+    let refused = format!("RESTORE DATABASE test TO past FROM '{uri}' UNTIL TIMESTAMP '2001-02-03 04:05:06'");
+    let (number, said) = code(&mut server.connect().await, &refused).await;
+    assert_eq!(number, 8125, "{said}");
+}
+
+/// F414, F422.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_moment_is_a_prefix_of_what_was_acknowledged() {
+    within(7200, "the rounds", moments(rounds(), seed("moments"))).await;
+}
+
+async fn take_overs(count: u32, mode: &str, seed: u64) {
+    let (rng, objects) = (&mut StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());
+    let uri = format!("file://{}", objects.path().display());
+    let args = [
+        "--ship-to",
+        &uri,
+        "--ship",
+        mode,
+        "--ship-lease-ms",
+        LEASE_MS,
+        "--standby",
+    ];
+    let mut leader = Server::with_args(&args[..6]).await;
+    create(&mut leader.connect().await).await;
+    wait_for_checkpoint(&leader).await;
+    for round in 0..count {
+        let mut standby = Server::stopped(None, &args);
+        let begin = standby.spawn();
+        let writing = tokio::spawn(write(leader.connect().await));
+        let (mut looking, mut reading) = (leader.connect().await, leader.connect().await);
+        tokio::time::sleep(Duration::from_millis(rng.random_range(300..2000))).await;
+        if round % 3 == 2 {
+            standby.kill();
+            standby.spawn();
+        }
+        let (shown_ms, freezes) = (checkpoint_ms(&mut looking).await, round % 2 == 1);
+        if freezes {
+            leader.signal("STOP")
+        } else {
+            leader.kill()
+        }
+        let (gone_ms, gone) = (wall_ms(), Instant::now());
+        standby.ready(begin).await;
+        let (took, there) = (gone.elapsed(), prefix(&mut standby.connect().await, "test").await);
+        if freezes {
+            // It wakes, and thinks that it leads.
+            leader.signal("CONT");
+            assert!(reading.query_drop("SELECT COUNT(*) FROM history").await.is_err());
+            assert_eq!(leader.exit(60).await.code(), Some(1));
+            assert!(leader.log().contains("has taken over"));
+        }
+        let history = writing.await.unwrap();
+        let lost: Vec<_> = history.iter().filter(|done| done.n > there).collect();
+        println!(
+            "{mode}, round {round}: serving after {took:.1?}, {} of {} lost",
+            lost.len(),
+            history.len()
+        );
+        let is_beyond_lag =
+            |done: &&Acknowledged| mode == "sync" || done.answered_ms + 1 < shown_ms.min(gone_ms);
+        assert!(
+            !lost.iter().any(is_beyond_lag),
+            "{:?}, shown: {shown_ms}",
+            lost.first()
+        );
+        assert!(
+            !history.iter().any(|done| done.sent_ms > gone_ms + 1000),
+            "two leaders"
+        );
+        leader = standby;
+    }
+    assert!(prefix(&mut leader.connect().await, "test").await > 0);
+}
+
+/// F439.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_takes_over_and_lacks_no_more_than_was_shown() {
+    within(
+        7200,
+        "the rounds",
+        take_overs(rounds(), "async", seed("take-overs")),
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_lacks_nothing_that_was_shipped_in_sync() {
+    within(
+        7200,
+        "the rounds",
+        take_overs(rounds(), "sync", seed("take-overs")),
+    )
+    .await;
+}

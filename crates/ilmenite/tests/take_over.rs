@@ -1,0 +1,170 @@
+//! `ilmenite take-over`, `import` and `export`, with Debian's MariaDB on the other side.
+
+mod support;
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use support::{Server, admin_check, binary, installed, output, rows, run, wait_until};
+
+const SCHEMA: &str = r#"
+CREATE DATABASE films CHARACTER SET utf8mb4; USE films;
+CREATE TABLE store (id TINYINT UNSIGNED PRIMARY KEY, manager INT);
+CREATE TABLE staff (id INT AUTO_INCREMENT PRIMARY KEY, store TINYINT UNSIGNED, boss INT, name VARCHAR(45) CHARACTER SET latin1,
+    changed TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP,
+    FOREIGN KEY (store) REFERENCES store (id) ON UPDATE CASCADE, FOREIGN KEY (boss) REFERENCES staff (id));
+ALTER TABLE store ADD FOREIGN KEY (manager) REFERENCES staff (id);
+CREATE TABLE film (id INT PRIMARY KEY, title VARCHAR(128) NOT NULL, year YEAR, rate DECIMAL(4,2) DEFAULT 4.99,
+    rating ENUM('G','PG','R') DEFAULT 'G', features SET('Trailers','Deleted Scenes'), KEY (title(10)))
+    PARTITION BY HASH (id) PARTITIONS 3;
+CREATE TABLE nothing (a INT);
+CREATE TABLE zoo (u BIGINT UNSIGNED, f FLOAT, d DOUBLE, n DECIMAL(65,30), b BIT(10), y YEAR, day DATE, at DATETIME(6), t TIME(3),
+    bytes BLOB, fixed BINARY(3), words TEXT, doc JSON, twice DOUBLE AS (f * 2) VIRTUAL);
+CREATE VIEW rated AS SELECT rating, COUNT(*) AS films FROM film GROUP BY rating;
+CREATE VIEW best AS SELECT MAX(films) AS most FROM rated;
+SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO', foreign_key_checks = 0;
+INSERT INTO store VALUES (1, 0);
+INSERT INTO staff (id, store, boss, name) VALUES (0, 1, 7, 'Zoë'), (7, 1, NULL, 'O''Hara\\');
+INSERT INTO film SELECT seq, CONCAT('film ', seq), 1990 + seq % 30, seq % 99, 1 + seq % 3, seq % 4 FROM seq_1_to_5000;
+INSERT INTO zoo VALUES
+    (18446744073709551615, 0.123456789, 1e0 / 3, -1 / 7, 0x227, 0, '0000-00-00', '9999-12-31 23:59:59.999999', '-838:59:59',
+        0xff275c00, 'a', '😀\n"', '{"b":1, "a":2}', DEFAULT),
+    (0, -3e38, 5e-324, 0, 0, 2155, '2020-00-00', '1000-01-01', '00:00:00.5', '', '', 'NULL', 'null', DEFAULT),
+    (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, DEFAULT);
+"#;
+
+struct MariaDb {
+    process: Child,
+    port: String,
+    dir: tempfile::TempDir,
+}
+
+impl MariaDb {
+    async fn start(program: &Path) -> MariaDb {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |option: &str, name: &str| format!("--{option}={}", dir.path().join(name).display());
+        let user = rustix::process::geteuid().is_root().then_some("--user=root");
+        let mut install = Command::new("mariadb-install-db");
+        install.args([
+            "--no-defaults",
+            &at("datadir", "data"),
+            "--auth-root-authentication-method=normal",
+        ]);
+        install.args(user);
+        succeeds(install).await;
+        let free = std::net::TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
+        let port = free.port().to_string();
+        let mut server = Command::new(program);
+        server.args([
+            "--no-defaults",
+            &at("datadir", "data"),
+            &at("socket", "socket"),
+            "--bind-address=127.0.0.1",
+        ]);
+        let process = server
+            .args(["--port", &port])
+            .args(user)
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let started = MariaDb { process, port, dir };
+        let answers = || async { output(started.client("mariadb", &["-e", "DO 0"]), 60).await.0 == Some(0) };
+        wait_until(120, "MariaDB answers", answers).await;
+        started
+    }
+
+    fn client(&self, program: &str, args: &[&str]) -> Command {
+        let mut command = Command::new(program);
+        command.args([
+            "--no-defaults",
+            "--default-character-set=utf8mb4",
+            "-h127.0.0.1",
+            "-uroot",
+            "-P",
+            &self.port,
+        ]);
+        command.args(args);
+        command
+    }
+}
+
+impl Drop for MariaDb {
+    fn drop(&mut self) {
+        drop(self.process.kill().and_then(|()| self.process.wait()));
+    }
+}
+
+async fn succeeds(command: Command) -> String {
+    let (status, said) = output(command, 300).await;
+    assert_eq!(status, Some(0), "{said}");
+    said
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mariadb_is_taken_over_and_given_its_rows_back() {
+    let of_debian = Path::new("/usr/sbin/mariadbd");
+    let Some(program) = installed("mariadbd").or_else(|| of_debian.exists().then(|| of_debian.into())) else {
+        return println!("skipped: mariadbd is not installed");
+    };
+    let (theirs, server) = (MariaDb::start(&program).await, Server::start().await);
+    let (port, conn) = (server.address().port().to_string(), &mut server.connect().await);
+    let ours = |args: &[&str]| {
+        let mut command = binary();
+        command.args(args).args(["--port", &port]);
+        command
+    };
+    succeeds(theirs.client("mariadb", &["-e", SCHEMA])).await;
+    let from = format!("mysql://root@127.0.0.1:{}", theirs.port);
+    let said = succeeds(ours(&["take-over", "--from", &from, "films"])).await;
+    assert_eq!(said.matches(": equal").count(), 5, "{said}");
+    assert_eq!(rows(conn, "SELECT most FROM films.best").await, [["1667"]]);
+    admin_check(conn, "films.film").await;
+    let (status, said) = output(ours(&["take-over", "--from", &from, "films"]), 300).await;
+    assert!(status == Some(1) && said.contains("NOT TAKEN OVER"), "{said}");
+
+    // By way of its own dumps.
+    for table in ["staff", "zoo"] {
+        let file = theirs.dir.path().join("dump.sql").display().to_string();
+        succeeds(theirs.client("mariadb-dump", &["-r", &file, "films", table])).await;
+        run(conn, &format!("CREATE TABLE {table} LIKE films.{table}")).await;
+        succeeds(ours(&["import", &format!("test.{table}"), &file])).await;
+    }
+    // A dump has six digits of a FLOAT.
+    for select in [
+        "* FROM DB.staff",
+        "u, d, n, b + 0, y, day, at, t, HEX(bytes), HEX(fixed), words, doc FROM DB.zoo",
+    ] {
+        let of = |database| format!("SELECT {} ORDER BY 1", select.replace("DB", database));
+        assert_eq!(rows(conn, &of("test")).await, rows(conn, &of("films")).await);
+    }
+
+    let tables = "films.store, films.staff, films.film, films.zoo";
+    let contents = || {
+        theirs.client(
+            "mariadb-dump",
+            &["--compact", "--hex-blob", "--no-create-info", "films"],
+        )
+    };
+    let before = succeeds(contents()).await;
+    let dir = theirs.dir.path().join("export");
+    succeeds(ours(&[
+        "export",
+        &format!("file://{}", dir.display()),
+        "--database",
+        "films",
+        "--format",
+        "sql",
+    ]))
+    .await;
+    for table in tables.split(", ") {
+        let load = format!(
+            "SET foreign_key_checks = 0; TRUNCATE {table}; source {}/{table}.0000000000.sql",
+            dir.display()
+        );
+        succeeds(theirs.client("mariadb", &["films", "-e", &load])).await;
+    }
+    assert!(succeeds(contents()).await == before);
+}

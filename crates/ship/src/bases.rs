@@ -1,0 +1,177 @@
+//! The leader's bases: when another is due, writing it, and deleting what no moment within the retention needs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use ilmenite_base::{background, clock};
+use ilmenite_embedded::{Base, StoreLog};
+use tokio::sync::mpsc;
+
+use crate::archive::{Archive, Manifest, new_base_name};
+use crate::error::{Error, Result};
+use crate::leader::AGAIN;
+
+const PART_BYTES: usize = 16 << 20;
+/// Another is due when the log behind the last is longer than that, and than this: so making the store again reads at most twice
+/// its size, and bases take no more room than the log.
+const LEAST_LOG_BYTES: u64 = 256 << 20;
+/// And after this, or half of the retention: each segment is a request to whoever reads them.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
+/// So often it is asked whether the newest is still there: a bucket that was emptied takes segments as before.
+const STILL_THERE: Duration = Duration::from_secs(60);
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Never ends. `next`: the number of the segment that is being put, or will be.
+pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, retention: Duration) {
+    let keeper = Keeper {
+        archive,
+        log,
+        next,
+        retention,
+    };
+    let mut attempts = AGAIN.begin();
+    loop {
+        let Err(error) = keeper.round().await else {
+            attempts = AGAIN.begin();
+            continue;
+        };
+        tracing::warn!(%error, "a base of the log was not written, or old ones not deleted; tried again");
+        keeper.log.show(|shown| shown.error = Some(error.to_string()));
+        attempts.again().await;
+    }
+}
+
+struct Keeper {
+    archive: Archive,
+    log: StoreLog,
+    next: Arc<AtomicU64>,
+    retention: Duration,
+}
+
+impl Keeper {
+    /// From one base to the next.
+    async fn round(&self) -> Result<()> {
+        let timeline = self.log.end().timeline;
+        let mut bases = self.archive.bases(timeline).await?;
+        let newest = bases
+            .iter()
+            .rfind(|base| base.position.timeline == timeline)
+            .cloned();
+        self.log.based(newest.as_ref().map(|_| timeline));
+        if let Some(newest) = &newest {
+            self.log
+                .show(|shown| (shown.since, shown.until) = (bases[0].ts, shown.until.max(newest.ts)));
+            // Keys that may not delete keep no further base from being written.
+            match self.expire(&mut bases, newest).await {
+                Ok(()) => drop(self.log.show(|shown| shown.since = bases[0].ts)),
+                Err(error) => tracing::warn!(%error, "what is older than the retention stays in the log"),
+            }
+            let mut seen = Instant::now();
+            while !self.is_due(newest) {
+                tokio::time::sleep(LOOK).await;
+                if seen.elapsed() >= STILL_THERE.min(self.retention / 8) {
+                    if self.archive.manifest(&newest.name).await?.is_none() {
+                        tracing::error!(base = newest.name, "a base of the log has vanished");
+                        return Ok(());
+                    }
+                    seen = Instant::now();
+                }
+            }
+        }
+        self.write().await
+    }
+
+    fn is_due(&self, newest: &Manifest) -> bool {
+        let end = self.log.end();
+        let age = Duration::from_millis(clock::wall_ms().saturating_sub(newest.ts.millis()));
+        !end.has_reached(newest.position)
+            || end.offset - newest.position.offset > newest.bytes.max(LEAST_LOG_BYTES)
+            || age >= MAX_AGE.min(self.retention / 2)
+    }
+
+    /// Keeps the last base before the retention begins, and all since. `bases` is left with these.
+    async fn expire(&self, bases: &mut Vec<Manifest>, newest: &Manifest) -> Result<()> {
+        // By the store's own time: a clock that jumps ahead deletes nothing before a base is there that was taken then.
+        let begin_ms = newest
+            .ts
+            .millis()
+            .saturating_sub(self.retention.as_millis() as u64);
+        let first = bases.iter().rposition(|base| base.ts.millis() <= begin_ms);
+        bases.drain(..first.unwrap_or(0).min(bases.len().saturating_sub(2)));
+        for name in self.archive.base_names().await? {
+            // One that was begun later may be that of a store which has taken over.
+            if name < newest.name && !bases.iter().any(|base| base.name == name) {
+                self.archive.delete_base(&name).await?;
+            }
+        }
+        // The one before is what its writer looks for.
+        let needed = bases[0].first_segment.saturating_sub(1);
+        self.archive.delete_segments_before(needed).await
+    }
+
+    async fn write(&self) -> Result<()> {
+        let (first_segment, base) = loop {
+            let first_segment = self.next.load(Ordering::SeqCst);
+            match ilmenite_base::off_the_runtime(|| self.log.base()) {
+                Some(base) => break (first_segment, base),
+                None => tokio::time::sleep(LOOK).await,
+            }
+        };
+        let mut manifest = Manifest {
+            name: new_base_name(first_segment),
+            position: base.position,
+            ts: base.ts,
+            first_segment,
+            parts: 0,
+            bytes: 0,
+        };
+        let is_of_use = || self.log.end().timeline == manifest.position.timeline;
+        let mut parts = read(base)?;
+        loop {
+            let stopped = || ilmenite_store::Error::Bug("the reader of a base ended early".into());
+            let records = parts.recv().await.ok_or_else(stopped)??;
+            if records.is_empty() || !is_of_use() {
+                break;
+            }
+            manifest.bytes += records.len() as u64;
+            self.archive
+                .put_part(&manifest.name, manifest.parts, records)
+                .await?;
+            manifest.parts += 1;
+        }
+        // Never ahead of the segments: whoever takes over goes on from these, and would contradict it.
+        while is_of_use() && !self.log.shipped_to().has_reached(manifest.position) {
+            tokio::time::sleep(LOOK).await;
+        }
+        if !is_of_use() {
+            return self.archive.delete_base(&manifest.name).await;
+        }
+        self.archive.put_manifest(&manifest).await?;
+        tracing::info!(
+            base = manifest.name,
+            bytes = manifest.bytes,
+            "a base of the log is shipped"
+        );
+        Ok(())
+    }
+}
+
+/// The records of each part, and none in the end, from a thread that lets statements go first.
+fn read(mut base: Base) -> Result<mpsc::Receiver<Result<Vec<u8>>>> {
+    let (sender, receiver) = mpsc::channel(1);
+    let thread = std::thread::Builder::new()
+        .name("log-base".into())
+        .spawn(move || {
+            background::enter();
+            loop {
+                let records = base.read(PART_BYTES).map_err(Error::from);
+                let goes_on = records.as_ref().is_ok_and(|records| !records.is_empty());
+                if sender.blocking_send(records).is_err() || !goes_on {
+                    return;
+                }
+            }
+        });
+    thread.map_err(|e| ilmenite_store::Error::Unavailable(format!("no thread for a base: {e}")))?;
+    Ok(receiver)
+}

@@ -1,0 +1,281 @@
+//! The store that writes the log: how it becomes that, and its segments.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use ilmenite_base::metrics::{IntGauge, gauge};
+use ilmenite_base::{RetryPolicy, clock, rng};
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, LogOptions, Position, StoreLog, log_directory};
+use ilmenite_sort::RetryEvent;
+use ilmenite_store::{Store, Timestamp};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::archive::{Archive, Segment};
+use crate::error::{Error, Result};
+use crate::{ShipOptions, bases, blocking};
+
+/// Nobody waits for it without a bound of his own.
+pub(crate) const AGAIN: RetryPolicy =
+    RetryPolicy::endless(Duration::from_millis(100), Duration::from_secs(2));
+/// Segments in the time of a lease, at least.
+const RENEWALS: u32 = 4;
+/// Without a lease, and with nothing to ship, a segment says so after this.
+const IDLE: Duration = Duration::from_secs(60);
+/// No segment is deleted so soon after it was written.
+const RECENT: Duration = Duration::from_secs(10);
+
+static LAG_MS: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "Milliseconds of commits that would be lost with this machine; -1: all would.";
+    gauge("ilmenite_log_lag_ms", help)
+});
+static WAITING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
+    gauge(
+        "ilmenite_log_waiting_bytes",
+        "Bytes of the log that are not shipped.",
+    )
+});
+
+/// An open store whose log is shipped.
+pub struct Leader {
+    pub store: Arc<EmbeddedStore>,
+    log: StoreLog,
+    fenced: CancellationToken,
+    _shipping: AbortOnDropHandle<()>,
+}
+
+/// Files of a directory: its name, and the last epoch that it has begun.
+const WRITER: &str = "writer";
+const EPOCH: &str = "epoch";
+
+/// The name under which the directory writes to logs, if it has one.
+pub(crate) fn known_writer(path: &Path) -> Option<String> {
+    noted(path, WRITER)
+}
+
+/// The same, made if need be: of a directory that is open.
+pub(crate) fn writer(path: &Path) -> Result<String> {
+    known_writer(path).map_or_else(|| note(path, WRITER, rng::hex_id()), Ok)
+}
+
+/// Did the directory write this, or is it a copy of the one that did, from before that was last started?
+fn has_written(path: &Path, segment: &Segment) -> bool {
+    let epoch = noted(path, EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());
+    known_writer(path).as_ref() == Some(&segment.writer) && epoch.is_none_or(|epoch| epoch >= segment.epoch)
+}
+
+fn noted(path: &Path, name: &str) -> Option<String> {
+    std::fs::read_to_string(log_directory(path).join(name)).ok()
+}
+
+/// Makes the text a file beside the directory's log, durably and at once.
+fn note(path: &Path, name: &str, text: String) -> Result<String> {
+    let directory = log_directory(path);
+    let write = || {
+        let new = directory.join(format!("{name}.new"));
+        std::fs::create_dir_all(&directory)?;
+        std::fs::write(&new, &text)?;
+        std::fs::File::open(&new)?.sync_all()?;
+        std::fs::rename(new, directory.join(name))?;
+        std::fs::File::open(&directory)?.sync_all()?;
+        std::fs::File::open(path)?.sync_all()
+    };
+    write().map_err(|e| ilmenite_store::Error::Io(format!("{}: {e}", path.display())))?;
+    Ok(text)
+}
+
+impl Leader {
+    /// Opens the store in `path`, and ships its log to where there is none, or one that it has written last. Errors: `Refused` for
+    /// another's.
+    pub async fn open(path: &Path, mut options: EmbeddedOptions, ship: &ShipOptions) -> Result<Leader> {
+        let archive = Archive::new(&ship.storage);
+        archive.probe().await?;
+        let last = archive.last_segment().await?;
+        if last.as_ref().is_some_and(|last| !has_written(path, last)) {
+            return Err(Error::Refused(format!(
+                "the log at {} is another store's: follow it from an empty directory with --standby, or give {} a place of its own",
+                archive.place(),
+                path.display()
+            )));
+        }
+        options.log = Some(LogOptions {
+            sync: ship.sync,
+            spool_bytes: ship.spool_bytes,
+            shipped: last.as_ref().map(|last| last.to),
+        });
+        let directory = path.to_owned();
+        let store = Arc::new(blocking(move || Ok(EmbeddedStore::open(directory, options)?)).await?);
+        let no_log = || ilmenite_store::Error::Bug("a store without its log".into());
+        let log = store.log().ok_or_else(no_log)?;
+        if let Some(last) = &last {
+            log.go_on(last.to);
+        }
+        let shown = log.clone();
+        let show =
+            move |event: &RetryEvent| drop(shown.show(|shown| shown.error = Some(event.error.clone())));
+        let mut shipper = Shipper {
+            archive: Archive::new(&ship.storage.with_observer(Arc::new(show))),
+            log: log.clone(),
+            options: ship.clone(),
+            writer: writer(path)?,
+            epoch: last.as_ref().map_or(1, |last| last.epoch + 1),
+            next: Arc::new(AtomicU64::new(last.map_or(0, |last| last.number + 1))),
+            began: None,
+        };
+        log.show(|shown| (shown.place, shown.epoch) = (archive.place().to_owned(), shipper.epoch));
+        // The epoch rises before anything is written.
+        note(path, EPOCH, shipper.epoch.to_string())?;
+        shipper.ship().await?;
+        let fenced = CancellationToken::new();
+        let shipping = AbortOnDropHandle::new(tokio::spawn(shipper.run(fenced.clone())));
+        let leader = Leader {
+            store,
+            log,
+            fenced,
+            _shipping: shipping,
+        };
+        if ship.sync {
+            // No commit could be acknowledged before there is a base.
+            let based = leader.fenced.run_until_cancelled(leader.log.all_shipped());
+            based.await.ok_or(Error::Fenced)?;
+        }
+        Ok(leader)
+    }
+
+    /// Completes when another store has taken over. This one refuses everything from then on.
+    pub async fn fenced(&self) -> Error {
+        self.fenced.cancelled().await;
+        Error::Fenced
+    }
+
+    /// Closes the store, and ships what is left, for no longer than `timeout`: the rest is shipped after the next start.
+    pub async fn close(self, timeout: Duration) -> Result<()> {
+        self.store.close().await?;
+        let shipped = self.fenced.run_until_cancelled(self.log.all_shipped());
+        if tokio::time::timeout(timeout, shipped).await.is_err() {
+            tracing::warn!("the end of the log is not shipped");
+        }
+        Ok(())
+    }
+}
+
+struct Shipper {
+    archive: Archive,
+    log: StoreLog,
+    options: ShipOptions,
+    writer: String,
+    epoch: u64,
+    /// The number of the segment that is being put, or will be.
+    next: Arc<AtomicU64>,
+    /// When it began to put the last one.
+    began: Option<Instant>,
+}
+
+impl Shipper {
+    async fn run(mut self, fenced: CancellationToken) {
+        let (archive, log) = (Archive::new(&self.options.storage), self.log.clone());
+        let keeping = bases::keep(archive, log.clone(), self.next.clone(), self.options.retention);
+        tokio::select! {
+            () = self.keep_shipping() => {}
+            () = keeping => {}
+            () = count(&log) => {}
+        }
+        tracing::error!("{}", Error::Fenced);
+        log.show(|shown| shown.error = Some(Error::Fenced.to_string()));
+        log.lease_until(Instant::now());
+        fenced.cancel();
+    }
+
+    /// Ends when it is fenced.
+    async fn keep_shipping(&mut self) {
+        let idle = self.options.lease.map_or(IDLE, |lease| lease / RENEWALS);
+        loop {
+            let since = self.began.map_or(idle, |began| began.elapsed());
+            let pause = self.options.interval.min(idle.saturating_sub(since));
+            // Either is a reason to look.
+            let _ = tokio::time::timeout(pause, self.log.wanted()).await;
+            let is_due = self.began.is_none_or(|began| began.elapsed() >= idle);
+            let mut more = is_due || self.log.shipped_to() != self.log.end();
+            while more {
+                more = match self.ship().await {
+                    Ok(more) => more,
+                    Err(Error::Fenced) => return,
+                    Err(error) => {
+                        self.show(&error);
+                        tokio::time::sleep(AGAIN.max_delay).await;
+                        true
+                    }
+                };
+            }
+        }
+    }
+
+    fn show(&self, error: &Error) {
+        tracing::warn!(%error, "the log is not shipped; tried again");
+        self.log.show(|shown| shown.error = Some(error.to_string()));
+    }
+
+    /// Puts one segment. Whether there is more. Errors: `Fenced`; any other has put nothing.
+    async fn ship(&mut self) -> Result<bool> {
+        let (log, writer, epoch) = (self.log.clone(), self.writer.clone(), self.epoch);
+        let (number, lease) = (self.next.load(Ordering::SeqCst), self.options.lease);
+        let made = blocking(move || {
+            let records = log.read()?;
+            let segment = Segment {
+                number,
+                epoch,
+                writer,
+                from: records.from,
+                to: Position {
+                    offset: records.from.offset + records.bytes.len() as u64,
+                    ..records.from
+                },
+                until: records.until,
+                lease_ms: lease.map(|lease| lease.as_millis() as u64),
+            };
+            let object = Archive::encode_segment(&segment, &records.bytes)?;
+            Ok((segment, object, records.more))
+        });
+        let (segment, object, more) = made.await?;
+        let began = Instant::now();
+        // The same bytes until it is known whether they are there.
+        let mut attempts = AGAIN.begin();
+        let is_ours = loop {
+            let is_sure = self.began.is_some_and(|before| before.elapsed() < RECENT);
+            match self.archive.append(number, object.clone(), is_sure).await {
+                Ok(true) if is_sure && began.elapsed() >= RECENT => {}
+                Ok(is_ours) => break is_ours,
+                // A server that starts is not to hang.
+                Err(error) if self.began.is_none() => return Err(error),
+                Err(error) => {
+                    self.show(&error);
+                    attempts.again().await;
+                }
+            }
+        };
+        if !is_ours {
+            return Err(Error::Fenced);
+        }
+        self.began = Some(began);
+        self.next.store(number + 1, Ordering::SeqCst);
+        if let Some(lease) = lease {
+            self.log.lease_until(began + lease);
+        }
+        self.log.show(|shown| shown.error = None);
+        ilmenite_base::off_the_runtime(|| self.log.shipped(segment.to, segment.until));
+        Ok(more)
+    }
+}
+
+/// Keeps the metrics, also while a request hangs.
+async fn count(log: &StoreLog) {
+    loop {
+        let shipping = log.show(|_| ());
+        let lag_ms = shipping.lag_ms(Timestamp::from_millis(clock::wall_ms()));
+        LAG_MS.set(lag_ms.map_or(-1, |lag_ms| lag_ms as i64));
+        WAITING_BYTES.set(shipping.waiting_bytes as i64);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

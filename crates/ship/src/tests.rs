@@ -1,0 +1,487 @@
+//! Real stores and a real directory of objects, with faults between them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
+use ilmenite_sort::testing::{Fault, Faults, Rule};
+use ilmenite_sort::{ObjectStorage, Op, StorageErrorKind};
+use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, Mutation, ScanOptions, Store, Timestamp};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::{Error, Leader, ShipOptions, Standby, restore};
+
+type Rows = BTreeMap<Bytes, Bytes>;
+
+struct World {
+    dir: tempfile::TempDir,
+    ship: ShipOptions,
+    /// Between the first leader and the objects.
+    faults: Faults,
+}
+
+fn options() -> EmbeddedOptions {
+    EmbeddedOptions {
+        sync: false,
+        cache_bytes: 8 << 20,
+        partition: |key| key.starts_with(b"t").then_some(2),
+        gc_life_time: Duration::ZERO,
+        ..Default::default()
+    }
+}
+
+impl World {
+    fn new() -> World {
+        let dir = tempfile::tempdir().unwrap();
+        let uri = format!(
+            "file://{}/objects?encryption-key={}",
+            dir.path().display(),
+            "5a".repeat(32)
+        );
+        World {
+            ship: ShipOptions {
+                interval: Duration::from_millis(10),
+                ..ShipOptions::new(ObjectStorage::from_uri(&uri).unwrap())
+            },
+            dir,
+            faults: Faults::new(),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    async fn lead(&self) -> Leader {
+        let ship = ShipOptions {
+            storage: self.faults.wrap(&self.ship.storage),
+            ..self.ship.clone()
+        };
+        Leader::open(&self.path("first"), options(), &ship).await.unwrap()
+    }
+
+    fn standby(&self, name: &str) -> Standby {
+        Standby::new(&self.path(name), options(), self.ship.clone())
+    }
+
+    async fn restored(&self, until: Option<Timestamp>) -> crate::Result<Rows> {
+        let dir = tempfile::tempdir().unwrap();
+        restore(&self.ship.storage, dir.path(), &options(), until).await?;
+        Ok(rows(&EmbeddedStore::open(dir.path(), options()).unwrap()).await)
+    }
+
+    /// The files below a directory of the objects, in order.
+    fn objects(&self, of: &str) -> Vec<PathBuf> {
+        let groups = std::fs::read_dir(self.path("objects").join(of)).unwrap();
+        let files = groups.flat_map(|group| std::fs::read_dir(group.unwrap().path()).into_iter().flatten());
+        let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+        files.retain(|file| file.extension().is_none());
+        files.sort();
+        files
+    }
+
+    fn bases(&self) -> usize {
+        self.objects("base")
+            .iter()
+            .filter(|path| path.ends_with("manifest"))
+            .count()
+    }
+}
+
+async fn rows(store: &EmbeddedStore) -> Rows {
+    let ts = store.begin_timestamp().await.unwrap();
+    let mut scan = store
+        .scan(KeyRange::new("s", "u"), ts, ScanOptions::default())
+        .unwrap();
+    let (mut rows, mut batch) = (Rows::new(), KvBatch::new());
+    while scan.next_batch(&mut batch).await.unwrap() {
+        rows.extend(
+            batch
+                .iter()
+                .map(|(key, value)| (key.to_vec().into(), value.to_vec().into())),
+        );
+    }
+    store.unlock(ts, None).await.unwrap();
+    rows
+}
+
+fn mutations(writes: &BTreeMap<String, Option<String>>) -> Vec<Mutation> {
+    let mutation = |(key, value): (&String, &Option<String>)| Mutation {
+        key: key.clone().into(),
+        value: value.clone().map(Into::into),
+        check: Check::None,
+    };
+    writes.iter().map(mutation).collect()
+}
+
+async fn commit(
+    store: &EmbeddedStore,
+    start_ts: Timestamp,
+    mutations: Vec<Mutation>,
+) -> ilmenite_store::Result<Timestamp> {
+    let request = CommitRequest {
+        start_ts,
+        mutations,
+        ..Default::default()
+    };
+    store.commit(request).await
+}
+
+async fn put(store: &EmbeddedStore, key: &str, value: &str) -> ilmenite_store::Result<Timestamp> {
+    let writes = BTreeMap::from([(key.to_owned(), Some(value.to_owned()))]);
+    commit(store, store.begin_timestamp().await?, mutations(&writes)).await
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), waiting)
+        .await
+        .expect(what);
+}
+
+async fn shipped(leader: &Leader) {
+    let lag = || leader.store.shipping().unwrap().lag_ms(Timestamp::MAX);
+    until("all is shipped", || lag() == Some(0)).await;
+}
+
+/// One of all that changes a store.
+async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
+    let mut writes = |count: usize| -> BTreeMap<_, _> {
+        let write = |_| {
+            let key = format!(
+                "{}{:02}",
+                ["s", "t1", "t2"][rng.random_range(0..3)],
+                rng.random_range(0..40)
+            );
+            (key, rng.random_bool(0.7).then(|| rng.random::<u32>().to_string()))
+        };
+        (0..count).map(write).collect()
+    };
+    let (some, more) = (writes(5), writes(30));
+    let ts = store.begin_timestamp().await.unwrap();
+    match rng.random_range(0..8) {
+        0 | 1 => {
+            let mut stage = store.stage(ts, false).unwrap();
+            let small = stage.write(mutations(&more)).await.unwrap();
+            // A replica meets the pieces while their fate is open.
+            store.run_gc().unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            if rng.random() {
+                commit(store, ts, small).await.unwrap();
+            }
+        }
+        2 => {
+            let (mut batch, value) = (KvBatch::new(), "v".repeat(rng.random_range(1..3000)));
+            (0..1000).for_each(|at| batch.push(format!("t3{at:04}").as_bytes(), value.as_bytes()));
+            let mut ingest = store.ingest(KeyRange::prefix(b"t3"), ts).await.unwrap();
+            ingest.write(&batch).await.unwrap();
+            ingest.finish().await.unwrap();
+        }
+        3 => {
+            let range = [KeyRange::prefix(b"t3"), KeyRange::new("t110", "t120")];
+            store
+                .delete_range(range[rng.random_range(0..2)].clone())
+                .await
+                .unwrap();
+        }
+        4 => drop(store.run_gc().unwrap()),
+        _ => drop(commit(store, ts, mutations(&some)).await.unwrap()),
+    }
+    store.unlock(ts, None).await.unwrap();
+}
+
+/// F408, F435, F440.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_moment_comes_back_and_a_standby_has_the_last() {
+    let (world, rng) = (World::new(), &mut StdRng::seed_from_u64(23));
+    let before = EmbeddedStore::open(world.path("first"), options()).unwrap();
+    for _ in 0..20 {
+        change(&before, rng).await;
+    }
+    drop(before);
+    let mut leader = world.lead().await;
+    shipped(&leader).await;
+    let standby = world.standby("second");
+    let told = standby.take_over();
+    let following = tokio::spawn(standby.lead());
+    let mut history = Vec::new();
+    for step in 0..120 {
+        change(&leader.store, rng).await;
+        if step % 8 == 0 {
+            // What is no batch has no time: it belongs to the moment before the next.
+            let ts = put(&leader.store, "s", &step.to_string()).await.unwrap();
+            history.push((ts, rows(&leader.store).await));
+            put(&leader.store, "s", "later").await.unwrap();
+            world.faults.add(Rule::next(Op::Put, 1, Fault::LoseAnswer));
+        }
+        if step % 50 == 49 {
+            // With what is not shipped yet.
+            leader.close(Duration::ZERO).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            world.faults.clear();
+            leader = world.lead().await;
+        }
+    }
+    shipped(&leader).await;
+    assert_eq!(world.bases(), 1, "a restart goes on with the log");
+    for (ts, expected) in history {
+        assert!(world.restored(Some(ts)).await.unwrap() == expected, "at {ts}");
+    }
+    let last = rows(&leader.store).await;
+    told.notify_one();
+    let second = following.await.unwrap().unwrap();
+    assert!(rows(&second.store).await == last);
+    // The first learns of it as soon as it ships.
+    drop(put(&leader.store, "s", "lost").await);
+    leader.fenced().await;
+    assert!(put(&leader.store, "s", "refused").await.is_err());
+    leader.close(Duration::ZERO).await.unwrap();
+    put(&second.store, "s", "second").await.unwrap();
+    shipped(&second).await;
+    assert_eq!(world.restored(None).await.unwrap()[&b"s"[..]], "second");
+    assert_eq!(world.bases(), 1, "so does a take-over");
+    for again in [
+        Leader::open(&world.path("first"), options(), &world.ship).await,
+        world.standby("first").lead().await,
+    ] {
+        assert!(matches!(again, Err(Error::Refused(_))), "{:?}", again.err());
+    }
+}
+
+/// F426.
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_go_on_while_the_object_store_is_away() {
+    let mut world = World::new();
+    world.ship.spool_bytes = 64 << 10;
+    let leader = world.lead().await;
+    shipped(&leader).await;
+    let first = put(&leader.store, "t1a", "before").await.unwrap();
+    shipped(&leader).await;
+    world
+        .faults
+        .add(Rule::always(Op::Put, Fault::Fail(StorageErrorKind::Permission)));
+    put(&leader.store, "t1a", "on its way").await.unwrap();
+    let shown = || leader.store.shipping().unwrap();
+    until("it says why", || {
+        shown().error.is_some_and(|error| error.contains("403"))
+    })
+    .await;
+    let lost = put(&leader.store, "t1a", "meanwhile").await.unwrap();
+    assert!(shown().waiting_bytes > 0 && shown().until < lost);
+    for at in 0..100 {
+        put(&leader.store, &format!("t2{at:03}"), &"x".repeat(1000))
+            .await
+            .unwrap();
+    }
+    assert!(!shown().has_base, "the spool was full");
+    world.faults.clear();
+    shipped(&leader).await;
+    assert!(world.restored(None).await.unwrap() == rows(&leader.store).await);
+    assert_eq!(world.restored(Some(first)).await.unwrap().len(), 1);
+    for (ts, said) in [
+        (lost, "has a gap"),
+        (Timestamp(1), "begins at"),
+        (lost.plus(Duration::from_secs(3600)), "ends at"),
+    ] {
+        let refused = world.restored(Some(ts)).await.unwrap_err().to_string();
+        assert!(refused.contains(said), "{refused}");
+    }
+}
+
+/// F434.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_was_changed_without_its_log_ships_a_new_base() {
+    let world = World::new();
+    let leader = world.lead().await;
+    shipped(&leader).await;
+    let standby = world.standby("second");
+    let told = standby.take_over();
+    let following = tokio::spawn(standby.lead());
+    put(&leader.store, "t1a", "logged").await.unwrap();
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let alone = EmbeddedStore::open(world.path("first"), options()).unwrap();
+    alone.delete_range(KeyRange::prefix(b"t1")).await.unwrap();
+    put(&alone, "t2a", "not logged").await.unwrap();
+    drop(alone);
+    let leader = world.lead().await;
+    shipped(&leader).await;
+    let expected = rows(&leader.store).await;
+    // The base is the last thing that it has put.
+    drop(leader);
+    told.notify_one();
+    let second = tokio::time::timeout(Duration::from_secs(60), following)
+        .await
+        .unwrap();
+    assert_eq!(rows(&second.unwrap().unwrap().store).await, expected);
+}
+
+/// F441.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_that_is_cut_off_has_stopped_before_the_other_begins() {
+    for sync in [false, true] {
+        let mut world = World::new();
+        (world.ship.sync, world.ship.lease) = (sync, Some(Duration::from_secs(3)));
+        let leader = world.lead().await;
+        put(&leader.store, "t1a", "shipped").await.unwrap();
+        if !sync {
+            shipped(&leader).await;
+        }
+        world
+            .faults
+            .add(Rule::always(Op::Put, Fault::Fail(StorageErrorKind::Other)));
+        let second = world.standby("second").lead().await.unwrap();
+        let refused = leader.store.timestamp().await.unwrap_err().to_string();
+        assert!(refused.contains("lease"), "{refused}");
+        assert_eq!(rows(&second.store).await[&b"t1a"[..]], "shipped");
+        world.faults.clear();
+        leader.fenced().await;
+    }
+}
+
+/// F421, F423.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_missing_swapped_or_flipped_is_named() {
+    let world = World::new();
+    let leader = world.lead().await;
+    for at in 0..4 {
+        shipped(&leader).await;
+        put(&leader.store, &format!("t1{at}"), "v").await.unwrap();
+    }
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    let segments = world.objects("log");
+    let (segment, part) = (&segments[segments.len() - 3], &world.objects("base")[0]);
+    for file in [segment, part] {
+        let sound = std::fs::read(file).unwrap();
+        let mut flipped = sound.clone();
+        flipped[40] ^= 1;
+        let swapped = std::fs::read(&segments[segments.len() - 2]).unwrap();
+        for damaged in [None, Some(flipped), Some(swapped)] {
+            match damaged {
+                Some(bytes) => std::fs::write(file, bytes).unwrap(),
+                None => std::fs::remove_file(file).unwrap(),
+            }
+            let dir = tempfile::tempdir().unwrap();
+            let refused = restore(&world.ship.storage, dir.path(), &options(), None).await;
+            let name = file.file_name().unwrap().to_str().unwrap();
+            assert!(refused.unwrap_err().to_string().contains(name));
+            assert!(
+                EmbeddedStore::open(dir.path(), options()).is_err(),
+                "half of it is no store"
+            );
+        }
+        std::fs::write(file, sound).unwrap();
+    }
+    assert_eq!(world.restored(None).await.unwrap().len(), 4);
+}
+
+/// F430, F431, F437.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_too_old_goes_and_the_rest_is_enough() {
+    let mut world = World::new();
+    world.ship.retention = Duration::from_millis(600);
+    let leader = world.lead().await;
+    let (early, mut history) = (world.path("objects/log/00000000/0000000000000004"), Vec::new());
+    while early.exists() || history.len() < 100 {
+        let value = history.len().to_string();
+        history.push((put(&leader.store, "t1a", &value).await.unwrap(), value));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        assert!(history.len() < 3000, "nothing is deleted");
+    }
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    assert!((2..=6).contains(&world.bases()), "{}", world.bases());
+    let begin_ms = history[history.len() - 1].0.millis() - 400;
+    for (ts, value) in history
+        .iter()
+        .rev()
+        .take_while(|(ts, _)| ts.millis() >= begin_ms)
+        .step_by(5)
+    {
+        assert_eq!(world.restored(Some(*ts)).await.unwrap()[&b"t1a"[..]], value);
+    }
+    // A writer that slept through all that finds its next number free, and must not take that for a yes.
+    let archive = crate::archive::Archive::new(&world.ship.storage);
+    assert!(!archive.append(2, "late".into(), false).await.unwrap());
+}
+
+fn copy(from: &std::path::Path, to: &std::path::Path) {
+    let mut cp = std::process::Command::new("cp");
+    assert!(cp.arg("-a").args([from, to]).status().unwrap().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_copy_of_the_leaders_directory_does_not_lead() {
+    let world = World::new();
+    for older in ["by a start", "by a commit"] {
+        let leader = world.lead().await;
+        put(&leader.store, "t1a", older).await.unwrap();
+        shipped(&leader).await;
+        leader.close(Duration::from_secs(60)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        if older == "by a start" {
+            copy(&world.path("first"), &world.path(older));
+        }
+    }
+    copy(&world.path("by a start"), &world.path("by a commit"));
+    let epoch = |name| ilmenite_embedded::log_directory(&world.path(name)).join("epoch");
+    std::fs::copy(epoch("first"), epoch("by a commit")).unwrap();
+    for (older, said) in [
+        ("by a start", "another store's"),
+        ("by a commit", "has less than its log"),
+    ] {
+        for _ in 0..2 {
+            let refused = world.standby(older).lead().await.err().unwrap().to_string();
+            assert!(refused.contains(said), "{refused}");
+        }
+    }
+    assert_eq!(rows(&world.lead().await.store).await[&b"t1a"[..]], "by a commit");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_base_that_comes_after_a_take_over_hides_nothing() {
+    let world = World::new();
+    let leader = world.lead().await;
+    shipped(&leader).await;
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    drop(EmbeddedStore::open(world.path("first"), options()).unwrap());
+    let early = world.objects("base");
+    let leader = world.lead().await;
+    shipped(&leader).await;
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    let is_late = |path: &PathBuf| path.ends_with("manifest") && !early.contains(path);
+    let late = world.objects("base").into_iter().find(is_late).unwrap();
+    std::fs::rename(&late, world.path("on its way")).unwrap();
+    let refused = world.restored(None).await.unwrap_err().to_string();
+    assert!(refused.contains("has a gap"), "{refused}");
+
+    let standby = world.standby("second");
+    standby.take_over().notify_one();
+    let second = standby.lead().await.unwrap();
+    std::fs::rename(world.path("on its way"), late).unwrap();
+    put(&second.store, "t1a", "second").await.unwrap();
+    shipped(&second).await;
+    assert_eq!(world.restored(None).await.unwrap()[&b"t1a"[..]], "second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_base_that_vanishes_is_written_again() {
+    let mut world = World::new();
+    world.ship.retention = Duration::from_secs(16);
+    let leader = world.lead().await;
+    shipped(&leader).await;
+    std::fs::remove_dir_all(world.path("objects/base")).unwrap();
+    let began = std::time::Instant::now();
+    until("there is another", || world.path("objects/base").exists()).await;
+    assert!(
+        began.elapsed() < Duration::from_secs(7),
+        "only when one was due anyway"
+    );
+}

@@ -1,0 +1,198 @@
+//! An object store that sees nothing of what is in its objects, and can change nothing unnoticed but cut their ends off (which
+//! the formats notice).
+//!
+//! ```text
+//! object := unit*
+//! unit   := salt (16 bytes), 64 KiB or the rest by AES-256-GCM, tag (16 bytes)
+//! ```
+//!
+//! The key of a unit is HMAC-SHA256 of its salt by the user's key: no key is used twice, however much is stored. Its additional data
+//! are the object's path below the prefix and its number: it is worth nothing elsewhere, but all of a prefix can be moved.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_base::rng;
+use object_store::multipart::PartId;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::hmac;
+
+use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry, PART_UNIT_BYTES, PartPosition};
+use crate::error::{Error, Result, StorageErrorKind};
+use crate::uri::ENCRYPTION_KEY;
+
+const SALT_BYTES: usize = 16;
+const TAG_BYTES: usize = 16;
+const PLAIN: u64 = PART_UNIT_BYTES as u64;
+const ADDED: u64 = (SALT_BYTES + TAG_BYTES) as u64;
+const STORED: u64 = PLAIN + ADDED;
+
+pub(crate) struct Encrypted {
+    inner: Arc<dyn Backend>,
+    prefix_bytes: usize,
+    key: hmac::Key,
+}
+
+impl fmt::Debug for Encrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Encrypted({:?})", self.inner)
+    }
+}
+
+fn plain_bytes(stored_bytes: u64) -> u64 {
+    stored_bytes.saturating_sub(stored_bytes.div_ceil(STORED) * ADDED)
+}
+
+fn unreadable() -> BackendError {
+    let text = format!(
+        "it does not decrypt: it was written with another '{ENCRYPTION_KEY}' or none, or was changed"
+    );
+    BackendError::new(StorageErrorKind::Damaged, text)
+}
+
+impl Encrypted {
+    /// `key`: as the URI has it.
+    pub(crate) fn new(inner: Arc<dyn Backend>, prefix: &str, key: &str) -> Result<Encrypted> {
+        let wrong = || Error::InvalidUri(format!("'{ENCRYPTION_KEY}' must be 64 hexadecimal digits"));
+        let key = hex::decode(key).ok().filter(|key| key.len() == 32);
+        Ok(Encrypted {
+            inner,
+            prefix_bytes: prefix.len(),
+            key: hmac::Key::new(hmac::HMAC_SHA256, &key.ok_or_else(wrong)?),
+        })
+    }
+
+    fn of_unit(
+        &self,
+        path: &str,
+        number: u64,
+        salt: &[u8],
+    ) -> BackendResult<(LessSafeKey, Nonce, Aad<Vec<u8>>)> {
+        let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&self.key, salt).as_ref());
+        let name = path
+            .get(self.prefix_bytes..)
+            .unwrap_or(path)
+            .trim_start_matches('/');
+        Ok((
+            LessSafeKey::new(key.map_err(|_| unreadable())?),
+            Nonce::assume_unique_for_key([0; 12]),
+            Aad::from([name.as_bytes(), &number.to_le_bytes()].concat()),
+        ))
+    }
+
+    /// `first`: the number of the unit that `data` begins with.
+    fn seal(&self, path: &str, first: u64, data: &[u8]) -> BackendResult<Bytes> {
+        let mut out = Vec::with_capacity(data.len() + data.len().div_ceil(PART_UNIT_BYTES) * ADDED as usize);
+        for (unit, number) in data.chunks(PART_UNIT_BYTES).zip(first..) {
+            let salt = rng::bytes::<SALT_BYTES>();
+            let (key, nonce, aad) = self.of_unit(path, number, &salt)?;
+            out.extend_from_slice(&salt);
+            let start = out.len();
+            out.extend_from_slice(unit);
+            let tag = key.seal_in_place_separate_tag(nonce, aad, &mut out[start..]);
+            out.extend_from_slice(tag.map_err(|_| unreadable())?.as_ref());
+        }
+        Ok(out.into())
+    }
+
+    fn open(&self, path: &str, first: u64, stored: &[u8]) -> BackendResult<Bytes> {
+        let mut out = Vec::with_capacity(stored.len());
+        for (unit, number) in stored.chunks(STORED as usize).zip(first..) {
+            let (salt, sealed) = unit.split_at_checked(SALT_BYTES).ok_or_else(unreadable)?;
+            let (key, nonce, aad) = self.of_unit(path, number, salt)?;
+            let start = out.len();
+            out.extend_from_slice(sealed);
+            let opened = key.open_in_place(nonce, aad, &mut out[start..]);
+            let length = opened.map_err(|_| unreadable())?.len();
+            out.truncate(start + length);
+        }
+        Ok(out.into())
+    }
+}
+
+#[async_trait]
+impl Backend for Encrypted {
+    async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
+        self.inner.put(path, self.seal(path, 0, &data)?).await
+    }
+
+    async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool> {
+        self.inner.create(path, self.seal(path, 0, &data)?).await
+    }
+
+    async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
+        let first = range.start / PLAIN;
+        let units = first * STORED..range.end.div_ceil(PLAIN) * STORED;
+        let plain = self.open(path, first, &self.inner.get_range(path, units).await?)?;
+        let within = |offset: u64| plain.len().min((offset - first * PLAIN) as usize);
+        Ok(plain.slice(within(range.start)..within(range.end)))
+    }
+
+    async fn get_tail(&self, path: &str, bytes: u64) -> BackendResult<(Bytes, u64)> {
+        let wanted = (bytes.div_ceil(PLAIN) + 1).saturating_mul(STORED);
+        let (tail, total) = self.inner.get_tail(path, wanted).await?;
+        if tail.len() as u64 != wanted.min(total) {
+            return Err(BackendError::new(
+                StorageErrorKind::Transient,
+                "an answer was cut short",
+            ));
+        }
+        let start = total - tail.len() as u64;
+        let first = start.div_ceil(STORED);
+        let plain = self.open(path, first, &tail[(first * STORED - start) as usize..])?;
+        let skipped = (plain.len() as u64).saturating_sub(bytes);
+        Ok((plain.slice(skipped as usize..), plain_bytes(total)))
+    }
+
+    async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>> {
+        let mut entries = self.inner.list(prefix).await?;
+        for entry in &mut entries {
+            entry.bytes = plain_bytes(entry.bytes);
+        }
+        Ok(entries)
+    }
+
+    async fn list_directories(&self, prefix: &str) -> BackendResult<Vec<String>> {
+        self.inner.list_directories(prefix).await
+    }
+
+    async fn delete(&self, paths: &[String]) -> BackendResult<()> {
+        self.inner.delete(paths).await
+    }
+
+    async fn create_multipart(&self, path: &str) -> BackendResult<String> {
+        self.inner.create_multipart(path).await
+    }
+
+    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId> {
+        if !at.offset.is_multiple_of(PLAIN) {
+            return Err(BackendError::new(
+                StorageErrorKind::Invalid,
+                "a part begins within a unit",
+            ));
+        }
+        let first = at.offset / PLAIN;
+        let at = PartPosition {
+            offset: first * STORED,
+            ..at
+        };
+        self.inner
+            .put_part(path, id, at, self.seal(path, first, &data)?)
+            .await
+    }
+
+    async fn complete_multipart(&self, path: &str, id: &str, parts: Vec<PartId>) -> BackendResult<()> {
+        self.inner.complete_multipart(path, id, parts).await
+    }
+
+    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()> {
+        self.inner.abort_multipart(path, id).await
+    }
+
+    fn min_part_bytes(&self) -> usize {
+        self.inner.min_part_bytes().next_multiple_of(PART_UNIT_BYTES)
+    }
+}

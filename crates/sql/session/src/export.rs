@@ -1,0 +1,323 @@
+//! EXPORT: tables by a task of all nodes (`ilmenite_backup`), with their definitions; the rows of a query by its session.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_backup::{
+    Backups, Error as BackupError, ExportSpec, Exported, ExportedFile, Files, Layout, Request, Work,
+    delete_files, file_stem, write_sums,
+};
+use ilmenite_base::memory;
+use ilmenite_catalog::{SchemaInfo, TableInfo};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
+use ilmenite_formats::{Column, Compression, Content, Csv, FileFormat};
+use ilmenite_parser::{BackupOf, DataFormat, Export, ExportOf, Statement, Transfer, parse_single};
+use ilmenite_planner::{Privilege, ResultColumn};
+use ilmenite_sort::ObjectStorage;
+use ilmenite_store::Timestamp;
+use ilmenite_types::Datum;
+use jiff::tz::TimeZone;
+use tokio_util::sync::CancellationToken;
+
+use crate::backup::{check_there, failed, scope, snapshot_of, wait_for};
+use crate::context::SessionContext;
+use crate::ddl_translate::job_settings;
+use crate::rowset::{RowSet, text_column, uint_column};
+use crate::show::{create_database_text, create_text};
+use crate::statement::run_query_or_dml;
+use crate::storage::{Purpose, open_storage};
+
+/// What the files of a query are called, and the table in its INSERTs.
+const RESULT: &str = "result";
+/// Of the server's memory, a file takes at most one part in so many.
+const FILE_SHARE: u64 = 16;
+const MAX_FILE_BYTES: u64 = 1 << 30;
+
+pub(crate) async fn run(
+    ctx: &mut SessionContext,
+    export: &Export,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    // Wherever it is: the server writes there with keys of its own.
+    ctx.check(Privilege::File, "", "")?;
+    let layout = layout(export)?;
+    let storage = open_storage(ctx, &export.uri, Purpose::ReadAndWrite, Error::export_failed).await?;
+    let there = storage.list("", &ctx.statement.cancel).await;
+    if let Some(object) = there.map_err(|error| export_failed(ctx, error))?.first() {
+        return Err(Error::export_failed(format!(
+            "the place is not empty: there is '{}'",
+            object.path
+        )));
+    }
+    let (snapshot, exported) = match &export.of {
+        ExportOf::Tables(of) => tables(ctx, export, of, layout, &storage).await?,
+        ExportOf::Query(text) => (None, query(ctx, text, &layout, &storage).await?),
+    };
+    let mut answer = RowSet::new(vec![
+        text_column("Destination", 255),
+        uint_column("Files"),
+        uint_column("Rows"),
+        uint_column("Size"),
+        uint_column("SnapshotTS"),
+    ]);
+    answer.rows.push(vec![
+        Datum::text(storage.redacted_uri()),
+        Datum::UInt(exported.files),
+        Datum::UInt(exported.rows),
+        Datum::UInt(exported.bytes),
+        snapshot.map_or(Datum::Null, |ts| Datum::UInt(ts.0)),
+    ]);
+    answer.send(sink).await
+}
+
+fn export_failed(ctx: &SessionContext, error: impl Into<BackupError>) -> Error {
+    failed(ctx, Transfer::Export, error.into())
+}
+
+/// So long a file may be.
+pub(crate) fn max_file_bytes() -> u64 {
+    memory::limit().map_or(MAX_FILE_BYTES, |limit| (limit / FILE_SHARE).min(MAX_FILE_BYTES))
+}
+
+fn layout(export: &Export) -> Result<Layout> {
+    let (said, plain) = (export.csv.clone(), Csv::default());
+    let byte = |said: Option<String>, plain| said.map_or(plain, |text| text.bytes().next());
+    let csv = Csv {
+        field_end: said.fields_terminated_by.unwrap_or(plain.field_end),
+        line_end: said.lines_terminated_by.unwrap_or(plain.line_end),
+        quote: byte(said.fields_enclosed_by, plain.quote),
+        escape: byte(said.fields_escaped_by, plain.escape),
+        null: said.fields_defined_null_by,
+        header: said.header,
+        escapes_formulas: said.escape_formulas,
+    };
+    csv.check().map_err(Error::export_failed)?;
+    let most = max_file_bytes();
+    if export.file_bytes.is_some_and(|bytes| bytes > most) {
+        return Err(Error::import_option_value(format!(
+            "file_size, which may be {most} at most"
+        )));
+    }
+    Ok(Layout {
+        format: match export.format {
+            DataFormat::Csv => FileFormat::Csv(csv),
+            DataFormat::Sql => FileFormat::Sql,
+            DataFormat::Parquet => FileFormat::Parquet,
+        },
+        compression: export.compression.map(|name| match name {
+            "gzip" => Compression::Gzip,
+            _ => Compression::Zstd,
+        }),
+        file_bytes: export.file_bytes.unwrap_or(Layout::FILE_BYTES.min(most)),
+    })
+}
+
+async fn tables(
+    ctx: &SessionContext,
+    export: &Export,
+    of: &BackupOf,
+    layout: Layout,
+    storage: &ObjectStorage,
+) -> Result<(Option<Timestamp>, Exported)> {
+    let scope = scope(ctx, of)?;
+    if export.snapshot.is_none() {
+        check_there(&ctx.engine.catalog.view(), &scope)?;
+    }
+    let snapshot = snapshot_of(ctx, &export.snapshot, Transfer::Export).await?;
+    let found = scope.read_known(&ctx.engine.store, snapshot).await;
+    let found = found.map_err(|error| export_failed(ctx, error))?;
+    let definitions = definitions(ctx, &found)?;
+    let spec = ExportSpec {
+        scope,
+        snapshot,
+        // Text is for people, and says nothing of its zone; the others lose no hour that is there twice.
+        time_zone: match export.format {
+            DataFormat::Csv => job_settings(ctx)?.time_zone,
+            _ => "+00:00".into(),
+        },
+        layout,
+        stems: found
+            .iter()
+            .map(|(database, _)| file_stem(&database.name.original))
+            .collect(),
+    };
+    for (name, text) in definitions {
+        if let Err(error) = storage.put(&name, text.into(), &ctx.statement.cancel).await {
+            give_up(storage, &spec.stems).await;
+            return Err(export_failed(ctx, error));
+        }
+    }
+    let request = Request {
+        work: Work::Export(spec),
+        uri: export.uri.clone(),
+        bytes_per_second: 0,
+        concurrency: export.concurrency,
+        connection: ctx.connection_id,
+    };
+    let done = async { Backups::exported(&ctx.engine.node.tasks, &wait_for(ctx, request).await?).await };
+    Ok((
+        Some(snapshot),
+        done.await.map_err(|error| export_failed(ctx, error))?,
+    ))
+}
+
+/// The names and texts of the files that make them all again, if the user may read them all.
+fn definitions(
+    ctx: &SessionContext,
+    found: &[(SchemaInfo, Vec<TableInfo>)],
+) -> Result<Vec<(String, String)>> {
+    let mut files = Vec::new();
+    for (database, tables) in found {
+        let (name, stem) = (&database.name.original, file_stem(&database.name.original));
+        let create = create_database_text(name, &database.charset, &database.collate, true);
+        files.push((format!("{stem}-schema-create.sql"), format!("{create};\n")));
+        for table in tables {
+            ctx.check(Privilege::Select, name, &table.name.original)?;
+            let kind = match (&table.view, &table.sequence) {
+                (Some(_), _) => ctx
+                    .check(Privilege::ShowView, name, &table.name.original)
+                    .map(|()| "-view")?,
+                (_, Some(_)) => "-sequence",
+                _ => "",
+            };
+            let text = format!(
+                "SET NAMES utf8mb4;\nSET foreign_key_checks = 0;\n{};\n",
+                create_text(table, name)
+            );
+            files.push((
+                format!("{stem}.{}-schema{kind}.sql", file_stem(&table.name.original)),
+                text,
+            ));
+        }
+    }
+    Ok(files)
+}
+
+async fn give_up(storage: &ObjectStorage, stems: &[String]) {
+    if let Err(error) = delete_files(storage, stems).await {
+        tracing::warn!(%error, "files of an export that has failed stay");
+    }
+}
+
+async fn query(
+    ctx: &mut SessionContext,
+    text: &str,
+    layout: &Layout,
+    storage: &ObjectStorage,
+) -> Result<Exported> {
+    let written = match write_query(ctx, text, layout, storage, true).await {
+        Ok(files) => {
+            let summed = write_sums(storage, &files, &ctx.statement.cancel).await;
+            summed
+                .map(|()| Exported::of(&files))
+                .map_err(|error| export_failed(ctx, error))
+        }
+        Err(error) => Err(error),
+    };
+    if written.is_err() {
+        give_up(storage, &[RESULT.into()]).await;
+    }
+    written
+}
+
+/// The rows of a query as files, one at least, whatever `sql_select_limit` is.
+pub(crate) async fn write_query(
+    ctx: &mut SessionContext,
+    text: &str,
+    layout: &Layout,
+    storage: &ObjectStorage,
+    names_columns: bool,
+) -> Result<Vec<ExportedFile>> {
+    let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
+    let query = match &parsed.statement {
+        Statement::Query(query)
+            if matches!(**query, sqlparser::ast::Statement::Query(_)) && parsed.params == 0 =>
+        {
+            query
+        }
+        _ => {
+            return Err(Error::export_failed(
+                "only a SELECT, without parameters, has rows to export",
+            ));
+        }
+    };
+    let cancel = ctx.statement.cancel.clone();
+    let mut sink = FileSink {
+        storage,
+        layout,
+        cancel: &cancel,
+        names_columns,
+        zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
+        files: None,
+    };
+    let limit = ctx.vars.sql_select_limit.to_string();
+    ctx.vars.set_by_name("sql_select_limit", &u64::MAX.to_string());
+    let ran = run_query_or_dml(ctx, query, &[], &mut sink).await;
+    ctx.vars.set_by_name("sql_select_limit", &limit);
+    ctx.statement.check()?;
+    ran?;
+    let files = sink.files.ok_or_else(|| Error::bug("a query without columns"))?;
+    files
+        .finish(true)
+        .await
+        .map_err(|error| export_failed(ctx, error))
+}
+
+struct FileSink<'a> {
+    storage: &'a ObjectStorage,
+    layout: &'a Layout,
+    cancel: &'a CancellationToken,
+    names_columns: bool,
+    zone: (TimeZone, String),
+    files: Option<Files<'a>>,
+}
+
+#[async_trait]
+impl ResultSink for FileSink<'_> {
+    async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
+        let column = |column: &ResultColumn| Column {
+            name: column.name.clone(),
+            field_type: column.field_type.clone(),
+        };
+        let content = Content {
+            table: RESULT.into(),
+            names_columns: self.names_columns,
+            columns: columns.iter().map(column).collect(),
+            zone: self.zone.clone(),
+        };
+        let files = Files::new(
+            self.storage,
+            self.layout,
+            content,
+            format!("{RESULT}.000000"),
+            self.cancel,
+        );
+        self.files = Some(files.map_err(Error::export_failed)?);
+        Ok(())
+    }
+
+    async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        let files = self
+            .files
+            .as_mut()
+            .ok_or_else(|| Error::bug("rows before their columns"))?;
+        for row in rows {
+            files.push(row).await.map_err(Error::export_failed)?;
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self, _: OkInfo) -> Result<()> {
+        Ok(())
+    }
+
+    async fn request_file(&mut self, _: &str) -> Result<()> {
+        Err(Error::bug("a query asks for a file"))
+    }
+
+    async fn read_file(&mut self) -> Result<Bytes> {
+        Err(Error::bug("a query asks for a file"))
+    }
+}

@@ -1,0 +1,211 @@
+//! IMPORT INTO: what the statement asks for, and its job. `source` makes files of what a query or the client has; `shown` is what is
+//! shown of jobs, in TiDB's columns and words.
+
+mod shown;
+mod source;
+
+use std::ops::ControlFlow;
+
+use ilmenite_base::redact::redact_uri;
+use ilmenite_ddl::{
+    DdlStatement, ImportInto as Import, JobRequest, SourceFile, TableName, Verify, directory_of_files,
+    find_files,
+};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget};
+use ilmenite_planner::Privilege;
+use sqlparser::ast::{Expr, visit_expressions};
+
+use crate::admin::setting;
+use crate::context::SessionContext;
+use crate::ddl_translate::{job_settings, wait_for_end};
+use crate::server_files::check_file;
+use crate::statement::{Reading, prepare_import};
+
+pub(crate) use shown::{cancel, groups, job_rows, jobs};
+
+/// On the table.
+const NEEDED: [Privilege; 5] = [
+    Privilege::Select,
+    Privilege::Insert,
+    Privilege::Update,
+    Privilege::Delete,
+    Privilege::Alter,
+];
+/// Files are divided so that there are about so many parts in all, each of these many bytes.
+const PARTS: u64 = 64;
+const PART_BYTES: std::ops::Range<u64> = 32 << 20..1 << 30;
+/// Each is a row of the task: with so many, parts are longer than all that.
+const MAX_PARTS: u64 = 10_000;
+
+/// The transaction before it is committed, as by any schema change.
+pub(crate) async fn import_into(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    ctx.check_writable()?;
+    ctx.txn.commit().await?;
+    let mut load = import.load.clone();
+    let table = check_target(ctx, &mut load)?;
+    if matches!(import.source, ImportSource::Uri) {
+        // Of object stores too: the server would ask any address, and with its own credentials.
+        ctx.check(Privilege::File, "", "")?;
+    }
+    // Until the job has ended.
+    let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
+    let directory = directory_of_files(&uri)?;
+    if let Some(directory) = directory.as_ref().filter(|_| scratch.is_none()) {
+        check_file(ctx, directory)?;
+    }
+    let files = find_files(&uri, &ctx.statement.cancel).await;
+    ctx.statement.check()?;
+    let files = files?;
+    let mut settings = job_settings(ctx)?;
+    if let Some(threads) = import.threads {
+        settings.concurrency = u32::try_from(threads).unwrap_or(u32::MAX);
+    }
+    if let Some(bytes) = setting("tidb_ddl_reorg_max_write_speed", &import.max_write_speed)? {
+        settings.max_write_speed_bytes = bytes;
+    }
+    if import.without_checksum {
+        settings.verify = Verify::Off;
+    }
+    let named = std::mem::take(&mut load.file);
+    let reading = Reading::of(ctx, load, format_of(import, &files)?, &settings.time_zone)?;
+    let local_id = || ctx.engine.catalog.local_id().to_owned();
+    let mut job = Import {
+        table,
+        source: match import.source {
+            ImportSource::Uri => redact_uri(&uri),
+            ImportSource::Client => format!("LOCAL {named}"),
+            ImportSource::Query(_) => "SELECT".into(),
+        },
+        uri,
+        files,
+        only_at: directory.map(|_| local_id()).filter(|id| !id.is_empty()),
+        reading: serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?,
+        user: ctx.users.account.clone(),
+        group_key: import.group_key.clone(),
+        tolerated_errors: import.tolerated_errors,
+        with_rows: Vec::new(),
+        last_auto_id: 0,
+        checks_foreign_keys: false,
+    };
+    let part_bytes = part_bytes(import, job.bytes());
+    let prepared = prepare_import(ctx, &mut job, &reading, part_bytes, !import.without_precheck).await;
+    ctx.txn.statement_done();
+    ctx.statement.check()?;
+    prepared?;
+    let statement = DdlStatement::ImportInto(Box::new(job));
+    ctx.table_locks.check_ddl(&statement)?;
+    let request = JobRequest {
+        query: ctx.statement.text.to_string(),
+        settings,
+        statement,
+    };
+    let id = ctx.engine.ddl.submit(request).await?;
+    if !import.detached {
+        wait_for_end(ctx, id, scratch.is_some()).await?;
+    }
+    if matches!(import.source, ImportSource::Client) {
+        // Drivers take nothing but one OK after a file.
+        let (row, _) = shown::find(ctx, id).await?;
+        return Ok(StatementOutcome {
+            affected: row.row_count,
+            ..StatementOutcome::default()
+        });
+    }
+    jobs(ctx, Some(id)).await?.send(sink).await
+}
+
+/// May the user import into the table? `load` names its database afterwards.
+fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> {
+    let database = match &load.table.database {
+        Some(database) => database.clone(),
+        None => ctx.current_database()?.to_owned(),
+    };
+    for privilege in NEEDED {
+        ctx.check(privilege, &database, &load.table.name)?;
+    }
+    if ctx.own_tables.find(&database, &load.table.name).is_some() {
+        return Err(Error::unsupported_ddl("IMPORT INTO a temporary table"));
+    }
+    if ctx.table_locks.hold() {
+        // The rows are made by others, who would wait for this session.
+        return Err(Error::lock_or_active_transaction());
+    }
+    if ctx
+        .engine
+        .catalog
+        .view()
+        .table(&database, &load.table.name)
+        .is_none()
+    {
+        return Err(Error::no_such_table(database, &load.table.name));
+    }
+    check_variables(load)?;
+    load.table.database = Some(database.clone());
+    Ok(TableName::new(database, &load.table.name))
+}
+
+/// As it is said, else as the names of the files end, else CSV.
+fn format_of(import: &ImportInto, files: &[SourceFile]) -> Result<DataFormat> {
+    let named = |file: &SourceFile| {
+        let ending = file.packing().0.rsplit_once('.').map(|(_, ending)| ending);
+        import
+            .format
+            .or_else(|| DataFormat::by_name(ending?))
+            .unwrap_or_default()
+    };
+    let first = files
+        .first()
+        .ok_or_else(|| Error::import_precheck_failed("no file matches the URI"))?;
+    let format = named(first);
+    if let Some(other) = files.iter().find(|file| named(file) != format) {
+        let said = format!("'{}' and '{}' are of different formats", first.name, other.name);
+        return Err(Error::import_precheck_failed(said));
+    }
+    let has_frame = |file: &SourceFile| format == DataFormat::Parquet || file.packing().1.is_some();
+    if let Some(cut) = files.iter().find(|file| file.bytes == 0 && has_frame(file)) {
+        let said = format!("'{}' has no bytes, which no whole file of its kind has", cut.name);
+        return Err(Error::import_precheck_failed(said));
+    }
+    match import.csv_option.as_ref().filter(|_| format != DataFormat::Csv) {
+        Some(option) => Err(Error::import_option_unsupported(option, format.as_str())),
+        None => Ok(format),
+    }
+}
+
+/// `None`: files are not divided.
+fn part_bytes(import: &ImportInto, all_bytes: u64) -> Option<u64> {
+    let own = (all_bytes / PARTS).clamp(PART_BYTES.start, PART_BYTES.end);
+    let wanted = import.part_bytes.or((import.threads != Some(1)).then_some(own))?;
+    Some(wanted.max(all_bytes / MAX_PARTS))
+}
+
+/// SET may read what the fields of a record give: other variables are the session's, which the job outlives.
+fn check_variables(load: &LoadData) -> Result<()> {
+    let is_field = |name: &str| {
+        let mut fields = load.columns.iter();
+        fields.any(|field| matches!(field, LoadTarget::Variable(field) if field.eq_ignore_ascii_case(name)))
+    };
+    for (_, value) in &load.assignments {
+        let other = visit_expressions(value, |expr| match expr {
+            Expr::Identifier(name) if name.quote_style.is_none() && name.value.starts_with('@') => {
+                match is_field(&name.value[1..]) {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(name.value.clone()),
+                }
+            }
+            _ => ControlFlow::Continue(()),
+        });
+        if let ControlFlow::Break(name) = other {
+            return Err(Error::unsupported_ddl(format!(
+                "IMPORT INTO with {name}, which is none of its fields"
+            )));
+        }
+    }
+    Ok(())
+}

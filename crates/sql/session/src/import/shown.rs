@@ -1,0 +1,248 @@
+//! What is shown of imports, and cancelling one.
+
+use std::collections::BTreeMap;
+
+use ilmenite_ddl::{DdlError, DdlStatement, ImportInto as Import, Job, JobId, JobRow};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{Row, StatementOutcome};
+use ilmenite_planner::Privilege;
+use ilmenite_types::Datum;
+
+use crate::context::SessionContext;
+use crate::rowset::{RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column};
+
+/// Of the history, that are looked at for imports.
+const HISTORY_JOBS: usize = 10_000;
+const JOB_TYPE: &str = "import into";
+
+/// The import of that id, if it is there for this user: 8170.
+pub(super) async fn find(ctx: &SessionContext, id: JobId) -> Result<(JobRow, Job)> {
+    let job = ctx.engine.ddl.job(id).await?;
+    let details = ctx.engine.ddl.job_details(id).await?;
+    let found = job
+        .zip(details)
+        .filter(|(_, details)| is_seen(ctx, details).is_some());
+    found.ok_or_else(|| Error::import_job_not_found(id))
+}
+
+/// Others' imports are for administrators.
+fn is_seen<'j>(ctx: &SessionContext, job: &'j Job) -> Option<&'j Import> {
+    let DdlStatement::ImportInto(import) = &job.statement else {
+        return None;
+    };
+    let seen = import.user == ctx.users.account || ctx.check(Privilege::Super, "", "").is_ok();
+    seen.then_some(import)
+}
+
+/// CANCEL IMPORT JOB. Waits for its end, which comes soon.
+pub(crate) async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<StatementOutcome> {
+    find(ctx, id).await?;
+    for (_, cancelled) in ctx.engine.ddl.cancel(&[id]).await {
+        cancelled?;
+    }
+    match ctx.engine.ddl.wait(id, &ctx.statement.cancel).await {
+        Ok(_) | Err(DdlError::JobCancelled) => Ok(StatementOutcome::default()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// An import that the user may see.
+struct Seen {
+    row: JobRow,
+    import: Import,
+    status: &'static str,
+}
+
+impl Seen {
+    fn of(ctx: &SessionContext, row: JobRow, job: &Job) -> Option<Seen> {
+        Some(Seen {
+            import: is_seen(ctx, job)?.clone(),
+            status: match (&job.error, row.end_time, row.state.as_str()) {
+                (Some(DdlError::JobCancelled), Some(_), _) => "cancelled",
+                (Some(_), Some(_), _) => "failed",
+                (None, Some(_), _) => "finished",
+                (_, None, "queueing") => "pending",
+                (_, None, "paused") => "paused",
+                _ => "running",
+            },
+            row,
+        })
+    }
+
+    async fn all(ctx: &SessionContext) -> Result<Vec<Seen>> {
+        let mut all = Vec::new();
+        for row in ctx.engine.ddl.jobs(HISTORY_JOBS).await? {
+            if row.job_type == JOB_TYPE
+                && let Some(job) = ctx.engine.ddl.job_details(row.job_id).await?
+            {
+                all.extend(Seen::of(ctx, row, &job));
+            }
+        }
+        Ok(all)
+    }
+
+    fn phase(&self) -> &'static str {
+        self.row
+            .progress
+            .as_ref()
+            .map_or("", |progress| match progress.phase {
+                "read-index" | "merge-sort" => "global-sorting",
+                "write&ingest" => "importing",
+                "verify" => "validating",
+                _ => "",
+            })
+    }
+
+    fn updated(&self) -> ilmenite_store::Timestamp {
+        self.row
+            .end_time
+            .or(self.row.start_time)
+            .unwrap_or(self.row.create_time)
+    }
+
+    fn rows(&self) -> Datum {
+        Datum::Int(i64::try_from(self.row.row_count).unwrap_or(i64::MAX))
+    }
+}
+
+/// SHOW IMPORT JOBS, and what the statement itself answers. How far it is and how long it will take is said of all of a job.
+pub(crate) async fn jobs(ctx: &SessionContext, id: Option<JobId>) -> Result<RowSet> {
+    let mut rows = RowSet::new(vec![
+        int_column("Job_ID"),
+        text_column("Group_Key", 256),
+        text_column("Data_Source", 1024),
+        text_column("Target_Table", 130),
+        int_column("Table_ID"),
+        text_column("Phase", 64),
+        text_column("Status", 64),
+        text_column("Source_File_Size", 64),
+        int_column("Imported_Rows"),
+        text_column("Result_Message", 1024),
+        datetime_column("Create_Time"),
+        datetime_column("Start_Time"),
+        datetime_column("End_Time"),
+        text_column("Created_By", 300),
+        text_column("Cur_Step", 64),
+        text_column("Progress_Pct", 8),
+        text_column("ETA", 16),
+    ]);
+    let seen = match id {
+        Some(id) => find(ctx, id)
+            .await
+            .map(|(row, job)| Vec::from_iter(Seen::of(ctx, row, &job)))?,
+        None => Seen::all(ctx).await?,
+    };
+    let zone = &ctx.vars.time_zone;
+    for seen in &seen {
+        let (row, import) = (&seen.row, &seen.import);
+        let progress = row.progress.as_ref().filter(|_| row.end_time.is_none());
+        let left = progress
+            .and_then(|progress| progress.eta_seconds)
+            .map(|seconds| seconds as u64);
+        rows.rows.push(vec![
+            Datum::Int(row.job_id),
+            Datum::text(&*import.group_key),
+            Datum::text(&*import.source),
+            Datum::text(format!("`{}`.`{}`", row.db_name, row.table_name)),
+            Datum::Int(row.table_id),
+            Datum::text(seen.phase()),
+            Datum::text(seen.status),
+            Datum::text(size(import.bytes())),
+            seen.rows(),
+            Datum::text(row.error.clone().unwrap_or_default()),
+            datetime(row.create_time, zone)?,
+            maybe_datetime(row.start_time, zone)?,
+            maybe_datetime(row.end_time, zone)?,
+            Datum::text(&*import.user),
+            progress.map_or(Datum::Null, |progress| Datum::text(progress.phase)),
+            progress.map_or(Datum::Null, |progress| {
+                Datum::text(format!("{:.0}", progress.percent.floor()))
+            }),
+            left.map_or(Datum::Null, |s| {
+                Datum::text(format!("{:02}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60))
+            }),
+        ]);
+    }
+    Ok(rows)
+}
+
+/// SHOW IMPORT GROUPS, or the one of that key.
+pub(crate) async fn groups(ctx: &SessionContext, key: Option<&str>) -> Result<RowSet> {
+    const COUNTED: [(&str, &[&str]); 5] = [
+        ("Pending", &["pending"]),
+        ("Running", &["running", "paused"]),
+        ("Completed", &["finished"]),
+        ("Failed", &["failed"]),
+        ("Cancelled", &["cancelled"]),
+    ];
+    let mut columns = vec![text_column("Group_Key", 256), int_column("Total_Jobs")];
+    columns.extend(COUNTED.map(|(name, _)| int_column(name)));
+    columns.extend(["First_Job_Create_Time", "Last_Job_Update_Time"].map(datetime_column));
+    let mut groups = BTreeMap::<String, Vec<Seen>>::new();
+    for seen in Seen::all(ctx).await? {
+        let own = &seen.import.group_key;
+        if !own.is_empty() && key.is_none_or(|key| key == own) {
+            groups.entry(own.clone()).or_default().push(seen);
+        }
+    }
+    let (mut rows, zone) = (RowSet::new(columns), &ctx.vars.time_zone);
+    for (key, jobs) in groups {
+        let count = |of: &[&str]| jobs.iter().filter(|job| of.contains(&job.status)).count();
+        let mut row = vec![Datum::text(key), Datum::Int(jobs.len() as i64)];
+        row.extend(COUNTED.map(|(_, of)| Datum::Int(count(of) as i64)));
+        row.push(maybe_datetime(
+            jobs.iter().map(|job| job.row.create_time).min(),
+            zone,
+        )?);
+        row.push(maybe_datetime(jobs.iter().map(Seen::updated).max(), zone)?);
+        rows.rows.push(row);
+    }
+    Ok(rows)
+}
+
+/// Of `mysql.tidb_import_jobs`.
+pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
+    let zone = &ctx.vars.time_zone;
+    let row = |seen: &Seen| {
+        let (row, import) = (&seen.row, &seen.import);
+        let json = |value| ilmenite_types::Json::from_value(&value).map(Datum::Json);
+        Ok(vec![
+            Datum::Int(row.job_id),
+            datetime(row.create_time, zone)?,
+            maybe_datetime(row.start_time, zone)?,
+            datetime(seen.updated(), zone)?,
+            maybe_datetime(row.end_time, zone)?,
+            Datum::text(&row.db_name),
+            Datum::text(&row.table_name),
+            Datum::Int(row.table_id),
+            Datum::text(&*import.user),
+            Datum::text(&*import.group_key),
+            json(serde_json::json!({ "file-location": import.source, "format": import.reading["format"] }))?,
+            Datum::Int(i64::try_from(import.bytes()).unwrap_or(i64::MAX)),
+            Datum::text(seen.status),
+            Datum::text(seen.phase()),
+            json(serde_json::json!({ "row-count": row.row_count }))?,
+            row.error.clone().map_or(Datum::Null, Datum::text),
+        ])
+    };
+    Seen::all(ctx).await?.iter().map(row).collect()
+}
+
+/// `1.5MiB`
+fn size(bytes: u64) -> String {
+    let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let at = (bytes.max(1).ilog2() / 10) as usize;
+    let at = at.min(units.len() - 1);
+    let scaled = bytes as f64 / (1u64 << (10 * at)) as f64;
+    let digits = usize::from(at > 0 && scaled < 100.0);
+    format!("{scaled:.digits$}{}", units[at])
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn sizes_are_short() {
+        let sizes = [0, 1023, 1536, 300 << 20, 5 << 40].map(super::size);
+        assert_eq!(sizes, ["0B", "1023B", "1.5KiB", "300MiB", "5.0TiB"]);
+    }
+}

@@ -1,0 +1,49 @@
+//! Directories of this node in which a statement has files for as long as it runs.
+
+use std::path::Path;
+
+use ilmenite_base::ErrorClass;
+use ilmenite_error::{Error, Result};
+
+const PREFIX: &str = "statement-";
+
+/// Removed when it is dropped.
+pub(crate) struct Scratch {
+    directory: tempfile::TempDir,
+    /// It ends with a slash.
+    pub uri: String,
+}
+
+impl Scratch {
+    pub(crate) fn new(spill_dir: &Path) -> Result<Scratch> {
+        let parent = spill_dir.canonicalize().map_err(no_room)?;
+        let directory = tempfile::TempDir::with_prefix_in(PREFIX, parent).map_err(no_room)?;
+        let uri = url::Url::from_directory_path(directory.path());
+        Ok(Scratch {
+            uri: uri.map_err(|()| Error::bug("a directory without a URI"))?.into(),
+            directory,
+        })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.directory.path()
+    }
+}
+
+pub(crate) fn no_room(error: std::io::Error) -> Error {
+    Error::other(
+        ErrorClass::Resource,
+        format!("the server's temporary directory: {error}"),
+    )
+}
+
+/// Those that a process which was killed has left in `spill_dir`.
+pub(crate) fn remove_left(spill_dir: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(spill_dir)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(PREFIX) {
+            std::fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
