@@ -296,8 +296,21 @@ impl Backend for CloudBackend {
     }
 
     async fn get_tail(&self, path: &str, bytes: u64) -> BackendResult<(Bytes, u64)> {
-        let options = GetOptions::new().with_range(Some(GetRange::Suffix(bytes)));
-        let result = self.store.get_opts(&object(path)?, options).await?;
+        let path = object(path)?;
+        let get = |range| self.store.get_opts(&path, GetOptions::new().with_range(range));
+        let result = match get(Some(GetRange::Suffix(bytes))).await {
+            // Azure's are counted from the start alone.
+            Err(object_store::Error::NotSupported { .. }) => {
+                let total = self
+                    .store
+                    .get_opts(&path, GetOptions::new().with_head(true))
+                    .await?
+                    .meta
+                    .size;
+                get((total > bytes).then(|| GetRange::Offset(total - bytes))).await?
+            }
+            result => result?,
+        };
         let total = result.meta.size;
         Ok((result.bytes().await?, total))
     }
