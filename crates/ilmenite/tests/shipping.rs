@@ -262,3 +262,43 @@ async fn a_standby_lacks_nothing_that_was_shipped_in_sync() {
     )
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_store_leaves_the_backup_alone_that_was_under_way() {
+    let objects = tempfile::tempdir().unwrap();
+    let [log, place] = ["log", "backup"].map(|name| format!("file://{}/{name}", objects.path().display()));
+    let server = Server::with_args(&["--ship-to", &log]).await;
+    let (mut conn, mut backing) = (server.connect().await, server.connect().await);
+    run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, pad BLOB)").await;
+    let numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)";
+    run(
+        &mut conn,
+        &format!("INSERT INTO t {numbers} SELECT i, REPEAT(RANDOM_BYTES(1000), 5) FROM n"),
+    )
+    .await;
+    wait_for_checkpoint(&server).await;
+    let backup = format!("BACKUP TABLE t TO '{place}' RATE_LIMIT = 1 MB/SECOND");
+    let backup = tokio::spawn(async move { run(&mut backing, &backup).await });
+    let is_listed = || async { !rows(&mut server.connect().await, "SHOW BACKUPS").await.is_empty() };
+    wait_until(60, "the backup has begun", is_listed).await;
+    let until = ((wall_ms() + 100) << 18).to_string();
+    backup.await.unwrap();
+    wait_for_checkpoint(&server).await;
+
+    let (mut copy, mut command) = (Server::stopped(None, &[]), binary());
+    command.args(["restore-store", &log, "--until", &until, "--store"]);
+    command.arg(copy.data_dir());
+    let (status, said) = output(command, 300).await;
+    assert_eq!(status, Some(0), "{said}");
+    copy.restart().await;
+    let has_ended = || async {
+        let shown = rows(&mut copy.connect().await, "SHOW BACKUPS").await;
+        !shown
+            .iter()
+            .flatten()
+            .any(|cell| cell.eq_ignore_ascii_case("running"))
+    };
+    wait_until(90, "the copy has given it up", has_ended).await;
+    run(&mut conn, &format!("RESTORE TABLE t TO again FROM '{place}'")).await;
+    assert_eq!(rows(&mut conn, "SELECT COUNT(*) FROM again").await, [["1000"]]);
+}

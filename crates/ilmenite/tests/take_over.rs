@@ -160,10 +160,9 @@ async fn a_mariadb_is_taken_over_and_given_its_rows_back() {
     ]))
     .await;
     for table in tables.split(", ") {
-        let load = format!(
-            "SET foreign_key_checks = 0; TRUNCATE {table}; source {}/{table}.0000000000.sql",
-            dir.display()
-        );
+        let empty = format!("SET foreign_key_checks = 0; TRUNCATE {table}");
+        succeeds(theirs.client("mariadb", &["-e", &empty])).await;
+        let load = format!("source {}/{table}.0000000000.sql", dir.display());
         succeeds(theirs.client("mariadb", &["films", "-e", &load])).await;
     }
     assert!(succeeds(contents()).await == before);

@@ -286,9 +286,9 @@ impl Standby {
     async fn look(&self, follower: &mut Follower, watch: &mut Watch, name: &str) -> Result<Option<Duration>> {
         let before = follower.next;
         let is_astray = |last: &Segment| follower.position.is_none_or(|at| at.timeline != last.to.timeline);
-        if watch.reviewed.is_none_or(|at| at.elapsed() >= REVIEW)
-            || follower.last.as_ref().is_none_or(is_astray)
-        {
+        let reviews = watch.reviewed.is_none_or(|at| at.elapsed() >= REVIEW)
+            || follower.last.as_ref().is_none_or(is_astray);
+        if reviews {
             review(follower).await?;
             watch.reviewed = Some(Instant::now());
         } else {
@@ -312,6 +312,11 @@ impl Standby {
         if last.writer != name {
             if !watch.is_told && left != Some(Duration::ZERO) {
                 return Ok(Some(self.ship.interval.min(left.unwrap_or(Duration::MAX))));
+            }
+            if !reviews {
+                // What it has just read may be of a timeline that has a base.
+                watch.reviewed = None;
+                return Ok(Some(Duration::ZERO));
             }
             let claim = Segment {
                 number: last.number + 1,

@@ -10,9 +10,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::SimpleAuth;
+use s3s::dto::{GetObjectInput, Range};
 use s3s::path::S3Path;
 use s3s::service::S3ServiceBuilder;
-use s3s::{Body, HttpError, HttpResponse, S3Result, s3_error};
+use s3s::{Body, HttpError, HttpResponse, S3Request, S3Result, s3_error};
 
 use super::files_below;
 
@@ -21,7 +22,7 @@ pub(crate) const SECRET: &str = "very/secret+key&with=signs";
 /// The bucket there is.
 pub(crate) const BUCKET: &str = "bucket";
 
-/// What s3s-fs lacks: buckets must exist, and operations can be denied.
+/// What s3s-fs lacks: buckets must exist, operations can be denied, and a tail longer than its object is the object.
 struct Rights {
     root: PathBuf,
     denied: &'static [&'static str],
@@ -41,6 +42,16 @@ impl S3Access for Rights {
             && !self.root.join(&**bucket).is_dir()
         {
             return Err(s3_error!(NoSuchBucket));
+        }
+        Ok(())
+    }
+
+    async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result<()> {
+        let input = &mut request.input;
+        if let Some(Range::Suffix { length }) = &mut input.range
+            && let Ok(object) = self.root.join(&input.bucket).join(&input.key).metadata()
+        {
+            *length = object.len().min(*length);
         }
         Ok(())
     }

@@ -344,3 +344,37 @@ async fn settings_come_along_where_they_are_asked_for() {
     first.stop().await;
     second.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_shares_no_object_that_is_gone_or_damaged() {
+    let node = Node::open().await;
+    let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY, pad BLOB)").await;
+    let numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)";
+    ok(
+        s,
+        &format!("INSERT INTO t {numbers} SELECT i, RANDOM_BYTES(1000) FROM n"),
+    )
+    .await;
+    let place = uri(dir.path(), "");
+    let backup = format!("BACKUP TABLE t TO {place} INCREMENTAL KEEP = 1 CHECKSUM = TRUE");
+    ok(s, &backup).await;
+    let storage = ilmenite_sort::ObjectStorage::local(dir.path()).unwrap();
+    for is_gone in [false, true] {
+        let objects = storage.list("", &Default::default()).await.unwrap();
+        let largest = dir
+            .path()
+            .join(&objects.iter().max_by_key(|object| object.bytes).unwrap().path);
+        let mut bytes = std::fs::read(&largest).unwrap();
+        bytes[5000] ^= 1;
+        match is_gone {
+            true => std::fs::remove_file(largest).unwrap(),
+            false => std::fs::write(largest, bytes).unwrap(),
+        }
+        ok(s, &backup).await;
+        ok(s, &format!("RESTORE TABLE t TO again FROM {place}")).await;
+        assert_eq!(rows(s, "SELECT COUNT(*) FROM again").await, ["1000"]);
+        ok(s, "DROP TABLE again").await;
+    }
+    node.stop().await;
+}
