@@ -318,7 +318,11 @@ impl CopyKind {
         let never = CancellationToken::new();
         let needed = match Manifest::runs_in(&storage, &never).await {
             Err(error) if error.class() == ilmenite_base::ErrorClass::Transient => return Err(error),
-            read => read.unwrap_or_default(),
+            Err(error) => {
+                tracing::warn!(%error, directory = meta.directory, "objects stay: a manifest may name them");
+                return Ok(());
+            }
+            Ok(needed) => needed,
         };
         if !needed.iter().any(|run| run.starts_with(&meta.directory)) {
             storage.delete_prefix(&meta.directory, &never).await?;
