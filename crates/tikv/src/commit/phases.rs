@@ -179,7 +179,12 @@ impl Phases {
             self.live();
         }
         let mut retry = false;
-        let mut standoff = Standoff::new(self.txn.start_ts, Duration::ZERO);
+        // An optimistic transaction is tried again. Who has taken locks was promised that COMMIT meets no conflict.
+        let patience = match self.plan.for_update_ts > Timestamp::ZERO {
+            true => cluster.options.lock_ttl,
+            false => Duration::ZERO,
+        };
+        let mut standoff = Standoff::new(self.txn.start_ts, patience);
         let mut running = FuturesUnordered::new();
         loop {
             if queue.len() > 1 && one_phase {

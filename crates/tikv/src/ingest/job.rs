@@ -147,6 +147,10 @@ impl Job {
         self.pieces[at.0].key(at.1)
     }
 
+    pub(super) fn bytes(&self, at: At) -> usize {
+        self.pieces[at.0].bytes(at.1)
+    }
+
     pub(super) fn next(&self, at: At) -> At {
         if at.1 + 1 < self.pieces[at.0].len() {
             (at.0, at.1 + 1)
@@ -160,7 +164,7 @@ impl Job {
         let mut bytes = 0;
         let mut end = at;
         while end.0 < self.pieces.len() && region.contains(&self.key(end)) {
-            bytes += self.pieces[end.0].bytes(end.1);
+            bytes += self.bytes(end);
             end = self.next(end);
         }
         (end, bytes)

@@ -2,9 +2,13 @@
 //! with a peer on a store that cannot be reached gets its pairs through its log instead: as writes of a transaction that began
 //! at the ingest's timestamp and commits right after it, so that they lie under whatever is newer, as ingested ones do. That is
 //! slower, and done for such regions only.
+//!
+//! Statements that write one of the keys wait while it is locked. So each request's pairs are a transaction by themselves, which is
+//! committed as soon as it is prewritten, and holds nothing while it waits.
 
 use std::time::Duration;
 
+use futures::stream::{self, TryStreamExt};
 use ilmenite_proto::kvrpcpb::{
     CommitRequest, CommitResponse, Mutation, Op, PrewriteRequest, PrewriteResponse,
 };
@@ -18,20 +22,31 @@ use crate::key_error::to_error;
 /// Bytes of pairs, and of keys, in one entry of a region's log.
 const PAIRS_BYTES: usize = 256 << 10;
 const KEYS_BYTES: usize = 64 << 10;
+/// More would wait in the region's queue, locked.
+const ENTRIES_AT_ONCE: usize = 4;
 /// Locks of so old a transaction would be taken for left ones at once: they count as young for this long.
 const LOCKS_LAST: Duration = Duration::from_secs(60);
 
 impl Job {
     /// Brings the pairs from `from` to `end` into whichever regions they lie in.
     pub(super) async fn write_to_log(&self, from: At, end: At) -> Result<()> {
-        let mut pairs = Vec::new();
         let mut at = from;
-        while at != end {
-            pairs.push(at);
-            at = self.next(at);
-        }
+        let entries = std::iter::from_fn(|| {
+            let (mut pairs, mut bytes) = (Vec::new(), 0);
+            while at != end && (pairs.is_empty() || bytes + self.bytes(at) <= PAIRS_BYTES) {
+                bytes += self.bytes(at);
+                pairs.push(at);
+                at = self.next(at);
+            }
+            (!pairs.is_empty()).then_some(Ok(pairs))
+        });
+        stream::iter(entries)
+            .try_for_each_concurrent(ENTRIES_AT_ONCE, |pairs| self.write_entry(pairs))
+            .await
+    }
+
+    async fn commit(&self, pairs: &[At]) -> Result<()> {
         let keys = pairs.iter().map(|at| self.key(*at)).collect();
-        self.prewrite(pairs).await?;
         let mut backoff = Backoff::new("committing an ingest", JOB_TIME);
         let make = |keys: &[bytes::Bytes]| CommitRequest {
             context: Some(self.cluster.of_build()),
@@ -52,7 +67,7 @@ impl Job {
             .await
     }
 
-    async fn prewrite(&self, pairs: Vec<At>) -> Result<()> {
+    async fn write_entry(&self, pairs: Vec<At>) -> Result<()> {
         let now = self.cluster.timestamp().await?;
         let age = Duration::from_millis(now.millis().saturating_sub(self.ts.millis()));
         let lock_ttl = (age + LOCKS_LAST).as_millis() as u64;
@@ -77,7 +92,7 @@ impl Job {
         let take = |some: Vec<At>, answer: PrewriteResponse| async {
             let mut errors = answer.errors.into_iter().peekable();
             if errors.peek().is_none() {
-                return Ok(Vec::new());
+                return self.commit(&some).await.map(|()| Vec::new());
             }
             let mut waits = waits.lock().await;
             for e in errors {
@@ -89,7 +104,7 @@ impl Job {
             }
             Ok(some)
         };
-        let of = |at: &At| (self.key(*at), self.pieces[at.0].bytes(at.1));
+        let of = |at: &At| (self.key(*at), self.bytes(*at));
         let mut backoff = Backoff::new("ingest", JOB_TIME);
         self.cluster
             .by_items(pairs, of, PAIRS_BYTES, &mut backoff, make, take)

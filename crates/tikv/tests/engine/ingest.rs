@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_proto::errorpb;
-use ilmenite_store::conformance::{scan_all, write};
-use ilmenite_store::{Error, KeyRange, KvBatch, Result, ScanOptions, Store, Timestamp};
+use ilmenite_store::conformance::{b, scan_all, write};
+use ilmenite_store::{
+    Check, CommitOptions, Error, KeyRange, KvBatch, Result, ScanOptions, Store, StoreRef, Timestamp,
+    Transaction, TxnMode,
+};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use parking_lot::Mutex;
 
@@ -150,6 +153,71 @@ async fn past_a_store_that_is_away(patience: Duration) {
     assert_eq!(told.last().unwrap(), "");
     assert!(fake.calls("MultiIngest") > 0);
     assert_eq!(seen(&s, s.timestamp().await.unwrap()).await, now);
+}
+
+/// Three stores, of which one is known to be away.
+async fn without_a_store() -> (Fake, Arc<TikvStore>) {
+    let fake = Fake::start(3).await;
+    let options = TikvOptions {
+        store_patience: Duration::from_millis(1),
+        ..options()
+    };
+    let s = fake.connect_with(options).await;
+    fake.kill_store(3);
+    (fake, s)
+}
+
+async fn until_called(fake: &Fake, method: &'static str) {
+    while fake.calls(method) == 0 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
+    let (fake, s) = without_a_store().await;
+    let (rows, ts) = (rows(20_000), s.timestamp().await.unwrap());
+    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(1500)));
+    let first_commit = async {
+        until_called(&fake, "KvCommit").await;
+        let world = fake.world.lock();
+        world.mvcc.keys.values().filter(|key| key.lock.is_some()).count()
+    };
+    let (ingested, locked) = tokio::join!(ingest(&s, ts, &rows), first_commit);
+    ingested.unwrap();
+    assert!(locked < 10_000, "{locked} keys were locked at once");
+    let now = s.timestamp().await.unwrap();
+    let read = scan_all(&*s, KeyRange::prefix(b"i"), now, ScanOptions::default()).await;
+    assert_eq!(read, rows);
+}
+
+/// Its row is locked, the row's entries are not: it does not give way to the older transaction that has one of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
+    let (fake, s) = without_a_store().await;
+    fake.world.lock().split(b"r");
+    let (rows, ts) = (rows(10), s.timestamp().await.unwrap());
+    fake.plan("KvCommit", 1, Trouble::Delay(Duration::from_millis(1200)));
+    let statement = async {
+        until_called(&fake, "KvCommit").await;
+        let store: StoreRef = s.clone();
+        let mut txn = Transaction::begin(&store, TxnMode::Pessimistic).await?;
+        txn.lock(vec![b("row")], s.timestamp().await?, Duration::ZERO)
+            .await?;
+        txn.delete(b("row"), Check::None)?;
+        txn.delete(b("i00005"), Check::None)?;
+        txn.commit(CommitOptions::default()).await
+    };
+    let (ingested, committed) = tokio::join!(ingest(&s, ts, &rows), statement);
+    ingested.unwrap();
+    let read = scan_all(
+        &*s,
+        KeyRange::prefix(b"i"),
+        committed.unwrap(),
+        ScanOptions::default(),
+    )
+    .await;
+    assert_eq!(read.len(), 9);
 }
 
 /// Stores hold back for statements what says that it is of a build.
