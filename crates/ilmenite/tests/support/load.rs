@@ -132,15 +132,21 @@ impl Writer {
     /// A row that is there; rows near a random place, so that every part of the table is written to.
     fn pick(&mut self) -> Option<(i64, Row)> {
         let from = self.rng.random_range(0..self.next_id.max(1));
-        let found = self.rows.range(from..).next().or_else(|| self.rows.iter().next());
+        let mut rows = self.rows.range(from..).chain(&self.rows);
+        let found = rows.find(|(id, _)| !self.is_in_doubt(**id));
         found.map(|(id, row)| (*id, row.clone()))
+    }
+
+    /// A statement that was given up may still change the row, at any time: nothing is built on it.
+    fn is_in_doubt(&self, id: i64) -> bool {
+        self.given_up.iter().flatten().any(|(changed, _)| *changed == id)
     }
 
     /// An id without a row: one of a row deleted before, or a new one.
     fn vacant_id(&mut self) -> i64 {
         let multiple = self.rng.random_range(0..self.next_id / self.writers);
         let id = multiple * self.writers + self.number;
-        if id > 0 && !self.rows.contains_key(&id) {
+        if id > 0 && !self.rows.contains_key(&id) && !self.is_in_doubt(id) {
             return id;
         }
         self.next_id += self.writers;
@@ -366,7 +372,7 @@ impl Writer {
                     };
                     match pending.iter().all(as_new) {
                         true => self.apply(&pending),
-                        false => self.given_up.push(pending),
+                        false => self.give_up(pending),
                     }
                     return;
                 }
@@ -382,6 +388,16 @@ impl Writer {
                 Err(e) => panic!("writer {} cannot find out: {e}", self.number),
             }
         }
+    }
+
+    fn give_up(&mut self, changes: Vec<(i64, Option<Row>)>) {
+        let taken = |u: &i64| {
+            changes
+                .iter()
+                .any(|(_, row)| row.as_ref().is_some_and(|row| row.u == Some(*u)))
+        };
+        self.free_u.retain(|u| !taken(u));
+        self.given_up.push(changes);
     }
 
     fn apply(&mut self, changes: &[(i64, Option<Row>)]) {
