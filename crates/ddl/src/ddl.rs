@@ -30,9 +30,14 @@ const CHANGE: RetryPolicy = RetryPolicy {
 
 /// The kinds of task that `Tasks` must know before `Ddl` starts.
 pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
+    let building = |resolves| BackfillKind {
+        engine: backfill.clone(),
+        resolves,
+    };
     vec![
         Arc::new(ValidateKind(backfill.clone())),
-        Arc::new(BackfillKind(backfill.clone())),
+        Arc::new(building(false)),
+        Arc::new(building(true)),
         Arc::new(FinishKind(backfill.clone())),
     ]
 }

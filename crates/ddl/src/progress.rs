@@ -3,6 +3,8 @@
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Progress, TaskState, TaskStatus};
 
+use crate::backfill::meta::RESOLVING_STEPS;
+use crate::import::ImportInto;
 use crate::job::{BUILD_STEPS, Job, Stage};
 
 /// How far a build is.
@@ -26,8 +28,19 @@ pub struct JobProgress {
 /// What the steps of a build have of the whole, in percent, where no build has told yet.
 const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
 
+/// The half of it in which an import finds the rows that it leaves out.
+const RESOLVING_SHARES: [f64; RESOLVING_STEPS.len()] = [40.0, 4.0, 6.0];
+
 /// A job's phases in order, with their share of its time, in percent. `step`: one of them.
 fn phases(job: &Job, step: &'static str) -> Vec<(&'static str, f64)> {
+    if job.statement.import().is_some_and(ImportInto::resolves) {
+        let building = BUILD_STEPS.into_iter().zip(SHARES.map(|share| share / 2.0));
+        return RESOLVING_STEPS
+            .into_iter()
+            .zip(RESOLVING_SHARES)
+            .chain(building)
+            .collect();
+    }
     if !BUILD_STEPS.contains(&step) {
         // It only looks at the rows there are.
         return vec![(step, 100.0)];
@@ -66,7 +79,7 @@ impl JobProgress {
         let steps = || tasks.iter().flat_map(|task| &task.steps);
         let mut sum = Progress::default();
         steps().for_each(|step| sum += step.progress);
-        let reading = steps().filter(|step| matches!(step.name, "read-index" | "validate"));
+        let reading = steps().filter(|step| matches!(step.name, "read-keys" | "read-index" | "validate"));
         let since = |ms: u64| now.millis().saturating_sub(ms) as f64 / 1000.0;
         let step_seconds = step.start_time_ms.map(since).filter(|seconds| *seconds > 0.0);
         let seconds = since(first.task.create_time_ms);

@@ -41,7 +41,7 @@ pub use budget::{BudgetStatus, MemoryBudget, MemoryGrant};
 pub use duplicates::{Duplicate, DuplicatePolicy, Duplicates, MAX_DUPLICATE_SAMPLES};
 pub use error::{Error, Result, StorageErrorKind};
 pub use forecast::{Forecast, Unsorted, stored_share};
-pub use merge::{Merge, MergeOptions, MergeOutput, merge_fan_in, merge_runs};
+pub use merge::{Merge, MergeOptions, MergeOutput, least_merge_bytes, merge_fan_in, merge_runs};
 pub use metrics::{Op, RequestStats, object_retries, register_metrics};
 pub use plan::{Decision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
 pub use reader::read_footer;

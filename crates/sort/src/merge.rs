@@ -11,7 +11,7 @@ use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::loser_tree::LoserTree;
 use crate::reader::{ReadOptions, ReaderNeeds, RunReader};
-use crate::run::{RunMeta, common_prefix_len, overlap_in};
+use crate::run::{RunMeta, common_prefix_len, overlap, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
 use crate::storage::ObjectStorage;
 use crate::writer::{RunSetWriter, WriterOptions};
@@ -379,6 +379,11 @@ fn merge_writer_options(budget_bytes: usize, storage: &ObjectStorage) -> WriterO
 /// Runs of ordinary entries that can be read at once in `budget_bytes`. At least 1.
 pub fn merge_fan_in(budget_bytes: usize) -> usize {
     fan_in_for(budget_bytes, ReaderNeeds::TYPICAL)
+}
+
+/// The least budget in which a [`Merge`] reads these runs.
+pub fn least_merge_bytes(runs: &[RunMeta]) -> usize {
+    overlap(runs) * ReadOptions::least_bytes(ReaderNeeds::of(runs))
 }
 
 pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderNeeds) -> usize {

@@ -119,6 +119,15 @@ impl RunSorter {
         })
     }
 
+    /// `push`, and `spill_and_push` where that is needed.
+    #[inline]
+    pub async fn add(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        match self.push(key, value)? {
+            true => Ok(()),
+            false => Box::pin(self.spill_and_push(key, value)).await,
+        }
+    }
+
     /// Entries pushed so far.
     pub fn pushed(&self) -> EntryDigest {
         self.pushed

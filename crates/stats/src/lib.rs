@@ -19,6 +19,7 @@ mod part;
 mod sample;
 mod shape;
 mod stored;
+pub mod written;
 
 pub use gather::{Gathering, SAMPLE_BYTES};
 pub use model::{Bucket, ColumnStatistics, Frequent, IndexStatistics, KeptRow, TableStatistics, ValueRange};

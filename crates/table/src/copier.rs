@@ -24,6 +24,8 @@ pub struct Copier {
     extension: Extension,
     /// Of each index, and whether it is over all partitions.
     encoders: Vec<(IndexEncoder, bool)>,
+    /// Of entries, only those that no two rows may have.
+    only_unique: bool,
     key: Vec<u8>,
     value: Vec<u8>,
     extended: Vec<u8>,
@@ -85,10 +87,19 @@ impl Copier {
             kept: Vec::new(),
             extension: Extension::for_indexes(table, &ids)?,
             encoders: encoders.collect::<Result<_>>()?,
+            only_unique: false,
             key: Vec::new(),
             value: Vec::new(),
             extended: Vec::new(),
         })
+    }
+
+    /// The same with only those entries that no two rows may have.
+    pub fn only_unique(self) -> Copier {
+        Copier {
+            only_unique: true,
+            ..self
+        }
     }
 
     /// Puts the row and its entries behind what `out` has. `from`: the partition it is in, or the table. `false`: there is no place
@@ -96,7 +107,7 @@ impl Copier {
     pub fn copy(
         &mut self,
         from: TableId,
-        row: &Bytes,
+        row: &[u8],
         handle: HandleRef<'_>,
         out: &mut KvBatch,
     ) -> Result<bool> {
@@ -105,7 +116,7 @@ impl Copier {
         let table = match &mut self.places {
             _ if stays => from,
             None => self.whole,
-            Some(places) => match places.place(row, handle)? {
+            Some(places) => match places.place(&Bytes::copy_from_slice(row), handle)? {
                 Some(table) if !is_kept(table) => table,
                 _ => return Ok(false),
             },
@@ -128,17 +139,19 @@ impl Copier {
             }
             encoder.set_table(table);
             let mut entries = encoder.entries(row, handle)?;
-            while entries.next(&mut self.key, &mut self.value)?.is_some() {
-                out.push(&self.key, &self.value);
+            while let Some(is_unique) = entries.next(&mut self.key, &mut self.value)? {
+                if is_unique || !self.only_unique {
+                    out.push(&self.key, &self.value);
+                }
             }
         }
         Ok(true)
     }
 
     /// The error of a row that fits into none, or into one that stays as it is: it should have been there.
-    pub fn no_place(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Error {
+    pub fn no_place(&mut self, row: &[u8], handle: HandleRef<'_>) -> Error {
         match &mut self.places {
-            Some(places) => match places.place(row, handle) {
+            Some(places) => match places.place(&Bytes::copy_from_slice(row), handle) {
                 Ok(Some(_)) => SqlError::row_in_wrong_partition().into(),
                 Ok(None) => places.no_place().into(),
                 Err(error) => error,

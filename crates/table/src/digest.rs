@@ -1,6 +1,5 @@
 //! Adding up a range: what its rows ought to have in the indexes, or what is there.
 
-use bytes::Bytes;
 use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
@@ -87,8 +86,7 @@ impl RangeDigest<'_> {
             for (key, row) in batch.iter() {
                 pairs.clear();
                 let from = decode_table_id(key).unwrap_or_default();
-                let (row, handle) = (Bytes::copy_from_slice(row), decode_record_handle(key)?);
-                copier.copy(from, &row, handle, &mut pairs)?;
+                copier.copy(from, row, decode_record_handle(key)?, &mut pairs)?;
                 pairs.iter().for_each(|(key, value)| digest.add(key, value));
             }
             Ok(())

@@ -161,7 +161,8 @@ impl Backfill {
         let ts = self.store().timestamp().await.map_err(store_error)?;
         let mut sides = Vec::new();
         if meta.verify == Verify::Full {
-            let rows = meta.ids_read().into_iter();
+            // What an import has made of its rows is known.
+            let rows = meta.ids_read().into_iter().filter(|_| meta.import.is_none());
             let range = |(start, end): (Vec<u8>, Vec<u8>)| KeyRange::new(start, end);
             let mut ranges: Vec<(Option<IndexId>, KeyRange)> =
                 rows.map(|id| (None, range(record_range(id)))).collect();

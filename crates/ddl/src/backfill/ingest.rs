@@ -145,7 +145,7 @@ fn fail_on_duplicates(
     }
 }
 
-fn report(context: &SubtaskContext, storage: &ObjectStorage, so_far: EntryDigest, expected: u64) {
+pub(super) fn report(context: &SubtaskContext, storage: &ObjectStorage, so_far: EntryDigest, expected: u64) {
     let stats = storage.stats();
     context.progress(Progress {
         rows: so_far.entries,
@@ -263,6 +263,10 @@ impl<'a> Ingesting<'a> {
 
     /// Of several tables and indexes, each of which is ingested by itself.
     async fn write_by_prefix(&mut self, batch: &KvBatch) -> Result<(), TaskError> {
+        let has_prefix = |at: usize| !self.prefix.is_empty() && batch.key(at).starts_with(&self.prefix);
+        if batch.is_empty() || (has_prefix(0) && has_prefix(batch.len() - 1)) {
+            return self.ingest.write(batch).await.map_err(store_error);
+        }
         let prefix_of = |key: &[u8]| key[..partition_prefix_len(key).unwrap_or(key.len())].to_vec();
         let mut part = KvBatch::new();
         for (key, value) in batch.iter() {

@@ -1,4 +1,5 @@
-//! The task `backfill`: read-index → merge-sort → write&ingest.
+//! The task `backfill`: read-index → merge-sort → write&ingest. An import that leaves rows out has three steps more before these, which
+//! read, merge and cut into ranges in the same way: see `resolve`.
 
 use std::sync::Arc;
 
@@ -11,37 +12,49 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::meta::{
-    BACKFILL_KIND, BuildMeta, COPIES, INGEST_STEP, MERGE_STEP, READ_STEP, parse, sort_error, store_error,
-    value,
+    BACKFILL_KIND, BuildMeta, COPIES, INGEST_STEP, MERGE_STEP, READ_STEP, RESOLVING_KIND, RESOLVING_STEPS,
+    parse, sort_error, store_error, value,
 };
 use super::plan::{IngestFacts, ReadFacts, plan_build, plan_ingest, plan_merge};
 use super::sizing::MIN_INGEST_BYTES;
-use super::{Backfill, ingest, read};
+use super::{Backfill, ingest, read, resolve};
 use crate::error::DdlError;
 
-pub(crate) struct BackfillKind(pub Arc<Backfill>);
+pub(crate) struct BackfillKind {
+    pub engine: Arc<Backfill>,
+    pub resolves: bool,
+}
+
+const STEPS: [&str; 6] = {
+    let [read, merge, collect] = RESOLVING_STEPS;
+    [read, merge, collect, "read-index", "merge-sort", "write&ingest"]
+};
 
 #[async_trait]
 impl TaskKind for BackfillKind {
     fn name(&self) -> &'static str {
-        BACKFILL_KIND
+        if self.resolves {
+            RESOLVING_KIND
+        } else {
+            BACKFILL_KIND
+        }
     }
 
     fn steps(&self) -> &'static [&'static str] {
-        &["read-index", "merge-sort", "write&ingest"]
+        &STEPS[if self.resolves { 0 } else { RESOLVING_STEPS.len() }..]
     }
 
     async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError> {
         let meta: BuildMeta = parse(&task.meta)?;
         if step == READ_STEP {
-            return Ok(value(&self.0.read_facts(&meta).await?)?);
+            return Ok(value(&self.engine.read_facts(&meta).await?)?);
         }
         let mut boundaries = Vec::new();
         if step == INGEST_STEP {
             // Of whole keys each table and index is cut by itself.
             for (partition, id) in meta.parts().into_iter().filter(|(_, id)| *id != COPIES) {
                 let prefix = index_prefix(partition.unwrap_or(meta.table.id), id);
-                let regions = self.0.store().regions(&KeyRange::prefix(&prefix)).await;
+                let regions = self.engine.store().regions(&KeyRange::prefix(&prefix)).await;
                 let regions = regions.map_err(store_error)?;
                 let starts = regions.iter().skip(1).map(|r| &r.range.start);
                 let sorted = starts
@@ -52,35 +65,47 @@ impl TaskKind for BackfillKind {
         }
         Ok(value(&IngestFacts {
             boundaries,
-            budget_bytes: self.0.slot_budget_bytes(),
+            budget_bytes: self.engine.slot_budget_bytes(),
             range_bytes_min: MIN_INGEST_BYTES,
         })?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        match input.step {
-            READ_STEP => plan_build(input),
-            MERGE_STEP => plan_merge(input),
-            INGEST_STEP => plan_ingest(input),
-            step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
+        let before = RESOLVING_STEPS.len();
+        let Some(step) = input.step.checked_sub(before) else {
+            return plan_step(input);
+        };
+        if step == READ_STEP {
+            return resolve::plan_reading(input);
         }
+        plan_step(&PlanInput {
+            step,
+            earlier: input.earlier.get(before..).unwrap_or_default(),
+            facts: input.facts.clone(),
+            ..*input
+        })
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let meta: BuildMeta = parse(&context.task.meta)?;
-        match context.subtask.step {
-            READ_STEP => read::run(&self.0, &context, &meta).await,
-            MERGE_STEP => ingest::run_merge(&self.0, &context, &meta).await,
-            INGEST_STEP => ingest::run(&self.0, &context, &meta).await,
+        let (step, meta) = match context.subtask.step.checked_sub(meta.steps_before()) {
+            Some(step) => (step, meta),
+            None => (context.subtask.step, meta.of_conflicts()),
+        };
+        match step {
+            READ_STEP => read::run(&self.engine, &context, &meta).await,
+            MERGE_STEP => ingest::run_merge(&self.engine, &context, &meta).await,
+            INGEST_STEP if meta.finds_conflicts() => resolve::collect(&self.engine, &context, &meta).await,
+            INGEST_STEP => ingest::run(&self.engine, &context, &meta).await,
             step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
         }
     }
 
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
         let meta: BuildMeta = parse(&task.meta)?;
-        self.0.forget_settings(meta.job_id);
-        let storage = self.0.storage(&meta).await?;
-        let prefix = self.0.task_prefix(task.id);
+        self.engine.forget_settings(meta.job_id);
+        let storage = self.engine.storage(&meta).await?;
+        let prefix = self.engine.task_prefix(task.id);
         let deleted = storage
             .delete_prefix(&prefix, &CancellationToken::new())
             .await
@@ -90,12 +115,21 @@ impl TaskKind for BackfillKind {
     }
 }
 
+fn plan_step(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+    match input.step {
+        READ_STEP => plan_build(input),
+        MERGE_STEP => plan_merge(input),
+        INGEST_STEP => plan_ingest(input),
+        step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
+    }
+}
+
 impl Backfill {
     /// From the first row's key to just after the last one's, at the snapshot, of each partition: reading it fails or tells, nothing
     /// else.
     pub(crate) async fn read_facts(&self, meta: &BuildMeta) -> Result<ReadFacts, TaskError> {
         let mut tables = Vec::new();
-        let of_import = meta.import.as_ref().map(|import| import.with_rows.clone());
+        let of_import = meta.import.as_ref().map(|import| import.found.with_rows.clone());
         for id in of_import.unwrap_or_else(|| meta.ids_read()) {
             let (start, end) = ilmenite_codec::key::record_range(id);
             let all = KeyRange::new(start, end);

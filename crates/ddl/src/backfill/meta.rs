@@ -15,15 +15,19 @@ use serde::{Deserialize, Serialize};
 use super::distinct::Distinct;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::import::ImportInto;
+use crate::import::{ImportInto, Remarks};
 use crate::job::Conflict;
-use crate::statement::{JobWarning, Verify};
+use crate::statement::Verify;
 
 /// read-index → merge-sort → write&ingest.
 pub(crate) const BACKFILL_KIND: &str = "backfill";
 pub(crate) const READ_STEP: usize = 0;
 pub(crate) const MERGE_STEP: usize = 1;
 pub(crate) const INGEST_STEP: usize = 2;
+
+/// The same behind the steps in which an import finds the rows that are to be left out.
+pub(crate) const RESOLVING_KIND: &str = "resolve-and-backfill";
+pub(crate) const RESOLVING_STEPS: [&str; 3] = ["read-keys", "merge-keys", "collect-conflicts"];
 
 /// reconcile → verify.
 pub(crate) const FINISH_KIND: &str = "finish";
@@ -33,6 +37,9 @@ pub(crate) const VERIFY_STEP: usize = 1;
 /// Stands among the ids of indexes for the rows of a table that is divided otherwise, with all their entries: whole keys are sorted,
 /// of whatever partition or index.
 pub(crate) const COPIES: IndexId = 0;
+
+/// Stands beside it, while conflicts are looked for, for rows in the order in which they were read.
+pub(crate) const AS_READ: IndexId = -1;
 
 /// What a task of a build is about. Fixed at submission.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -66,6 +73,26 @@ impl BuildMeta {
         let partition = self.table.partition.as_ref();
         let partition = partition.and_then(|_| decode_table_id(&range.start));
         self.of_partition(partition)
+    }
+
+    /// Steps of its task before read-index.
+    pub(crate) fn steps_before(&self) -> usize {
+        match &self.import {
+            Some(import) if import.resolves() => RESOLVING_STEPS.len(),
+            _ => 0,
+        }
+    }
+
+    /// For one of these: what is sorted as `COPIES` are the rows' unique keys alone.
+    pub(crate) fn of_conflicts(self) -> BuildMeta {
+        BuildMeta {
+            index_ids: vec![COPIES, AS_READ],
+            ..self
+        }
+    }
+
+    pub(crate) fn finds_conflicts(&self) -> bool {
+        self.index_ids.contains(&AS_READ)
     }
 
     /// What rows' keys have for a table's id.
@@ -128,7 +155,7 @@ impl BuildMeta {
     }
 
     pub(crate) fn duplicates(&self, id: IndexId) -> DuplicatePolicy {
-        match self.is_unique(id) {
+        match self.is_unique(id) && !self.finds_conflicts() {
             // A row of the table may be read twice, one of a file that is there twice is two.
             true => DuplicatePolicy::Detect {
                 collapse_equal: self.import.is_none(),
@@ -140,6 +167,7 @@ impl BuildMeta {
     /// Says what rows will have elsewhere; `None`: nothing is copied.
     pub(crate) fn copier(&self) -> Result<Option<Copier>> {
         Ok(match self.import {
+            Some(_) if self.finds_conflicts() => Some(Copier::filling(&self.table)?.only_unique()),
             Some(_) => Some(Copier::filling(&self.table)?),
             None => Copier::of(&self.table)?,
         })
@@ -173,13 +201,13 @@ impl BuildMeta {
             encoder.set_table(self.rows_id());
             Ok(encoder)
         };
-        let indexes = ids.iter().filter(|id| **id != COPIES);
+        let indexes = ids.iter().filter(|id| **id > COPIES);
         indexes.map(encoder).collect()
     }
 
     /// What the rows need for that, with all that is stored in them.
     pub(crate) fn extension(&self, ids: &[IndexId]) -> Result<Extension> {
-        let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id != COPIES).collect();
+        let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
         Ok(Extension::for_indexes_of_complete_rows(&self.table, &indexes)?)
     }
 
@@ -199,10 +227,11 @@ pub(crate) struct ReadOutput {
     pub rows: u64,
     pub indexes: Vec<ReadIndex>,
     /// Of files.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<JobWarning>,
+    #[serde(flatten)]
+    pub remarks: Remarks,
+    /// Rows that were left out for others with their keys.
     #[serde(default)]
-    pub skipped: u64,
+    pub conflicting: u64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -210,7 +239,7 @@ pub(crate) struct ReadIndex {
     pub index_id: IndexId,
     /// All entries made of the rows.
     pub entries: EntryDigest,
-    /// Those ingested right away, since all of the index fitted in memory.
+    /// Those ingested right away, since all of the index fitted in memory, or they came in order.
     pub ingested: EntryDigest,
     pub runs: Vec<RunMeta>,
     /// Of those ingested.
@@ -252,15 +281,47 @@ pub(crate) struct ReadMeta {
     /// There are no rows but these: so may what is of all partitions.
     #[serde(default)]
     pub alone: bool,
-    /// Instead of the range, this one of the files that are imported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub file: Option<usize>,
-    /// Which part of it.
     #[serde(default)]
-    pub part: usize,
+    pub source: Source,
     /// About; 0: not known.
     #[serde(default)]
     pub rows: u64,
+}
+
+/// Where a subtask has its rows from.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Source {
+    /// Its range of the table.
+    #[default]
+    Table,
+    /// Of those that are imported: which file, and which part of it.
+    Files(Vec<(usize, usize)>),
+    /// What the subtask of read-keys with its own ordinal has kept.
+    AsRead(AsRead),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AsRead {
+    /// Of the rows, and of marks on them.
+    pub runs: Vec<RunMeta>,
+    /// Of the rows.
+    pub bytes: u64,
+    pub is_new: bool,
+    pub remarks: Remarks,
+}
+
+impl ReadMeta {
+    /// Of rows that are not in the table.
+    pub(crate) fn of(source: Source, rows: u64) -> ReadMeta {
+        ReadMeta {
+            range: KeyRange::default(),
+            whole: false,
+            alone: false,
+            source,
+            rows,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

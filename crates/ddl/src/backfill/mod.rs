@@ -34,12 +34,14 @@
 mod conflict;
 pub(crate) mod distinct;
 mod finish;
+mod in_order;
 mod ingest;
 mod kind;
 pub(crate) mod meta;
 mod plan;
 mod read;
 mod reconcile;
+mod resolve;
 pub mod sizing;
 mod verify;
 
@@ -121,6 +123,7 @@ pub struct Backfill {
 /// Settings of a running job that may change while it runs.
 pub(crate) struct LiveSettings {
     pub limiter: Limiter,
+    claims: in_order::Claims,
     state: Mutex<SettingsState>,
 }
 
@@ -278,6 +281,7 @@ impl LiveSettings {
     fn new() -> Self {
         LiveSettings {
             limiter: Limiter::default(),
+            claims: Default::default(),
             state: Mutex::new(SettingsState {
                 batch_size: 256,
                 read_at: None,

@@ -11,7 +11,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::meta::{
-    BuildMeta, IngestMeta, MERGE_STEP, MergeMeta, MergeOutput, READ_STEP, ReadMeta, ReadOutput, parse, value,
+    BuildMeta, IngestMeta, MERGE_STEP, MergeMeta, MergeOutput, READ_STEP, ReadMeta, ReadOutput, Source,
+    parse, value,
 };
 use super::sizing::{ingest_target_bytes, merge_budget_bytes};
 use crate::error::DdlError;
@@ -33,7 +34,7 @@ pub(crate) struct IngestFacts {
     pub range_bytes_min: u64,
 }
 
-fn outputs<T: DeserializeOwned>(subtasks: Option<&Vec<Subtask>>) -> Result<Vec<T>, TaskError> {
+pub(super) fn outputs<T: DeserializeOwned>(subtasks: Option<&Vec<Subtask>>) -> Result<Vec<T>, TaskError> {
     let missing = || TaskError::from(DdlError::bug("a succeeded subtask has no output"));
     subtasks
         .into_iter()
@@ -79,8 +80,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
                 range,
                 whole,
                 alone,
-                file: None,
-                part: 0,
+                source: Source::Table,
                 rows,
             })?);
         }
@@ -89,34 +89,45 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// The first step of a build: the rows that there are, and each part of each file by itself.
+/// Small files are read several to a subtask, which costs two commits: so that there are about so many, each of these many bytes.
+const FILE_GROUPS: u64 = 256;
+const FILE_GROUP_BYTES: (u64, u64) = (1 << 20, 32 << 20);
+
+/// The first step of a build: the rows that there are, and then the parts of the files, in their order.
 pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let meta: BuildMeta = parse(&input.task.meta)?;
     let mut plan = plan_read(input)?;
     let Some(import) = &meta.import else {
         return Ok(plan);
     };
-    let of_table = plan.subtasks.len();
+    let most_bytes = (import.bytes() / FILE_GROUPS).clamp(FILE_GROUP_BYTES.0, FILE_GROUP_BYTES.1);
+    let mut groups: Vec<(u64, Vec<(usize, usize)>)> = Vec::new();
     for (at, file) in import.files.iter().enumerate().filter(|(_, file)| file.bytes > 0) {
         for part in 0..file.parts().count() {
-            plan.subtasks.push(value(&ReadMeta {
-                range: KeyRange::new(Vec::new(), Vec::new()),
-                whole: false,
-                alone: false,
-                file: Some(at),
-                part,
-                rows: 0,
-            })?);
+            match groups.last_mut() {
+                Some((bytes, parts)) if file.divisions.is_empty() && *bytes + file.bytes <= most_bytes => {
+                    *bytes += file.bytes;
+                    parts.push((at, part));
+                }
+                _ => groups.push((file.bytes, vec![(at, part)])),
+            }
         }
     }
-    let (parts, files) = (plan.subtasks.len() - of_table, import.files.len());
-    plan.reason = format!("{parts} parts of {files} files; {}", plan.reason);
+    plan.reason = format!(
+        "{} files in {} parts; {}",
+        import.files.len(),
+        groups.len(),
+        plan.reason
+    );
+    for (_, parts) in groups {
+        plan.subtasks.push(value(&ReadMeta::of(Source::Files(parts), 0))?);
+    }
     Ok(plan)
 }
 
 /// What a subtask needs to know of a run to read it. Histograms are for planning alone, and most of what a run's
 /// description takes: a run is named by every range it reaches into.
-fn to_read(run: &RunMeta) -> RunMeta {
+pub(super) fn to_read(run: &RunMeta) -> RunMeta {
     RunMeta {
         histogram: Vec::new(),
         ..run.clone()

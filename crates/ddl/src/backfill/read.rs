@@ -1,15 +1,15 @@
 //! A subtask of read-index: rows of one range at the snapshot, to entries of every index, to sorted runs. Keys are
 //! sorted without what all keys of an index begin with.
 
-use async_trait::async_trait;
-use bytes::Bytes;
+mod copying;
+mod importing;
+
 use ilmenite_base::background;
-use ilmenite_catalog::TableId;
-use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle, decode_table_id, record_range};
-use ilmenite_codec::{HandleRef, IndexEncoder};
-use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions};
+use ilmenite_codec::IndexEncoder;
+use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle};
+use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions, least_merge_bytes};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
-use ilmenite_table::{Copier, Extension};
+use ilmenite_table::Extension;
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
@@ -18,13 +18,14 @@ use super::conflict::add_duplicates;
 use super::distinct::Distinct;
 use super::ingest::{Ingesting, observed};
 use super::meta::{
-    BuildFailure, BuildMeta, COPIES, ReadIndex, ReadMeta, ReadOutput, cancelled, parse, sort_error,
-    store_error, value,
+    AS_READ, BuildFailure, BuildMeta, COPIES, ReadIndex, ReadMeta, ReadOutput, Source, cancelled, parse,
+    sort_error, store_error, value,
 };
 use super::sizing::{BATCH_BYTES, SCAN_BYTES, sorters};
 use crate::error::DdlError;
-use crate::import::{ImportInto, READING_BYTES, Remarks, TakeRows};
+use crate::import::READING_BYTES;
 use crate::validate::Look;
+use copying::Copying;
 
 pub(super) async fn run(
     engine: &Backfill,
@@ -37,11 +38,23 @@ pub(super) async fn run(
     let storage = observed(storage, context);
     // As many indexes at once as memory allows; more of them take another scan.
     let least = RunSorter::min_budget_bytes(&storage) as u64;
-    let of_file = part
-        .file
-        .map_or(0, |_| READING_BYTES.min(engine.slot_budget_bytes() / 4));
-    let (at_once, per_index) = sorters(engine.slot_budget_bytes() - of_file, meta.index_ids.len(), least);
-    let needed = per_index * at_once as u64 + SCAN_BYTES + of_file;
+    let source_bytes = match &part.source {
+        Source::Table => 0,
+        Source::Files(_) => READING_BYTES.min(engine.slot_budget_bytes() / 4),
+        Source::AsRead(as_read) => READING_BYTES
+            .min(engine.slot_budget_bytes() / 4)
+            .max(least_merge_bytes(&as_read.runs) as u64),
+    };
+    let slot_bytes = engine.slot_budget_bytes().saturating_sub(source_bytes);
+    let (at_once, per_index) = match meta.import {
+        // Files are read once.
+        Some(_) => (
+            meta.index_ids.len(),
+            sorters(slot_bytes / meta.index_ids.len() as u64, 1, least).1,
+        ),
+        None => sorters(slot_bytes, meta.index_ids.len(), least),
+    };
+    let needed = per_index * at_once as u64 + SCAN_BYTES + source_bytes;
     let _memory = engine.take_memory(needed, context).await?;
 
     let reading = Reading {
@@ -62,11 +75,11 @@ pub(super) async fn run(
         writes_expected: u64::from(part.whole) * part.rows * meta.index_ids.len() as u64,
         ..Progress::default()
     };
-    if let (Some(file), Some(import)) = (part.file, &meta.import) {
+    if let Some(import) = &meta.import {
         // What is sorted is one thing: whole rows.
         let mut pass = ReadPass::new(&reading, 0, &meta.index_ids)?;
-        let remarks = pass.read_file(import, file, &mut progress).await?;
-        (output.rows, output.warnings, output.skipped) = (progress.rows, remarks.warnings, remarks.skipped);
+        pass.read_for_import(import, source_bytes as usize, &mut output, &mut progress)
+            .await?;
         output.indexes = pass.finish(&mut progress).await?;
         return Ok(value(&output)?);
     }
@@ -74,7 +87,7 @@ pub(super) async fn run(
         let mut scan = ReadPass::new(&reading, pass, ids)?;
         // Later ones find rows as the first has left them.
         let look = match pass {
-            0 if meta.import.is_none() => Look::begin(engine, context, meta, part.range.clone()).await?,
+            0 => Look::begin(engine, context, meta, part.range.clone()).await?,
             _ => None,
         };
         let rows = scan.read(&part.range, look, &mut progress).await?;
@@ -84,10 +97,6 @@ pub(super) async fn run(
             return Err(DdlError::bug(format!("{rows} rows, and {} at the first scan", output.rows)).into());
         }
         output.indexes.extend(scan.finish(&mut progress).await?);
-    }
-    if meta.import.is_some() {
-        // They were there before.
-        output.rows = 0;
     }
     Ok(value(&output)?)
 }
@@ -111,8 +120,7 @@ struct ReadPass<'a> {
     encoders: Vec<IndexEncoder>,
     sorters: Vec<RunSorter>,
     /// Where rows are copied, and nothing else is made of them.
-    copier: Option<Copier>,
-    copies: KvBatch,
+    copying: Option<Copying<'a>>,
     buffers: [Vec<u8>; 3],
 }
 
@@ -140,11 +148,13 @@ impl<'a> ReadPass<'a> {
             ids,
             extension: of.meta.extension(ids)?,
             encoders: of.meta.encoders(ids)?,
-            copier: match ids {
-                [COPIES] => of.meta.copier()?,
+            copying: match ids {
+                [COPIES] | [COPIES, AS_READ] => of
+                    .meta
+                    .copier()?
+                    .map(|copier| Copying::new(copier, subtask.ordinal)),
                 _ => None,
             },
-            copies: KvBatch::new(),
             buffers: Default::default(),
             sorters,
         })
@@ -194,15 +204,13 @@ impl<'a> ReadPass<'a> {
 
     /// Takes rows under their records' keys.
     async fn sort(&mut self, rows: &KvBatch) -> Result<(), TaskError> {
+        if let Some(copying) = &mut self.copying {
+            return copying.take(rows, &mut self.sorters).await;
+        }
         let [mut key_buf, mut value_buf, mut extended] = std::mem::take(&mut self.buffers);
         for (index, (key, row)) in rows.iter().enumerate() {
             background::at(index);
             let handle = decode_record_handle(key).map_err(DdlError::from)?;
-            if self.copier.is_some() {
-                self.copy(decode_table_id(key).unwrap_or_default(), row, handle)
-                    .await?;
-                continue;
-            }
             let row = self.extension.extend(row, handle, &mut extended);
             let row = row.map_err(DdlError::from)?;
             let sorters = self.encoders.iter_mut().zip(&mut self.sorters);
@@ -221,60 +229,6 @@ impl<'a> ReadPass<'a> {
             }
         }
         self.buffers = [key_buf, value_buf, extended];
-        Ok(())
-    }
-
-    /// Rows of a file instead of a table.
-    async fn read_file(
-        &mut self,
-        import: &ImportInto,
-        file: usize,
-        progress: &mut Progress,
-    ) -> Result<Remarks, TaskError> {
-        let Reading {
-            engine,
-            context,
-            meta,
-            ..
-        } = *self.of;
-        let file = import.files.get(file);
-        let part = file.and_then(|file| Some((file, file.parts().nth(self.of.part.part)?)));
-        let (file, part) = part.ok_or_else(|| DdlError::bug("a file that the import does not have"))?;
-        let text = engine
-            .text_of(meta.job_id, file, part.clone(), &context.cancel)
-            .await?;
-        let maker = engine.row_maker()?;
-        // No row of the table comes before these.
-        let start = Bytes::from(record_range(meta.table.id).0);
-        let mut importing = Importing {
-            look: Look::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,
-            pass: self,
-            progress,
-            part_bytes: part.end - part.start,
-            failure: None,
-        };
-        let made = maker.make_rows(import, text, &mut importing).await;
-        if let Some(failure) = importing.failure {
-            return Err(failure);
-        }
-        Ok(made?)
-    }
-
-    async fn copy(&mut self, from: TableId, row: &[u8], handle: HandleRef<'_>) -> Result<(), TaskError> {
-        let (Some(copier), [sorter]) = (&mut self.copier, &mut self.sorters[..]) else {
-            return Err(DdlError::bug("rows are copied beside something else").into());
-        };
-        self.copies.clear();
-        let row = Bytes::copy_from_slice(row);
-        let fits = copier.copy(from, &row, handle, &mut self.copies);
-        if !fits.map_err(DdlError::from)? {
-            return Err(DdlError::from(copier.no_place(&row, handle)).into());
-        }
-        for (key, value) in self.copies.iter() {
-            if !sorter.push(key, value).map_err(sort_error)? {
-                sorter.spill_and_push(key, value).await.map_err(sort_error)?;
-            }
-        }
         Ok(())
     }
 
@@ -322,6 +276,12 @@ impl<'a> ReadPass<'a> {
             }
             indexes.push(index);
         }
+        // Last of all: a subtask that is run again should find nothing of this attempt.
+        let in_order = self.copying.take().and_then(|copying| copying.in_order);
+        if let (Some(in_order), [index]) = (in_order, &mut indexes[..]) {
+            index.ingested = in_order.finish().await?;
+            index.entries.merge(&index.ingested);
+        }
         let stats = self.of.storage.stats();
         progress.object_requests = stats.requests();
         progress.object_bytes = stats.bytes_in + stats.bytes_out;
@@ -331,7 +291,7 @@ impl<'a> ReadPass<'a> {
 
     /// All of the index fitted in memory: nothing touches object storage.
     async fn ingest(
-        &self,
+        &mut self,
         index_id: i64,
         entries: SortedEntries,
         progress: &mut Progress,
@@ -357,39 +317,5 @@ impl<'a> ReadPass<'a> {
         }
         let distinct = ingesting.finish().await?;
         Ok((entries.digest(), distinct))
-    }
-}
-
-/// Sorts the rows of a file as they are made.
-struct Importing<'p, 'a> {
-    pass: &'p mut ReadPass<'a>,
-    look: Option<Look<'a>>,
-    progress: &'p mut Progress,
-    part_bytes: u64,
-    /// Why the last rows were not taken, whole.
-    failure: Option<TaskError>,
-}
-
-#[async_trait]
-impl TakeRows for Importing<'_, '_> {
-    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> crate::Result<()> {
-        let sorted = async {
-            if self.pass.of.context.cancel.is_cancelled() {
-                return Err(cancelled());
-            }
-            if let Some(look) = &mut self.look {
-                look.at(rows).await?;
-            }
-            self.pass.sort(rows).await
-        };
-        let sorted = sorted.await;
-        self.progress.rows += rows.len() as u64;
-        self.progress.rows_expected = (self.progress.rows as f64 / share.max(1e-6)) as u64;
-        self.progress.bytes = (self.part_bytes as f64 * share) as u64;
-        self.pass.report(*self.progress);
-        sorted.map_err(|failure| {
-            self.failure = Some(failure);
-            DdlError::JobCancelled
-        })
     }
 }

@@ -9,9 +9,9 @@
 //! From the first step to the last, paused or not, the job holds the lock to read of the table, and of those it refers to: others
 //! see them as they were, and who wants to write waits, for no longer than `lock_wait_timeout`. For the switch it has the table for itself.
 //!
-//! Rows are numbered, and defaults evaluated, as they are read. Read again after a failure they may be others, so nothing
-//! is ingested before all files are read: what is ingested comes from sorted runs, and twice is once. A build that begins
-//! anew fills another successor.
+//! Rows are numbered, and defaults evaluated, as they are read. Read again after a failure they may be others, so what is ingested
+//! comes from sorted runs, and twice is once; `backfill::in_order` has the exception. A build that begins anew fills another successor.
+//! Where rows may have the keys of others, `backfill::resolve` leaves some out before they are sorted.
 //!
 //! - `files`: which files a URI names; `text`: what is in one, unpacked;
 //! - this file: what a job keeps of the statement, and [`MakeRows`], which the crates above bring: what a text means takes
@@ -23,7 +23,7 @@ mod unpack;
 
 use async_trait::async_trait;
 use ilmenite_catalog::TableId;
-use ilmenite_store::KvBatch;
+use ilmenite_store::{EntryDigest, KvBatch};
 use serde::{Deserialize, Serialize};
 
 pub use files::{SourceFile, directory_of_files, find_files};
@@ -55,20 +55,55 @@ pub struct ImportInto {
     /// So many records of which no row can be made are left out, in all files together.
     #[serde(default)]
     pub tolerated_errors: u64,
-    /// Set by the job: the table's partitions, or itself, where there are rows already.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub with_rows: Vec<TableId>,
-    /// Set by the job: the last AUTO_INCREMENT value given out before.
     #[serde(default)]
-    pub last_auto_id: u64,
-    /// Set by the job: what new rows refer to is looked for.
+    pub on_duplicate: OnDuplicate,
+    /// It stands for a LOAD DATA, which can do without it: it ends with an error as soon as that would have something to remark, or
+    /// if the table has rows.
     #[serde(default)]
-    pub checks_foreign_keys: bool,
+    pub is_load: bool,
+    #[serde(flatten)]
+    pub found: Found,
+}
+
+/// What becomes of rows that have a unique key in common. Those of the table come first, then those of the files, in their order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnDuplicate {
+    /// 1062.
+    #[default]
+    Error,
+    /// The first stays.
+    Ignore,
+    /// The last stays.
+    Replace,
+}
+
+/// What the job finds out as it goes.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Found {
+    /// The table's partitions, or itself, where there are rows already.
+    pub(crate) with_rows: Vec<TableId>,
+    /// The last AUTO_INCREMENT value given out before.
+    pub(crate) last_auto_id: u64,
+    /// What new rows refer to is looked for.
+    pub(crate) checks_foreign_keys: bool,
+    /// Rows that come in the order of their keys need not be sorted.
+    pub(crate) trusts_order: bool,
+    /// All rows and entries that were made: what the store has to have.
+    pub(crate) made: EntryDigest,
+    /// The first AUTO_INCREMENT value that a row was given.
+    pub first_auto_id: Option<u64>,
 }
 
 impl ImportInto {
     pub fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
+    }
+
+    /// Are rows left out that have the keys of others?
+    pub(crate) fn resolves(&self) -> bool {
+        self.on_duplicate != OnDuplicate::Error
     }
 }
 
@@ -85,11 +120,28 @@ pub trait MakeRows: Send + Sync + 'static {
 }
 
 /// What there is to say of rows that were made.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Remarks {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<JobWarning>,
     /// Records that were left out.
     pub skipped: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_auto_id: Option<u64>,
+}
+
+impl Remarks {
+    /// Kept of a file, and of all.
+    pub const MAX_WARNINGS: usize = 64;
+
+    /// `later`: of rows that come behind these.
+    pub(crate) fn add(&mut self, later: &Remarks) {
+        let room = Remarks::MAX_WARNINGS.saturating_sub(self.warnings.len());
+        self.warnings.extend(later.warnings.iter().take(room).cloned());
+        self.skipped += later.skipped;
+        self.first_auto_id = self.first_auto_id.or(later.first_auto_id);
+    }
 }
 
 #[async_trait]

@@ -193,7 +193,21 @@ impl DdlStatement {
     }
 
     pub(crate) fn imports(&self) -> bool {
-        matches!(self, DdlStatement::ImportInto(_))
+        self.import().is_some()
+    }
+
+    pub fn import(&self) -> Option<&crate::ImportInto> {
+        match self {
+            DdlStatement::ImportInto(import) => Some(import),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn import_mut(&mut self) -> Option<&mut crate::ImportInto> {
+        match self {
+            DdlStatement::ImportInto(import) => Some(import),
+            _ => None,
+        }
     }
 
     /// May a step of it need tables for itself? Names that stand for other tables afterwards, or for none, do.

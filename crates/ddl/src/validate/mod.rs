@@ -55,7 +55,7 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
     let all = meta
         .import
         .as_ref()
-        .is_some_and(|import| import.checks_foreign_keys);
+        .is_some_and(|import| import.found.checks_foreign_keys);
     if let Some(orphans) = ilmenite_table::Orphans::of(&meta.table, all)? {
         checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
             orphans, engine, meta,

@@ -13,12 +13,12 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::import::note_skipped;
+use super::import::{begins_anew_with_a_sort, note_read};
 use super::outcome::{Action, StepError, StepResult};
 use crate::backfill::distinct::{Distinct, KeyColumns};
 use crate::backfill::meta::{
     BACKFILL_KIND, BuildFailure, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput,
-    READ_STEP, ReadOutput, VERIFY_STEP, parse, value,
+    READ_STEP, RESOLVING_KIND, ReadOutput, VERIFY_STEP, parse, value,
 };
 use crate::error::DdlError;
 use crate::job::{Conflict, Job, JobState, Stage, Sweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
@@ -26,8 +26,6 @@ use crate::statement::{DdlStatement, Verify};
 
 /// How often to look whether the node a task depends on is still there.
 const LOOK_AT_NODES: Duration = Duration::from_secs(1);
-/// Of rows, kept in the job's row.
-const MAX_WARNINGS: usize = 64;
 
 impl Worker {
     /// The timestamp the build reads and ingests at. Write-only holds everywhere, so every later commit keeps the
@@ -60,10 +58,7 @@ impl Worker {
     }
 
     fn build_meta(&self, job: &Job, table: TableInfo) -> StepResult<serde_json::Value> {
-        let import = match &job.statement {
-            DdlStatement::ImportInto(import) => Some(import.clone()),
-            _ => None,
-        };
+        let import = job.statement.import().cloned().map(Box::new);
         let copies = (table.new_division.is_some() || import.is_some()).then_some(COPIES);
         let indexes = job.subjobs.iter().filter_map(|s| s.added_index());
         let meta = BuildMeta {
@@ -93,7 +88,11 @@ impl Worker {
             _ if job.reorg.use_cloud_storage => None,
             _ => here().filter(|id| !id.is_empty()),
         };
-        self.submit(txn, job, table, job.backfill_key(), BACKFILL_KIND, only_at)
+        let kind = match job.statement.import() {
+            Some(import) if import.resolves() => RESOLVING_KIND,
+            _ => BACKFILL_KIND,
+        };
+        self.submit(txn, job, table, job.backfill_key(), kind, only_at)
             .await
     }
 
@@ -198,10 +197,8 @@ impl Worker {
             false => None,
         };
         for status in self.job_tasks(job).await? {
-            if let Some(uri) = uri
-                .as_ref()
-                .filter(|_| status.task.kind == BACKFILL_KIND && status.task.step.is_some())
-            {
+            let sorts = [BACKFILL_KIND, RESOLVING_KIND].contains(&&*status.task.kind);
+            if let Some(uri) = uri.as_ref().filter(|_| sorts && status.task.step.is_some()) {
                 let sweep = Sweep::new(status.task.id, uri.clone(), txn.start_ts().millis());
                 txn.put(sweep_key(sweep.task_id), encode(&sweep)?, Check::None)?;
             }
@@ -308,14 +305,11 @@ impl Worker {
             return Ok(Action::JobOnly);
         };
         let meta: BuildMeta = parse(&task.meta)?;
-        let reads: Vec<ReadOutput> = self.outputs(&task, READ_STEP).await?;
-        let ingests: Vec<IngestOutput> = self.outputs(&task, INGEST_STEP).await?;
+        let before = meta.steps_before();
+        let reads: Vec<ReadOutput> = self.outputs(&task, before + READ_STEP).await?;
+        let ingests: Vec<IngestOutput> = self.outputs(&task, before + INGEST_STEP).await?;
         next.row_count = reads.iter().map(|r| r.rows).sum();
-        if meta.import.is_some() {
-            let warnings = reads.iter().flat_map(|read| &read.warnings).cloned();
-            next.warnings = warnings.take(MAX_WARNINGS).collect();
-            note_skipped(next, &meta, &reads)?;
-        }
+        note_read(next, &reads)?;
         let mut ingested = 0;
         for &id in &meta.index_ids {
             let (read, written) = totals(id, &reads, &ingests);
@@ -410,7 +404,10 @@ impl Worker {
                 }
             }
             let [table, index] = sides;
-            if table != index {
+            let table = meta.import.as_ref().map_or(table, |import| import.found.made);
+            if table != index && begins_anew_with_a_sort(next) {
+                return Ok(Action::JobOnly);
+            } else if table != index {
                 return Err(self.inconsistency(&meta, id, table, index).await.into());
             }
             next.verified

@@ -122,6 +122,10 @@ impl Worker {
             JobState::Cancelling if self.is_first_state(job) => {
                 let mut next = job.clone();
                 next.error.get_or_insert(DdlError::JobCancelled);
+                if job.statement.imports() {
+                    self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
+                        .await?;
+                }
                 self.write(stored, next, term, Action::RollBackAtOnce).await?;
                 return Ok(Round::Next);
             }
@@ -192,8 +196,10 @@ impl Worker {
         Ok(Round::Next)
     }
 
+    /// Is the table still as transactions from before the job know it? That of an import is, to the end.
     pub(super) fn is_first_state(&self, job: &Job) -> bool {
         matches!(job.stage, Stage::Locked | Stage::DeleteOnly)
+            || job.statement.imports()
             || (job.stage == Stage::Publish && job.reorg.round == 0 && !job.is_reorg())
     }
 
@@ -268,7 +274,10 @@ impl Worker {
             job.last_schema_version = version;
             job.changed_tables = tables;
             // Locks that go are waited for all the same: until then others would wait in vain.
-            let is_as_before = action == Action::RollBackAtOnce && gone == 0;
+            let is_as_before = match job.statement.imports() {
+                true => job.state == JobState::RollbackDone,
+                false => action == Action::RollBackAtOnce && gone == 0,
+            };
             job.skip_wait = is_as_before && !job.changed_tables.is_empty();
         }
         let submits = table.is_some();

@@ -5,28 +5,61 @@ use ilmenite_error::Error;
 use ilmenite_table::row_handles;
 
 use super::step::Step;
-use crate::backfill::meta::{BuildMeta, ReadOutput};
+use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
-use crate::import::ImportInto;
+use crate::import::{ImportInto, OnDuplicate, Remarks};
 use crate::job::{Job, Stage};
 use crate::schema::forget_row_keys;
-use crate::statement::{DdlStatement, JobWarning};
+use crate::statement::{JobWarning, Verify};
 
-/// All files are read: says first of all how many records were left out. An error where these are too many.
-pub(super) fn note_skipped(job: &mut Job, meta: &BuildMeta, reads: &[ReadOutput]) -> Result<()> {
-    let skipped: u64 = reads.iter().map(|read| read.skipped).sum();
-    let tolerated = meta.import.as_ref().map_or(0, |import| import.tolerated_errors);
-    let first = job.warnings.first().map_or("", |warning| &warning.message);
+/// All is read and ingested: the job keeps what was made, and says first of all how many rows were left out. An error where these
+/// are too many.
+pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
+    let Some(import) = job.statement.import_mut() else {
+        return Ok(());
+    };
+    let mut remarks = Remarks::default();
+    reads.iter().for_each(|read| remarks.add(&read.remarks));
+    let (skipped, tolerated) = (remarks.skipped, import.tolerated_errors);
     if skipped > tolerated {
+        let first = remarks.warnings.first().map_or("", |warning| &warning.message);
         let reason =
             format!("{skipped} records are wrong, where record_errors is {tolerated}; among them: {first}");
         return Err(Error::import_cannot_read(reason).into());
     }
-    if skipped > 0 {
-        let Error { code, message, .. } = Error::import_records_skipped(skipped);
-        job.warnings.insert(0, JobWarning { code, message });
+    import.found.first_auto_id = remarks.first_auto_id;
+    import.found.made = Default::default();
+    for index in reads.iter().flat_map(|read| &read.indexes) {
+        import.found.made.merge(&index.entries);
     }
+    let conflicting: u64 = reads.iter().map(|read| read.conflicting).sum();
+    let fate = match import.on_duplicate {
+        OnDuplicate::Replace => "replaced by later",
+        _ => "left out for earlier",
+    };
+    let counts = [
+        (skipped > 0).then(|| Error::import_records_skipped(skipped)),
+        (conflicting > 0).then(|| Error::import_rows_conflicted(conflicting, fate)),
+    ];
+    let counts = counts.into_iter().flatten();
+    let counts = counts.map(|Error { code, message, .. }| JobWarning { code, message });
+    job.warnings = counts.chain(remarks.warnings).collect();
     Ok(())
+}
+
+/// The store has not what was made. Rows that went past the sort would explain that: two with one key, or numbered twice. Then the
+/// import begins anew, sorts all, and finds out.
+pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
+    let import = job.statement.import_mut();
+    let trusted = import.is_some_and(|import| std::mem::take(&mut import.found.trusts_order));
+    if trusted {
+        tracing::warn!(
+            job = job.id,
+            "rows that came in order do not add up: the import begins anew, and sorts them"
+        );
+        job.begin_anew();
+    }
+    trusted
 }
 
 impl Step<'_> {
@@ -47,6 +80,13 @@ impl Step<'_> {
                 _ => {}
             }
         }
+        let trusts_order = self.txn.store().exclusive()
+            && self.job.reorg.verify == Verify::Full
+            && self.job.reorg.max_write_speed == 0;
+        if let Some(import) = self.job.statement.import_mut() {
+            import.found.checks_foreign_keys = checks;
+            import.found.trusts_order = trusts_order;
+        }
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.job.schema_state = SchemaState::WriteReorganization;
@@ -66,7 +106,7 @@ impl Step<'_> {
 
     /// Another table of the same definition, which is to be filled. What an earlier round has begun to fill goes.
     pub(super) async fn begin_filling(&mut self) -> Result<TableInfo> {
-        self.give_up_successor()?;
+        self.give_up_successor().await?;
         let (schema, table) = self.own_table().await?;
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let mut new = table.clone();
@@ -76,21 +116,35 @@ impl Step<'_> {
         if with_rows.is_empty() {
             forget_row_keys(&mut new);
         }
-        if let DdlStatement::ImportInto(import) = &mut self.job.statement {
-            import.last_auto_id = last_auto_id;
-            import.with_rows = with_rows;
-            import.checks_foreign_keys = !self.job.loose_foreign_keys;
+        if let Some(import) = self.job.statement.import_mut() {
+            let is_referred_to =
+                import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
+            if import.on_duplicate == OnDuplicate::Replace && is_referred_to && !with_rows.is_empty() {
+                return Err(DdlError::unsupported(
+                    "IMPORT INTO that replaces rows to which foreign keys may refer, while foreign_key_checks is ON",
+                ));
+            }
+            if import.is_load && !with_rows.is_empty() {
+                return Err(Error::import_precheck_failed("the table has got rows meanwhile").into());
+            }
+            import.found.last_auto_id = last_auto_id;
+            import.found.with_rows = with_rows;
         }
         self.job.successor = Some(Box::new(new.clone()));
         self.job.stage = Stage::Backfill;
         Ok(new)
     }
 
-    fn give_up_successor(&mut self) -> Result<()> {
-        match self.job.successor.take() {
-            Some(given_up) => self.delete_tables(given_up.ids_in_keys()),
-            None => Ok(()),
-        }
+    /// The numbers that its rows got are there to be given out again.
+    async fn give_up_successor(&mut self) -> Result<()> {
+        let Some(given_up) = self.job.successor.take() else {
+            return Ok(());
+        };
+        self.delete_tables(given_up.ids_in_keys())?;
+        let (schema, table) = self.own_table().await?;
+        // By that nodes know to forget the numbers that they hold.
+        self.names.update_table(self.txn, &schema, &table).await?;
+        self.number_on(&schema, &table).await
     }
 
     /// The table that a task of the job is about.
@@ -116,6 +170,18 @@ impl Step<'_> {
         self.adopt(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;
         self.number_on(&schema, &new).await?;
+        // So that it is analysed.
+        let entries = self
+            .job
+            .statement
+            .import()
+            .map_or(0, |import| import.found.made.entries);
+        let rows = entries
+            / (1 + new
+                .maintained_indexes()
+                .filter(|index| !new.is_clustered(index))
+                .count() as u64);
+        ilmenite_stats::written::begin_with(self.txn, new.id, rows)?;
         self.job.table_id = new.id;
         self.done(SchemaState::Public);
         Ok(())
@@ -123,10 +189,8 @@ impl Step<'_> {
 
     /// Further rows get numbers behind those there are, and behind those that the table had given out before.
     async fn number_on(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
-        let given_out = match &self.job.statement {
-            DdlStatement::ImportInto(import) => import.last_auto_id,
-            _ => 0,
-        };
+        let import = self.job.statement.import();
+        let given_out = import.map_or(0, |import| import.found.last_auto_id);
         let next = i64::try_from(given_out.saturating_add(1)).unwrap_or(i64::MAX);
         self.names
             .set_auto_id(self.txn, schema, table, Some(next))
@@ -138,8 +202,8 @@ impl Step<'_> {
     }
 
     /// The table stays as it was.
-    pub(super) fn give_up_import(&mut self) -> Result<()> {
-        self.give_up_successor()?;
+    pub(super) async fn give_up_import(&mut self) -> Result<()> {
+        self.give_up_successor().await?;
         self.end_rollback(None)
     }
 }

@@ -254,8 +254,7 @@ impl Sample {
             let mut copies = KvBatch::new();
             for (record, row) in batch.iter() {
                 let from = decode_table_id(record).unwrap_or_default();
-                let row = Bytes::copy_from_slice(row);
-                copier.copy(from, &row, decode_record_handle(record)?, &mut copies)?;
+                copier.copy(from, row, decode_record_handle(record)?, &mut copies)?;
             }
             copies.iter().for_each(|(key, value)| entries.add(key, value));
         }

@@ -521,7 +521,7 @@ impl<'a> Step<'a> {
     /// After a failure: what the statement added, to delete-only; columns stay until the end.
     pub(super) async fn begin_rollback(&mut self) -> Result<()> {
         if self.job.statement.imports() {
-            return self.give_up_import();
+            return self.give_up_import().await;
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
@@ -557,6 +557,9 @@ impl<'a> Step<'a> {
     /// Straight back from the very first state, in which nothing was written yet: `none` and the version before the
     /// job are one and the same, so nobody has to be waited for.
     pub(super) async fn roll_back_at_once(&mut self) -> Result<()> {
+        if self.job.statement.imports() {
+            return self.give_up_import().await;
+        }
         if self.job.stage == Stage::Locked {
             // Nothing was begun.
             return self.end_rollback(None);

@@ -841,6 +841,10 @@ codes! {
         "Say it once.";
     import_option_unsupported(name, of) = 8166 b"HY000" User "Unsupported option {name} for {of}",
         "Leave it out.";
+    import_rows_conflicted(count, fate) = 8167 b"HY000" User "{count} rows were {fate} ones with the same unique key",
+        "A warning: on_duplicate_key has asked for it.";
+    import_conflicts_chained(table) = 8167 b"HY000" User "A row that is left out for one unique key keeps others out by another, in table '{table}'",
+        "Which rows stay would depend on their order: use LOAD DATA … IGNORE, or on_duplicate_key = 'replace'.";
     import_job_not_found(id) = 8170 b"HY000" User "Job ID {id} doesn't exist",
         "SHOW IMPORT JOBS names those there are.";
     import_precheck_failed(reason) = 8173 b"HY000" User "PreCheck failed: {reason}",

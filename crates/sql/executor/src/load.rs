@@ -4,6 +4,8 @@
 mod records;
 mod rows;
 
+use std::path::Path;
+
 use bytes::{Bytes, BytesMut};
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
@@ -36,10 +38,11 @@ pub struct Loaded {
     pub skipped: u64,
 }
 
-/// Reads the file, of the client or of this machine, and writes its rows.
+/// Reads the file, and writes its rows. `path`: where it is on this machine; `None`: the client has it.
 pub async fn load(
     env: &StatementEnv<'_>,
     load: &LoadData,
+    path: Option<&Path>,
     plan: &LoadPlan,
     eval: &EvalContext,
     transaction: &mut Transaction,
@@ -47,7 +50,7 @@ pub async fn load(
 ) -> Result<Loaded> {
     let format = Format::for_plan(load, plan)?;
     let table = env.tables.writable(&plan.table.info)?;
-    let mut input = Input::open(load, sink).await?;
+    let mut input = Input::open(load, path, sink).await?;
     let mut loader = Loader {
         env,
         plan,
@@ -84,12 +87,12 @@ enum Input<'s> {
 }
 
 impl<'s> Input<'s> {
-    async fn open(load: &LoadData, sink: &'s mut dyn ResultSink) -> Result<Input<'s>> {
-        if load.local {
+    async fn open(load: &LoadData, path: Option<&Path>, sink: &'s mut dyn ResultSink) -> Result<Input<'s>> {
+        let Some(path) = path else {
             sink.request_file(&load.file).await?;
             return Ok(Input::Client(sink));
-        }
-        let file = tokio::fs::File::open(&load.file).await;
+        };
+        let file = tokio::fs::File::open(path).await;
         let file = file.map_err(|e| Error::cannot_stat(&load.file, e.raw_os_error().unwrap_or(0)))?;
         Ok(Input::File(file))
     }

@@ -170,7 +170,10 @@ pub(crate) fn column_value(
     let info = &table.info().columns[column];
     let ty = &info.field_type;
     let value = convert_for_column(value, from, ty, &info.name.original, eval)?;
-    if value != Datum::Null || !ty.flags.has(FieldFlags::NOT_NULL) || table.auto_increment == Some(column) {
+    if !matches!(value, Datum::Null)
+        || !ty.flags.has(FieldFlags::NOT_NULL)
+        || table.auto_increment == Some(column)
+    {
         return Ok(value);
     }
     let error = Error::column_cannot_be_null(&info.name);

@@ -31,23 +31,11 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             ImportSource::Uri
         }
     };
-    let mut import = ImportInto {
-        load,
-        format: match source {
-            ImportSource::Query(_) => Some(DataFormat::Sql),
-            _ => format(c)?,
-        },
-        source,
-        csv_option: None,
-        threads: None,
-        max_write_speed: None,
-        part_bytes: None,
-        tolerated_errors: 0,
-        without_checksum: false,
-        without_precheck: false,
-        detached: false,
-        group_key: String::new(),
+    let format = match source {
+        ImportSource::Query(_) => Some(DataFormat::Sql),
+        _ => format(c)?,
     };
+    let mut import = ImportInto::new(load, source, format);
     options(c, |with| option(&mut import, with))?;
     if import.detached && import.source != ImportSource::Uri {
         let refused = Error::import_option_unsupported("detached", "rows of a query or of the client");
@@ -69,8 +57,13 @@ fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
         "record_errors" => import.tolerated_errors = with.number(-1)? as u64,
         // Large files are divided anyway.
         "split_file" => import.part_bytes = with.value.as_ref().map(|_| with.bytes()).transpose()?,
-        // There is nothing else to do about them.
-        "on_duplicate_key" => drop(with.one_of(&["error"])?),
+        "on_duplicate_key" => {
+            import.on_duplicate = match with.one_of(&["error", "ignore", "replace"])? {
+                "ignore" => OnDuplicate::Ignore,
+                "replace" => OnDuplicate::Replace,
+                _ => OnDuplicate::Default,
+            }
+        }
         "group_key" => import.group_key = with.text(1..=256)?,
         "detached" => import.detached = with.flag()?,
         "disable_precheck" => import.without_precheck = with.flag()?,

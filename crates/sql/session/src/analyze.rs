@@ -6,12 +6,12 @@ use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{AnalyzeOptions, StatisticsChange, TableName};
 use ilmenite_planner::Privilege;
+use ilmenite_stats::written::{self, Written};
 use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES};
 
 use crate::admin::{find_table, stopped};
 use crate::auto_analyze::keep_gathered;
 use crate::context::SessionContext;
-use crate::written_rows::{self, Written};
 
 fn detail(options: AnalyzeOptions) -> Detail {
     let default = Detail::default();
@@ -33,7 +33,7 @@ pub(crate) async fn analyze(
     options: AnalyzeOptions,
 ) -> Result<()> {
     let engine = ctx.engine.clone();
-    if written_rows::of_table(&engine.store, table.id).await?.locked {
+    if written::of_table(&engine.store, table.id).await?.locked {
         let said = format!(
             "The statistics of {} are locked, and stay as they are",
             table.name
@@ -83,7 +83,7 @@ pub(crate) async fn change_statistics(
             StatisticsChange::Lock => written.locked = true,
             StatisticsChange::Unlock => written.locked = false,
         };
-        written_rows::update(&engine.store, table.id, options, changed).await?;
+        written::update(&engine.store, table.id, options, changed).await?;
     }
     Ok(StatementOutcome::default())
 }

@@ -8,11 +8,11 @@ use ilmenite_base::background::{self, Priority};
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
+use ilmenite_stats::written::{self, Analyzed, Written};
 use ilmenite_stats::{Detail, Gathering, TableStatistics};
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::Engine;
-use crate::written_rows::{self, Analyzed, Written};
 
 /// How often rows that were written are told to other nodes, and it is looked what is due.
 const POLL: Duration = Duration::from_secs(5);
@@ -88,9 +88,9 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
         .parse()
         .unwrap_or_default();
     let mut most: Option<(f64, TableRef)> = None;
-    for (id, written) in written_rows::of_all(&engine.store).await? {
+    for (id, written) in written::of_all(&engine.store).await? {
         let Some(table) = engine.catalog.view().table_by_id(id).cloned() else {
-            written_rows::forget(&engine.store, id, engine.catalog.commit_options()?).await?;
+            written::forget(&engine.store, id, engine.catalog.commit_options()?).await?;
             continue;
         };
         if table.obstacle.is_some() {
@@ -114,7 +114,7 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     let kept = keep_gathered(engine, table.id, gather_aside(gathering)).await;
     if kept.is_err() && !stop.is_cancelled() {
         let failed = |written: &mut Written| written.failed_at = written.rows;
-        written_rows::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
+        written::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
     }
     kept.map(|_| Some(table))
 }
@@ -126,7 +126,7 @@ pub(crate) async fn keep_gathered(
     gathered: impl Future<Output = Result<TableStatistics>>,
 ) -> Result<TableStatistics> {
     engine.tell_written_rows().await?;
-    let before = written_rows::of_table(&engine.store, table).await?.rows;
+    let before = written::of_table(&engine.store, table).await?.rows;
     let found = gathered.await?;
     let options = engine.catalog.commit_options()?;
     ilmenite_stats::write(&engine.store, table, &found, options).await?;
@@ -135,7 +135,7 @@ pub(crate) async fn keep_gathered(
         rows: found.rows,
     };
     let keep = move |written: &mut Written| written.analyzed = Some(analyzed);
-    written_rows::update(&engine.store, table, options, keep).await?;
+    written::update(&engine.store, table, options, keep).await?;
     engine.known_tables.forget(table);
     Ok(found)
 }

@@ -107,6 +107,12 @@ impl SessionTxn {
         self.open.as_ref().is_some_and(|open| open.read_only)
     }
 
+    /// Is the next statement a transaction by itself, which may write, and of which SET TRANSACTION has said nothing?
+    pub(crate) fn next_is_plain(&self, vars: &TypedVars) -> bool {
+        let is_said = self.next.isolation.is_some() || self.next.read_only.is_some();
+        self.open.is_none() && vars.autocommit && !is_said && !vars.transaction_read_only
+    }
+
     /// For whoever has to wait for this transaction: what it runs now, and for whom.
     pub(crate) fn set_statement(&self, statement: Arc<str>) {
         self.pins.lock().set_statement(statement);

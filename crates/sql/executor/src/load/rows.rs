@@ -236,6 +236,11 @@ impl<'a> StoredRows<'a> {
         self.encode(out).await
     }
 
+    /// The first AUTO_INCREMENT value that a row was given.
+    pub fn first_auto_id(&self) -> Option<u64> {
+        self.numbered.first_generated
+    }
+
     /// Of a text that has ended: was that at the end of a record's line? Then another record begins behind it.
     pub fn ends_with_line(&self) -> bool {
         !self.text.reader.hit_end
@@ -272,6 +277,7 @@ impl<'a> StoredRows<'a> {
             let numbers = number_rows(&self.text.table, &mut rows, &self.write, &mut self.numbered).await?;
             for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {
                 self.text.eval.row_number.store(*record, Ordering::Relaxed);
+                self.numbered.first_generated = self.numbered.first_generated.or(numbers.auto_id);
                 match self.encode_row(row, numbers.handle) {
                     Ok(()) => out.push(&self.key, &self.value),
                     Err(error) => self.tolerate(error)?,

@@ -36,6 +36,14 @@ pub struct LoadData {
     pub assignments: Vec<(String, sql::Expr)>,
 }
 
+impl LoadData {
+    /// Is one of the fields for this column?
+    pub fn names(&self, column: &str) -> bool {
+        let is_it = |field: &LoadTarget| matches!(field, LoadTarget::Column(name) if name.to_lowercase() == column.to_lowercase());
+        self.columns.is_empty() || self.columns.iter().any(is_it)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum LoadTarget {
     Column(String),
@@ -111,6 +119,29 @@ pub struct ImportInto {
     pub detached: bool,
     /// GROUP_KEY: for people, to tell jobs apart by.
     pub group_key: String,
+    /// ON_DUPLICATE_KEY. That of `load` is about wrong values, too, and never said.
+    pub on_duplicate: OnDuplicate,
+}
+
+impl ImportInto {
+    /// Without options.
+    pub fn new(load: LoadData, source: ImportSource, format: Option<DataFormat>) -> ImportInto {
+        ImportInto {
+            load,
+            source,
+            format,
+            csv_option: None,
+            part_bytes: None,
+            tolerated_errors: 0,
+            without_precheck: false,
+            threads: None,
+            max_write_speed: None,
+            without_checksum: false,
+            detached: false,
+            group_key: String::new(),
+            on_duplicate: OnDuplicate::Default,
+        }
+    }
 }
 
 /// Expressions as the texts that the catalog would keep of them.

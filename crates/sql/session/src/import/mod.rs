@@ -1,6 +1,7 @@
 //! IMPORT INTO: what the statement asks for, and its job. `source` makes files of what a query or the client has; `shown` is what is
-//! shown of jobs, in TiDB's columns and words.
+//! shown of jobs, in TiDB's columns and words; `load` is a LOAD DATA that goes this way.
 
+mod load;
 mod shown;
 mod source;
 
@@ -8,12 +9,12 @@ use std::ops::ControlFlow;
 
 use ilmenite_base::redact::redact_uri;
 use ilmenite_ddl::{
-    DdlStatement, ImportInto as Import, JobRequest, SourceFile, TableName, Verify, directory_of_files,
-    find_files,
+    DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName, Verify,
+    directory_of_files, find_files,
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget};
+use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
 use ilmenite_planner::Privilege;
 use sqlparser::ast::{Expr, visit_expressions};
 
@@ -23,7 +24,9 @@ use crate::ddl_translate::{job_settings, wait_for_end};
 use crate::server_files::check_file;
 use crate::statement::{Reading, prepare_import};
 
+pub(crate) use load::{load_by_import, suits};
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
+pub(crate) use source::receive;
 
 /// On the table.
 const NEEDED: [Privilege; 5] = [
@@ -55,57 +58,16 @@ pub(crate) async fn import_into(
     }
     // Until the job has ended.
     let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
-    let directory = directory_of_files(&uri)?;
-    if let Some(directory) = directory.as_ref().filter(|_| scratch.is_none()) {
-        check_file(ctx, directory)?;
+    if let Some(directory) = directory_of_files(&uri)?.filter(|_| scratch.is_none()) {
+        check_file(ctx, &directory)?;
     }
-    let files = find_files(&uri, &ctx.statement.cancel).await;
-    ctx.statement.check()?;
-    let files = files?;
-    let mut settings = job_settings(ctx)?;
-    if let Some(threads) = import.threads {
-        settings.concurrency = u32::try_from(threads).unwrap_or(u32::MAX);
-    }
-    if let Some(bytes) = setting("tidb_ddl_reorg_max_write_speed", &import.max_write_speed)? {
-        settings.max_write_speed_bytes = bytes;
-    }
-    if import.without_checksum {
-        settings.verify = Verify::Off;
-    }
-    let named = std::mem::take(&mut load.file);
-    let reading = Reading::of(ctx, load, format_of(import, &files)?, &settings.time_zone)?;
-    let local_id = || ctx.engine.catalog.local_id().to_owned();
-    let mut job = Import {
-        table,
-        source: match import.source {
-            ImportSource::Uri => redact_uri(&uri),
-            ImportSource::Client => format!("LOCAL {named}"),
-            ImportSource::Query(_) => "SELECT".into(),
-        },
-        uri,
-        files,
-        only_at: directory.map(|_| local_id()).filter(|id| !id.is_empty()),
-        reading: serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?,
-        user: ctx.users.account.clone(),
-        group_key: import.group_key.clone(),
-        tolerated_errors: import.tolerated_errors,
-        with_rows: Vec::new(),
-        last_auto_id: 0,
-        checks_foreign_keys: false,
+    let name = match import.source {
+        ImportSource::Uri => redact_uri(&uri),
+        ImportSource::Client => format!("LOCAL {}", load.file),
+        ImportSource::Query(_) => "SELECT".into(),
     };
-    let part_bytes = part_bytes(import, job.bytes());
-    let prepared = prepare_import(ctx, &mut job, &reading, part_bytes, !import.without_precheck).await;
-    ctx.txn.statement_done();
-    ctx.statement.check()?;
-    prepared?;
-    let statement = DdlStatement::ImportInto(Box::new(job));
-    ctx.table_locks.check_ddl(&statement)?;
-    let request = JobRequest {
-        query: ctx.statement.text.to_string(),
-        settings,
-        statement,
-    };
-    let id = ctx.engine.ddl.submit(request).await?;
+    let job = job_of(ctx, import, table, uri, name).await?;
+    let id = submit(ctx, import, load, job, job_settings(ctx)?).await?;
     if !import.detached {
         wait_for_end(ctx, id, scratch.is_some()).await?;
     }
@@ -118,6 +80,74 @@ pub(crate) async fn import_into(
         });
     }
     jobs(ctx, Some(id)).await?.send(sink).await
+}
+
+/// Of the files at `uri`. `source`: what people are told that they are.
+async fn job_of(
+    ctx: &SessionContext,
+    import: &ImportInto,
+    table: TableName,
+    uri: String,
+    source: String,
+) -> Result<Import> {
+    let files = find_files(&uri, &ctx.statement.cancel).await;
+    ctx.statement.check()?;
+    let local_id = || ctx.engine.catalog.local_id().to_owned();
+    Ok(Import {
+        table,
+        source,
+        files: files?,
+        only_at: directory_of_files(&uri)?
+            .map(|_| local_id())
+            .filter(|id| !id.is_empty()),
+        uri,
+        reading: serde_json::Value::Null,
+        user: ctx.users.account.clone(),
+        group_key: import.group_key.clone(),
+        tolerated_errors: import.tolerated_errors,
+        on_duplicate: match import.on_duplicate {
+            OnDuplicate::Default => ilmenite_ddl::OnDuplicate::Error,
+            OnDuplicate::Ignore => ilmenite_ddl::OnDuplicate::Ignore,
+            OnDuplicate::Replace => ilmenite_ddl::OnDuplicate::Replace,
+        },
+        is_load: false,
+        found: Default::default(),
+    })
+}
+
+/// Looks at the files, and queues the job. `load`: with its database.
+async fn submit(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    mut load: LoadData,
+    mut job: Import,
+    mut settings: JobSettings,
+) -> Result<JobId> {
+    if let Some(threads) = import.threads {
+        settings.concurrency = u32::try_from(threads).unwrap_or(u32::MAX);
+    }
+    if let Some(bytes) = setting("tidb_ddl_reorg_max_write_speed", &import.max_write_speed)? {
+        settings.max_write_speed_bytes = bytes;
+    }
+    if import.without_checksum {
+        settings.verify = Verify::Off;
+    }
+    load.file.clear();
+    let reading = Reading::of(ctx, load, format_of(import, &job.files)?, &settings.time_zone)?;
+    job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
+    let part_bytes = part_bytes(import, job.bytes());
+    let prepared = prepare_import(ctx, &mut job, &reading, part_bytes, !import.without_precheck).await;
+    ctx.txn.statement_done();
+    ctx.statement.check()?;
+    prepared?;
+    let statement = DdlStatement::ImportInto(Box::new(job));
+    ctx.table_locks.check_ddl(&statement)?;
+    let request = JobRequest {
+        query: ctx.statement.text.to_string(),
+        settings,
+        statement,
+    };
+    Ok(ctx.engine.ddl.submit(request).await?)
 }
 
 /// May the user import into the table? `load` names its database afterwards.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_ddl::{DdlError, DdlStatement, ImportInto as Import, Job, JobId, JobRow};
+use ilmenite_ddl::{DdlError, ImportInto as Import, Job, JobId, JobRow};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, StatementOutcome};
 use ilmenite_planner::Privilege;
@@ -27,9 +27,7 @@ pub(super) async fn find(ctx: &SessionContext, id: JobId) -> Result<(JobRow, Job
 
 /// Others' imports are for administrators.
 fn is_seen<'j>(ctx: &SessionContext, job: &'j Job) -> Option<&'j Import> {
-    let DdlStatement::ImportInto(import) = &job.statement else {
-        return None;
-    };
+    let import = job.statement.import()?;
     let seen = import.user == ctx.users.account || ctx.check(Privilege::Super, "", "").is_ok();
     seen.then_some(import)
 }
@@ -87,6 +85,7 @@ impl Seen {
             .as_ref()
             .map_or("", |progress| match progress.phase {
                 "read-index" | "merge-sort" => "global-sorting",
+                "read-keys" | "merge-keys" | "collect-conflicts" => "resolving-conflicts",
                 "write&ingest" => "importing",
                 "verify" => "validating",
                 _ => "",

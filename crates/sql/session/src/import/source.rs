@@ -27,7 +27,7 @@ pub(super) async fn fetch(
 ) -> Result<(Option<Scratch>, String)> {
     let scratch = match &import.source {
         ImportSource::Uri => return Ok((None, load.file.clone())),
-        ImportSource::Client => receive(ctx, &load.file, sink).await?,
+        ImportSource::Client => receive(ctx, &load.file, &ending_of(&load.file), sink).await?,
         ImportSource::Query(text) => {
             let scratch = Scratch::new(&ctx.engine.spill_dir)?;
             let storage = ObjectStorage::local(scratch.path()).map_err(Error::import_cannot_read)?;
@@ -47,20 +47,29 @@ pub(super) async fn fetch(
     Ok((Some(scratch), uri))
 }
 
-async fn receive(ctx: &SessionContext, name: &str, sink: &mut dyn ResultSink) -> Result<Scratch> {
+/// A name for the client's file that ends as its own does, which says what it is.
+fn ending_of(name: &str) -> String {
+    let letters = name.chars().rev().take_while(|letter| *letter != '/').take(100);
+    let letters = letters.filter(|letter| letter.is_ascii_alphanumeric() || "._-".contains(*letter));
+    let own: String = letters.collect::<Vec<_>>().into_iter().rev().collect();
+    if own.starts_with('.') || own.is_empty() {
+        format!("file{own}")
+    } else {
+        own
+    }
+}
+
+/// A directory in which the client's file `name` is called `own`.
+pub(crate) async fn receive(
+    ctx: &SessionContext,
+    name: &str,
+    own: &str,
+    sink: &mut dyn ResultSink,
+) -> Result<Scratch> {
     if !ctx.engine.globals.flag("local_infile") {
         return Err(Error::local_infile_disabled());
     }
     let scratch = Scratch::new(&ctx.engine.spill_dir)?;
-    // Its ending says what it is.
-    let letters = name.chars().rev().take_while(|letter| *letter != '/').take(100);
-    let letters = letters.filter(|letter| letter.is_ascii_alphanumeric() || "._-".contains(*letter));
-    let own: String = letters.collect::<Vec<_>>().into_iter().rev().collect();
-    let own = if own.starts_with('.') || own.is_empty() {
-        format!("file{own}")
-    } else {
-        own
-    };
     let file = std::fs::File::create(scratch.path().join(own)).map_err(no_room)?;
     let mut file = std::io::BufWriter::with_capacity(BUFFER_BYTES, file);
     sink.request_file(name).await?;

@@ -7,6 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_parser::StatisticsView;
 use ilmenite_planner::Privilege;
+use ilmenite_stats::written::{self, Written};
 use ilmenite_stats::{ColumnStatistics, TableStatistics};
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
@@ -15,7 +16,6 @@ use super::columns;
 use crate::context::SessionContext;
 use crate::infoschema::stored_tables;
 use crate::rowset::{RowSet, datetime};
-use crate::written_rows::{self, Written};
 
 /// What all of them begin with. There are no partitions.
 const TABLE: &[(&str, &str)] = &[
@@ -79,7 +79,7 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
     };
     let engine = &ctx.engine;
     engine.tell_written_rows().await?;
-    let written: AHashMap<_, _> = written_rows::of_all(&engine.store).await?.into_iter().collect();
+    let written: AHashMap<_, _> = written::of_all(&engine.store).await?.into_iter().collect();
     let mut found = RowSet::new(columns(&[TABLE, more].concat()));
     for (schema, table) in stored_tables(ctx, &VirtualFilter::default()) {
         let names = [&*schema.name.original, &*table.name.original, ""];

@@ -34,9 +34,6 @@ const VARIABLES: &[&str] = &[
     "sql_mode",
 ];
 
-/// Kept of each file.
-const MAX_WARNINGS: usize = 64;
-
 /// Where a text is to be divided, so much of it is looked at; in so many places at once.
 const WINDOW_BYTES: u64 = 256 << 10;
 const WINDOWS_AT_ONCE: usize = 16;
@@ -232,6 +229,15 @@ async fn make(
             return Err(records.text.cannot_read("it ends within the quotes of a field"));
         }
         taken?;
+        if import.is_load {
+            // Parts that are read side by side would not be numbered in the order of the file.
+            let is_divided = !records.text.file().divisions.is_empty();
+            if eval.warnings.count() > 0 || (is_divided && stored.first_auto_id().is_some()) {
+                return Err(Error::import_precheck_failed(
+                    "it takes a transaction to load these rows as LOAD DATA does",
+                ));
+            }
+        }
         let Some(rows) = &mut rows else { break };
         if !batch.is_empty() {
             rows.take(&mut batch, records.share_read()).await?;
@@ -244,7 +250,7 @@ async fn make(
     if records.lost_nanoseconds {
         eval.warn(Error::import_lost_nanoseconds());
     }
-    let warnings = eval.warnings.list().into_iter().take(MAX_WARNINGS);
+    let warnings = eval.warnings.list().into_iter().take(Remarks::MAX_WARNINGS);
     let warning = |warning: ilmenite_error::Warning| JobWarning {
         code: warning.code,
         message: warning.message,
@@ -252,5 +258,6 @@ async fn make(
     Ok(Remarks {
         warnings: warnings.map(warning).collect(),
         skipped: stored.skipped,
+        first_auto_id: stored.first_auto_id(),
     })
 }

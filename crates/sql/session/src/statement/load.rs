@@ -1,7 +1,9 @@
-//! LOAD DATA in the session's transaction.
+//! LOAD DATA in the session's transaction, unless it can be an import.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{Loaded, ResultSink, StatementOutcome, load};
 use ilmenite_parser::LoadData;
@@ -12,9 +14,13 @@ use super::eval_context::{RunVariables, begin_run, build_options, eval_context, 
 use super::run::until_stopped;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
+use crate::import::{load_by_import, receive, suits};
 use crate::server_files::check_file;
 use crate::txn::Access;
 use crate::txn::StatementTxn;
+
+/// What a file of the client is called here.
+const RECEIVED: &str = "received";
 
 /// Runs LOAD DATA.
 pub(crate) async fn load_data(
@@ -38,6 +44,19 @@ async fn run(
     } else if !ctx.engine.globals.flag("local_infile") {
         return Err(Error::local_infile_disabled());
     }
+    let (mut received, mut input) = (None, (!statement.local).then(|| PathBuf::from(&statement.file)));
+    if let Some(table) = table_to_import_into(ctx, statement).await? {
+        if statement.local {
+            // How large it is shows at its end.
+            let scratch = received.insert(receive(ctx, &statement.file, RECEIVED, sink).await?);
+            input = Some(scratch.path().join(RECEIVED));
+        }
+        if let Some(path) = &input
+            && let Some(outcome) = Box::pin(load_by_import(ctx, statement, &table, path)).await?
+        {
+            return Ok(outcome);
+        }
+    }
     let tables = tables_of(ctx, statement, true).await?;
     ctx.check_writable()?;
     let mut work = ctx.txn.statement(&ctx.vars, Access::Write).await?;
@@ -52,7 +71,7 @@ async fn run(
         let own = work.is_own();
         let transaction = work.transaction()?;
         let savepoint = (!own).then(|| transaction.savepoint());
-        let loading = load(&env, statement, &plan, &eval, transaction, sink);
+        let loading = load(&env, statement, input.as_deref(), &plan, &eval, transaction, sink);
         let loaded = until_stopped(&env, loading).await;
         if loaded.is_err()
             && let Some(savepoint) = savepoint
@@ -83,6 +102,34 @@ async fn run(
         ),
         ..StatementOutcome::default()
     })
+}
+
+/// `None`: the statement cannot be an import. What is wrong with it is told before its file is asked for.
+async fn table_to_import_into(
+    ctx: &mut SessionContext,
+    statement: &LoadData,
+) -> Result<Option<Arc<TableInfo>>> {
+    if !ctx.txn.next_is_plain(&ctx.vars) {
+        return Ok(None);
+    }
+    let (tables, eval) = (
+        tables_of(ctx, statement, true).await?,
+        eval_context(ctx, true, &[]),
+    );
+    ctx.check_writable()?;
+    let (plan, _) = plan(
+        ctx,
+        statement,
+        &tables,
+        &eval,
+        ctx.engine.store.timestamp().await?,
+    )?;
+    if !suits(ctx, statement, &plan.table.info).await? {
+        return Ok(None);
+    }
+    // The job would wait for this session.
+    ctx.txn.statement_done();
+    Ok(Some(plan.table.info.clone()))
 }
 
 /// `writes`: to write to the table.

@@ -7,6 +7,8 @@ mod defaults;
 mod estimates;
 mod exports;
 mod foreign_keys;
+mod import_conflicts;
+mod import_for_load;
 mod import_sources;
 mod imports;
 mod large;

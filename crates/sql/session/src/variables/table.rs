@@ -158,6 +158,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     global("ilmenite_ddl_verify", Enum(&["full", "sort", "off"]), "full"),
     global("ilmenite_ddl_webhook_url", WebhookUrl, ""),
     both("ilmenite_ddl_window", Window, ""),
+    both("ilmenite_load_import_min_bytes", uint(0, I64_MAX), "33554432"),
     both("ilmenite_slow_statement_ms", uint(0, I64_MAX), "300"),
     both("ilmenite_vectorized_min_rows", uint(0, I64_MAX), "10000"),
     both("information_schema_stats_expiry", uint(0, 31_536_000), "86400").holds(),

@@ -1,0 +1,104 @@
+//! Whole rows with all their entries, for a table that is filled anew.
+
+use ilmenite_base::background;
+use ilmenite_codec::key::{decode_record_handle, decode_table_id};
+use ilmenite_sort::RunSorter;
+use ilmenite_store::KvBatch;
+use ilmenite_table::Copier;
+use ilmenite_task::TaskError;
+
+use crate::backfill::in_order::InOrder;
+use crate::backfill::meta::sort_error;
+use crate::backfill::resolve::{place, row_key};
+use crate::error::DdlError;
+
+pub(super) struct Copying<'a> {
+    copier: Copier,
+    pub in_order: Option<InOrder<'a>>,
+    /// Of the subtask, and how many rows it has taken.
+    ordinal: u32,
+    taken: u64,
+    /// Of one row.
+    pairs: KvBatch,
+    /// Of a batch, as they will be.
+    rows: KvBatch,
+    key: Vec<u8>,
+}
+
+impl Copying<'_> {
+    pub(super) fn new(copier: Copier, ordinal: u32) -> Self {
+        Copying {
+            copier,
+            in_order: None,
+            ordinal,
+            taken: 0,
+            pairs: KvBatch::new(),
+            rows: KvBatch::new(),
+            key: Vec::new(),
+        }
+    }
+
+    /// Takes rows under their records' keys. `sorters`: one for all; or one for unique keys and one for rows as they are read.
+    pub(super) async fn take(&mut self, rows: &KvBatch, sorters: &mut [RunSorter]) -> Result<(), TaskError> {
+        match sorters {
+            [sorter] => self.copy(rows, sorter).await,
+            [keys, as_read] => self.keep(rows, keys, as_read).await,
+            _ => Err(DdlError::bug("rows are copied beside something else").into()),
+        }
+    }
+
+    /// Into `pairs`.
+    fn make(&mut self, key: &[u8], row: &[u8]) -> crate::Result<()> {
+        let (from, handle) = (
+            decode_table_id(key).unwrap_or_default(),
+            decode_record_handle(key)?,
+        );
+        self.pairs.clear();
+        match self.copier.copy(from, row, handle, &mut self.pairs)? {
+            true => Ok(()),
+            false => Err(self.copier.no_place(row, handle).into()),
+        }
+    }
+
+    async fn copy(&mut self, rows: &KvBatch, sorter: &mut RunSorter) -> Result<(), TaskError> {
+        self.rows.clear();
+        for (index, (key, row)) in rows.iter().enumerate() {
+            background::at(index);
+            self.make(key, row)?;
+            for (at, (key, value)) in self.pairs.iter().enumerate() {
+                match at == 0 && self.in_order.is_some() {
+                    true => self.rows.push(key, value),
+                    false => sorter.add(key, value).await.map_err(sort_error)?,
+                }
+            }
+        }
+        if let Some(in_order) = &mut self.in_order
+            && !in_order.take(&self.rows).await?
+        {
+            for (key, row) in self.rows.iter() {
+                sorter.add(key, row).await.map_err(sort_error)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn keep(
+        &mut self,
+        rows: &KvBatch,
+        keys: &mut RunSorter,
+        as_read: &mut RunSorter,
+    ) -> Result<(), TaskError> {
+        for (index, (key, row)) in rows.iter().enumerate() {
+            background::at(index);
+            self.make(key, row)?;
+            let place = place(self.ordinal, self.taken);
+            self.taken += 1;
+            for (key, _) in self.pairs.iter() {
+                keys.add(key, &place).await.map_err(sort_error)?;
+            }
+            row_key(&place, key, &mut self.key);
+            as_read.add(&self.key, row).await.map_err(sort_error)?;
+        }
+        Ok(())
+    }
+}

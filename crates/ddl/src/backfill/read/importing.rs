@@ -1,0 +1,143 @@
+//! Where an import has its rows from: the table, files, or what an earlier step has kept of these.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_codec::key::record_range;
+use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_task::{Progress, TaskError};
+
+use super::{ReadPass, Reading};
+use crate::backfill::in_order::InOrder;
+use crate::backfill::meta::{ReadOutput, Source, cancelled};
+use crate::backfill::resolve::Remaining;
+use crate::error::DdlError;
+use crate::import::{ImportInto, Remarks, TakeRows};
+use crate::validate::Look;
+
+impl ReadPass<'_> {
+    /// `output` counts the rows that the table did not have before. `budget_bytes`: for reading.
+    pub(super) async fn read_for_import(
+        &mut self,
+        import: &ImportInto,
+        budget_bytes: usize,
+        output: &mut ReadOutput,
+        progress: &mut Progress,
+    ) -> Result<(), TaskError> {
+        let of = self.of;
+        match &of.part.source {
+            Source::Table => {
+                self.expect(u64::MAX).await?;
+                self.read(&of.part.range, None, progress).await?;
+            }
+            Source::Files(parts) => {
+                output.remarks = self.read_files(import, parts, progress).await?;
+                output.rows = progress.rows;
+            }
+            Source::AsRead(as_read) => {
+                self.expect(as_read.bytes).await?;
+                let mut remaining =
+                    Remaining::new(&of.storage, of.context, of.meta, &as_read.runs, budget_bytes)?;
+                let mut rows = KvBatch::new();
+                while remaining.next_batch(&mut rows).await? {
+                    self.sort(&rows).await?;
+                    output.rows += u64::from(as_read.is_new) * rows.len() as u64;
+                    progress.rows += rows.len() as u64;
+                    progress.bytes += rows.bytes() as u64;
+                    self.report(*progress);
+                }
+                (output.remarks, output.conflicting) = (as_read.remarks.clone(), remaining.left_out);
+            }
+        }
+        Ok(())
+    }
+
+    /// About so many bytes are to come.
+    async fn expect(&mut self, bytes: u64) -> Result<(), TaskError> {
+        if let Some(copying) = &mut self.copying {
+            copying.in_order = InOrder::begin(self.of.engine, self.of.context, self.of.meta, bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_files(
+        &mut self,
+        import: &ImportInto,
+        parts: &[(usize, usize)],
+        progress: &mut Progress,
+    ) -> Result<Remarks, TaskError> {
+        let Reading {
+            engine,
+            context,
+            meta,
+            ..
+        } = *self.of;
+        let find = |(file, part): &(usize, usize)| {
+            let file = import.files.get(*file)?;
+            Some((file, file.parts().nth(*part)?))
+        };
+        let parts: Option<Vec<_>> = parts.iter().map(find).collect();
+        let parts = parts.ok_or_else(|| DdlError::bug("a file that the import does not have"))?;
+        let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
+        self.expect(all_bytes).await?;
+        let maker = engine.row_maker()?;
+        // No row of the table comes before these.
+        let start = Bytes::from(record_range(meta.table.id).0);
+        let mut importing = Importing {
+            look: Look::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,
+            pass: self,
+            progress,
+            all_bytes,
+            bytes: 0..0,
+            failure: None,
+        };
+        let mut remarks = Remarks::default();
+        for (file, part) in parts {
+            importing.bytes = importing.bytes.end..importing.bytes.end + (part.end - part.start);
+            let text = engine.text_of(meta.job_id, file, part, &context.cancel).await?;
+            let made = maker.make_rows(import, text, &mut importing).await;
+            if let Some(failure) = importing.failure {
+                return Err(failure);
+            }
+            remarks.add(&made?);
+        }
+        Ok(remarks)
+    }
+}
+
+/// Sorts the rows of files as they are made.
+struct Importing<'p, 'a> {
+    pass: &'p mut ReadPass<'a>,
+    look: Option<Look<'a>>,
+    progress: &'p mut Progress,
+    /// Of all parts, and where among them the one lies that is read now.
+    all_bytes: u64,
+    bytes: std::ops::Range<u64>,
+    /// Why the last rows were not taken, whole.
+    failure: Option<TaskError>,
+}
+
+#[async_trait]
+impl TakeRows for Importing<'_, '_> {
+    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> crate::Result<()> {
+        let sorted = async {
+            if self.pass.of.context.cancel.is_cancelled() {
+                return Err(cancelled());
+            }
+            if let Some(look) = &mut self.look {
+                look.at(rows).await?;
+            }
+            self.pass.sort(rows).await
+        };
+        let sorted = sorted.await;
+        let progress = &mut *self.progress;
+        progress.rows += rows.len() as u64;
+        progress.bytes = self.bytes.start + ((self.bytes.end - self.bytes.start) as f64 * share) as u64;
+        progress.rows_expected =
+            (progress.rows as f64 * self.all_bytes as f64 / progress.bytes.max(1) as f64) as u64;
+        self.pass.report(*progress);
+        sorted.map_err(|failure| {
+            self.failure = Some(failure);
+            DdlError::JobCancelled
+        })
+    }
+}

@@ -1,0 +1,255 @@
+//! An import that leaves out rows which have the unique keys of others. Which ones is known only when all are read, and may be any
+//! number of them: so they are found by a sort, too.
+//!
+//! 1. *read-keys* gives each row its [`Place`] in the order of all, and keeps it in a run under that. Its unique keys are sorted, each
+//!    with the place for a value. *merge-keys* is merge-sort.
+//! 2. *collect-conflicts* reads the keys in order. Of the places under one key the first or the last wins; the others get a mark.
+//!    Marks are sorted by their places.
+//! 3. *read-index* merges the rows of one subtask of read-keys with the marks, which come right before their rows, and goes on with
+//!    those that have not lost.
+//!
+//! REPLACE deletes a row as soon as a later one has any of its keys, whatever becomes of that: so this is exactly what it does. IGNORE
+//! leaves a row out only for one that *stays*. That is the same unless a row has won one key and lost another, which is refused.
+
+use ilmenite_error::Error;
+use ilmenite_sort::{
+    DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, RunSorter, SortedRun, SorterOptions,
+};
+use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_task::{Plan, PlanInput, SubtaskContext, TaskError};
+use serde_json::Value;
+
+use super::Backfill;
+use super::ingest::{observed, report};
+use super::meta::{
+    AS_READ, AsRead, BuildMeta, INGEST_STEP, IngestMeta, READ_STEP, ReadMeta, ReadOutput, Source, parse,
+    sort_error, value,
+};
+use super::plan::{outputs, to_read};
+use super::sizing::{BATCH_BYTES, merge_budget_bytes};
+use crate::error::DdlError;
+use crate::import::OnDuplicate;
+
+/// The ordinal of the subtask that has read a row, and how many it had read before: both big-endian.
+pub(super) type Place = [u8; PLACE_BYTES];
+const PLACE_BYTES: usize = 12;
+
+/// What follows a place in a key, in this order. Behind `ROW` comes the key of the row's record.
+const WON: u8 = 0;
+const LOST: u8 = 1;
+const ROW: u8 = 2;
+
+pub(super) fn place(ordinal: u32, row: u64) -> Place {
+    let mut place = [0; PLACE_BYTES];
+    place[..4].copy_from_slice(&ordinal.to_be_bytes());
+    place[4..].copy_from_slice(&row.to_be_bytes());
+    place
+}
+
+/// What a row is kept under, in place of what `key` has.
+pub(super) fn row_key(place: &Place, record: &[u8], key: &mut Vec<u8>) {
+    key.clear();
+    key.extend(place.iter().chain(&[ROW]).chain(record));
+}
+
+fn places_of(ordinal: u32) -> KeyRange {
+    KeyRange::prefix(&ordinal.to_be_bytes())
+}
+
+fn damaged() -> TaskError {
+    DdlError::bug("a key of a run has no place in it").into()
+}
+
+/// A subtask of collect-conflicts: one range of the unique keys. Its output is the runs of its marks.
+pub(super) async fn collect(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+) -> Result<Value, TaskError> {
+    let part: IngestMeta = parse(&context.subtask.meta)?;
+    let storage = observed(engine.storage(meta).await?, context);
+    // The plan has reckoned with a slot's memory for the runs; marks take the least there is beside it, and what the runs leave.
+    let (budget, marks_bytes) = (engine.slot_budget_bytes(), RunSorter::min_budget_bytes(&storage));
+    let merge_bytes = ilmenite_sort::least_merge_bytes(&part.runs).max(merge_budget_bytes(budget) / 2);
+    let marks_bytes = marks_bytes.max(merge_budget_bytes(budget).saturating_sub(merge_bytes));
+    let _memory = engine
+        .take_memory((merge_bytes + marks_bytes) as u64, context)
+        .await?;
+    let options = merging(merge_bytes);
+    let keys = Merge::new(
+        &storage,
+        &part.runs,
+        part.range.range(),
+        &options,
+        &context.cancel,
+    );
+    let mut keys = keys.map_err(sort_error)?;
+    let subtask = &context.subtask;
+    let options = SorterOptions {
+        budget_bytes: marks_bytes,
+        prefix: engine.run_prefix(context.task.id, subtask.step, subtask.ordinal, subtask.attempt),
+        duplicates: DuplicatePolicy::Allow,
+        in_memory_allowed: false,
+    };
+    let mut contest = Contest {
+        last_wins: meta
+            .import
+            .as_ref()
+            .is_some_and(|import| import.on_duplicate == OnDuplicate::Replace),
+        marks: RunSorter::new(&storage, options, &context.cancel).map_err(sort_error)?,
+        key: Vec::new(),
+        winner: Place::default(),
+        is_contested: false,
+    };
+    let mut batch = KvBatch::new();
+    while keys.next_batch(&mut batch).await.map_err(sort_error)? {
+        for (key, place) in batch.iter() {
+            contest
+                .meet(key, place.try_into().map_err(|_| damaged())?)
+                .await?;
+        }
+        report(context, &storage, keys.emitted(), part.range.entries);
+    }
+    contest.end_key().await?;
+    match contest.marks.finish().await.map_err(sort_error)?.run {
+        SortedRun::Stored(runs) => Ok(value(&runs.iter().map(to_read).collect::<Vec<_>>())?),
+        SortedRun::InMemory(_) => Err(DdlError::bug("marks were kept in memory").into()),
+    }
+}
+
+fn merging(budget_bytes: usize) -> MergeOptions {
+    MergeOptions {
+        budget_bytes,
+        batch_bytes: BATCH_BYTES,
+        duplicates: DuplicatePolicy::Allow,
+    }
+}
+
+/// Among the rows that have one key, which come in any order.
+struct Contest {
+    last_wins: bool,
+    marks: RunSorter,
+    key: Vec<u8>,
+    winner: Place,
+    is_contested: bool,
+}
+
+impl Contest {
+    async fn meet(&mut self, key: &[u8], place: Place) -> Result<(), TaskError> {
+        if key != self.key {
+            self.end_key().await?;
+            key.clone_into(&mut self.key);
+            self.winner = place;
+        } else if place != self.winner {
+            let wins = (place > self.winner) == self.last_wins;
+            let loser = if wins {
+                std::mem::replace(&mut self.winner, place)
+            } else {
+                place
+            };
+            self.is_contested = true;
+            self.mark(loser, LOST).await?;
+        }
+        Ok(())
+    }
+
+    async fn end_key(&mut self) -> Result<(), TaskError> {
+        match std::mem::take(&mut self.is_contested) && !self.last_wins {
+            true => self.mark(self.winner, WON).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn mark(&mut self, place: Place, mark: u8) -> Result<(), TaskError> {
+        let mut key = [mark; PLACE_BYTES + 1];
+        key[..PLACE_BYTES].copy_from_slice(&place);
+        self.marks.add(&key, &[]).await.map_err(sort_error)
+    }
+}
+
+/// read-index: a subtask for each of read-keys.
+pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+    let reads: Vec<ReadOutput> = outputs(input.earlier.get(READ_STEP))?;
+    let marks: Vec<Vec<RunMeta>> = outputs(input.earlier.get(INGEST_STEP))?;
+    let mut subtasks = Vec::new();
+    for (ordinal, read) in (0..).zip(reads) {
+        let kept = read.indexes.iter().filter(|index| index.index_id == AS_READ);
+        let mut runs: Vec<RunMeta> = kept.flat_map(|index| &index.runs).map(to_read).collect();
+        let (rows, bytes) = (
+            runs.iter().map(RunMeta::entries).sum(),
+            runs.iter().map(RunMeta::raw_bytes).sum(),
+        );
+        let own = places_of(ordinal);
+        runs.extend(
+            marks
+                .iter()
+                .flatten()
+                .filter(|run| run.intersects(&own.start, &own.end))
+                .cloned(),
+        );
+        let as_read = AsRead {
+            runs,
+            bytes,
+            is_new: read.rows > 0,
+            remarks: read.remarks,
+        };
+        subtasks.push(value(&ReadMeta::of(Source::AsRead(as_read), rows))?);
+    }
+    let marks: u64 = marks.iter().flatten().map(RunMeta::entries).sum();
+    let reason = format!("{} parts, with {marks} marks of conflicts", subtasks.len());
+    Ok(Plan { subtasks, reason })
+}
+
+/// The rows that one subtask of read-keys has read, but for those that have lost.
+pub(super) struct Remaining<'a> {
+    meta: &'a BuildMeta,
+    merge: Merge,
+    batch: KvBatch,
+    /// Of the row that comes next.
+    has_won: bool,
+    has_lost: bool,
+    pub left_out: u64,
+}
+
+impl<'a> Remaining<'a> {
+    pub(super) fn new(
+        storage: &ObjectStorage,
+        context: &SubtaskContext,
+        meta: &'a BuildMeta,
+        runs: &[RunMeta],
+        budget_bytes: usize,
+    ) -> Result<Self, TaskError> {
+        let places = places_of(context.subtask.ordinal);
+        let merge = Merge::new(storage, runs, places, &merging(budget_bytes), &context.cancel);
+        Ok(Remaining {
+            meta,
+            merge: merge.map_err(sort_error)?,
+            batch: KvBatch::new(),
+            has_won: false,
+            has_lost: false,
+            left_out: 0,
+        })
+    }
+
+    /// Replaces what `rows` has with the next ones, if any, each under its record's key; `false` means the end.
+    pub(super) async fn next_batch(&mut self, rows: &mut KvBatch) -> Result<bool, TaskError> {
+        rows.clear();
+        let has_more = self.merge.next_batch(&mut self.batch).await.map_err(sort_error)?;
+        for (key, row) in self.batch.iter() {
+            match key.get(PLACE_BYTES..).ok_or_else(damaged)? {
+                [WON] => self.has_won = true,
+                [LOST] => self.has_lost = true,
+                [ROW, record @ ..] => match [&mut self.has_won, &mut self.has_lost].map(std::mem::take) {
+                    [_, false] => rows.push(record, row),
+                    [false, true] => self.left_out += 1,
+                    [true, true] => {
+                        let chained = Error::import_conflicts_chained(&self.meta.table.name);
+                        return Err(DdlError::from(chained).into());
+                    }
+                },
+                _ => return Err(damaged()),
+            }
+        }
+        Ok(has_more)
+    }
+}

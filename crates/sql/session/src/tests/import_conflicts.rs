@@ -1,0 +1,181 @@
+//! IMPORT INTO of rows that have the keys of others.
+
+use std::fmt::Write;
+
+use rand::Rng;
+
+use super::imports::{chance, uri, write};
+use super::{fails, ok, rows};
+use crate::context::SessionContext;
+use crate::testing::{Node, run};
+
+const KEYS: [&str; 6] = [
+    "PRIMARY KEY (a), KEY (b))",
+    "UNIQUE KEY (b), KEY (n))",
+    "PRIMARY KEY (a), UNIQUE KEY (b))",
+    "PRIMARY KEY (n), UNIQUE KEY (a, b), UNIQUE KEY ((a + 1)))",
+    "PRIMARY KEY (a), KEY (b)) PARTITION BY HASH (a) PARTITIONS 3",
+    "PRIMARY KEY (n), UNIQUE KEY (b) GLOBAL) PARTITION BY HASH (n) PARTITIONS 3",
+];
+
+/// The same rows stay as by LOAD DATA of one file after the other, into a table that has some already.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_are_replaced_and_ignored_as_load_data_does_it() {
+    let mut rng = chance();
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    let rounds = KEYS
+        .iter()
+        .flat_map(|keys| ["replace", "ignore"].map(|rule| (keys, rule)));
+    for (keys, rule) in rounds {
+        let (mut n, values) = (0, rng.random_range(20..2000));
+        for name in ["there", "new-1", "new-2"] {
+            let mut text = String::new();
+            for _ in 0..rng.random_range(1..200) {
+                // Letters of either case are equal, and NULL equals nothing.
+                let (letter, number) = (["x", "X"][rng.random_range(0..2)], rng.random_range(0..values));
+                let b = if rng.random_bool(0.1) {
+                    "\\N".into()
+                } else {
+                    format!("{letter}{number}")
+                };
+                n += 1;
+                writeln!(text, "{n},{},{b}", rng.random_range(0..values)).unwrap();
+            }
+            write(files.path(), name, &text);
+        }
+        let load = |name: &str, table: &str| {
+            let path = files.path().join(name);
+            format!(
+                "LOAD DATA INFILE '{}' {rule} INTO TABLE {table} FIELDS TERMINATED BY ','",
+                path.display()
+            )
+        };
+        for table in ["loaded", "imported"] {
+            let columns = "n INT, a INT, b VARCHAR(9) COLLATE utf8mb4_general_ci";
+            ok(s, &format!("CREATE TABLE {table} ({columns}, {keys}")).await;
+            ok(s, &load("there", table)).await;
+        }
+        let before = rows(s, "SELECT * FROM loaded ORDER BY n").await;
+        ok(s, &load("new-1", "loaded")).await;
+        ok(s, &load("new-2", "loaded")).await;
+        let from = uri(files.path(), "new-*");
+        let import =
+            format!("IMPORT INTO imported FROM {from} WITH on_duplicate_key = '{rule}', split_file = '1KiB'");
+        let expected = match run(s, &import).await {
+            Ok(_) => rows(s, "SELECT * FROM loaded ORDER BY n").await,
+            Err(error) => {
+                let may_chain = rule == "ignore" && keys.contains("PRIMARY") && keys.contains("UNIQUE");
+                assert!(error.code == 8167 && may_chain, "{keys} {rule}: {error:?}");
+                before
+            }
+        };
+        assert_eq!(
+            rows(s, "SELECT * FROM imported ORDER BY n").await,
+            expected,
+            "{keys} {rule}"
+        );
+        ok(s, "ADMIN CHECK TABLE imported").await;
+        ok(s, "DROP TABLE loaded, imported").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(
+        s,
+        "CREATE TABLE t (id INT PRIMARY KEY, name CHAR(1), UNIQUE KEY (name))",
+    )
+    .await;
+    let import = |name, rule| {
+        format!(
+            "IMPORT INTO t FROM {} WITH on_duplicate_key = '{rule}'",
+            uri(files.path(), name)
+        )
+    };
+    // The third has the name of a row that does not stay.
+    write(files.path(), "chain", "1,a\n1,b\n2,b\n");
+    assert_eq!(fails(s, &import("chain", "ignore")).await, 8167);
+    assert_eq!(fails(s, &import("chain", "capture")).await, 8164);
+    write(files.path(), "twice", "1,a\n2,b\n1,a\n3,b\n");
+    assert_eq!(
+        ok(s, &import("twice", "ignore")).await.column("Imported_Rows"),
+        ["2"]
+    );
+    let told = &s.warnings.kept()[0].message;
+    assert_eq!(
+        told,
+        "2 rows were left out for earlier ones with the same unique key"
+    );
+    assert_eq!(rows(s, "SELECT * FROM t ORDER BY id").await, ["1|a", "2|b"]);
+
+    ok(
+        s,
+        "CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES t (id))",
+    )
+    .await;
+    assert_eq!(fails(s, &import("twice", "replace")).await, 8200);
+    ok(s, "DROP TABLE child").await;
+    assert_eq!(
+        ok(s, &import("twice", "replace")).await.column("Imported_Rows"),
+        ["2"]
+    );
+    assert_eq!(rows(s, "SELECT * FROM t ORDER BY id").await, ["1|a", "3|b"]);
+    node.stop().await;
+}
+
+/// How often the newest job began anew.
+async fn rounds(node: &Node, s: &mut SessionContext) -> u32 {
+    let ids = ok(s, "SHOW IMPORT JOBS").await.column("Job_ID");
+    let id = ids.iter().map(|id| id.parse().unwrap()).max().unwrap();
+    node.engine
+        .ddl
+        .job_details(id)
+        .await
+        .unwrap()
+        .unwrap()
+        .reorg
+        .round
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_is_not_there_twice_unnoticed_where_rows_go_past_the_sort() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    let records = |ids: std::ops::Range<u32>| ids.map(|id| format!("{id},{id:0>500}\n")).collect::<String>();
+    write(files.path(), "in-order-1", &records(0..3000));
+    write(files.path(), "in-order-2", &records(3000..6000));
+    write(files.path(), "in-order-3", "17,again\n");
+    ok(
+        s,
+        "CREATE TABLE t (id INT PRIMARY KEY, pad VARCHAR(500), KEY (pad(9)))",
+    )
+    .await;
+    let import = |name| format!("IMPORT INTO t FROM {}", uri(files.path(), name));
+    let error = run(s, &import("in-order-*")).await.map(drop).unwrap_err();
+    assert_eq!(error.message, "Duplicate entry '17' for key 't.PRIMARY'");
+    // The sort has not seen the first of the two.
+    assert_eq!(rounds(&node, s).await, 1);
+
+    ok(s, &import("in-order-[12]")).await;
+    assert_eq!(rounds(&node, s).await, 0);
+    ok(
+        s,
+        &format!("{} WITH on_duplicate_key = 'replace'", import("in-order-3")),
+    )
+    .await;
+    assert_eq!(rounds(&node, s).await, 0);
+    let found = "SELECT COUNT(*), SUM(id = pad + 0), MAX(pad) FROM t";
+    assert_eq!(rows(s, found).await, ["6000|5999|again"]);
+    ok(s, "ADMIN CHECK TABLE t").await;
+    // It is due for statistics.
+    let stop = tokio_util::sync::CancellationToken::new();
+    crate::auto_analyze::analyze_next(&node.engine, &stop)
+        .await
+        .unwrap();
+    assert_eq!(ok(s, "SHOW STATS_META").await.column("Row_count"), ["6000"]);
+    node.stop().await;
+}
