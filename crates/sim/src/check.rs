@@ -230,6 +230,7 @@ fn leftovers(sim: &Sim) -> Vec<String> {
         "i/ddl/storage/",
         "i/task/t/",
         "i/task/s/",
+        "i/task/o/",
         "i/task/key/",
         "i/note/",
         "i/mdl/",

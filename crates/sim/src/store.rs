@@ -196,6 +196,7 @@ pub fn shown(key: &[u8]) -> String {
         "i/ddl/delete_range/",
         "i/task/t/",
         "i/task/s/",
+        "i/task/o/",
     ] {
         let Some(rest) = key.strip_prefix(prefix.as_bytes()) else {
             continue;

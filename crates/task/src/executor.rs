@@ -105,6 +105,12 @@ impl Claim {
                 return Ok(());
             }
             let mut change = Change::default();
+            if let Some(output) = next.output.take() {
+                change.put(
+                    crate::rows::output_key(&next),
+                    ilmenite_store::rows::encode(&output)?,
+                );
+            }
             let raw = change.replace(&row, &next)?;
             match self.rows.commit(change, durability).await {
                 Ok(()) => {

@@ -4,7 +4,9 @@
 //! `i/task/key/<key>`     task id (8 B BE)
 //! `i/task/t/<id>`        `Task` as JSON
 //! `i/task/s/<id><step u16><ordinal u32>`  `Subtask` as JSON (all numbers BE)
+//! `i/task/o/<id><step u16><ordinal u32>`  its output: apart, since it may be long, and subtasks are read at each change of one
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,13 +14,15 @@ use fail::fail_point;
 use ilmenite_catalog::{Catalog, Topic};
 use ilmenite_store::rows::{self, Change, Outcome, Queue, Stored};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, ScanOptions, StoreRef};
+use serde_json::Value;
 
 use crate::error::{Error, Result};
-use crate::{Subtask, Task, TaskId};
+use crate::{Subtask, SubtaskState, Task, TaskId};
 
 pub(crate) const ID_KEY: &[u8] = b"i/task/id";
 const TASK_PREFIX: &[u8] = b"i/task/t/";
 const SUBTASK_PREFIX: &[u8] = b"i/task/s/";
+const OUTPUT_PREFIX: &[u8] = b"i/task/o/";
 const KEY_PREFIX: &[u8] = b"i/task/key/";
 
 pub(crate) fn key_key(key: &str) -> Bytes {
@@ -30,14 +34,20 @@ pub(crate) fn task_key(id: TaskId) -> Bytes {
 }
 
 pub(crate) fn subtask_key(id: TaskId, step: usize, ordinal: u32) -> Bytes {
-    [
-        SUBTASK_PREFIX,
-        &id.to_be_bytes(),
-        &(step as u16).to_be_bytes(),
-        &ordinal.to_be_bytes(),
-    ]
-    .concat()
-    .into()
+    key_under(SUBTASK_PREFIX, id, step, ordinal)
+}
+
+pub(crate) fn output_key(subtask: &Subtask) -> Bytes {
+    key_under(OUTPUT_PREFIX, subtask.task_id, subtask.step, subtask.ordinal)
+}
+
+fn key_under(prefix: &[u8], id: TaskId, step: usize, ordinal: u32) -> Bytes {
+    let (id, step, ordinal) = (
+        id.to_be_bytes(),
+        (step as u16).to_be_bytes(),
+        ordinal.to_be_bytes(),
+    );
+    [prefix, &id, &step, &ordinal].concat().into()
 }
 
 pub(crate) fn subtasks_range(id: TaskId) -> KeyRange {
@@ -89,7 +99,7 @@ impl Rows {
         Ok(self.queue.rows(&self.store).await?)
     }
 
-    /// All subtasks of a task, by step and ordinal. The first are put down together with the step that the task's row names.
+    /// All subtasks of a task, by step and ordinal, without outputs. The first are put down together with the step that the task's row names.
     pub(crate) async fn subtasks(&self, task: &Task) -> Result<Vec<Stored<Subtask>>> {
         match task.step {
             None => Ok(Vec::new()),
@@ -99,6 +109,28 @@ impl Rows {
 
     pub(crate) async fn subtasks_of(&self, id: TaskId) -> Result<Vec<Stored<Subtask>>> {
         Ok(rows::scan(&self.store, subtasks_range(id), ScanOptions::default()).await?)
+    }
+
+    /// The subtasks of one task, with what they have made.
+    pub(crate) async fn with_outputs(&self, stored: &[Stored<Subtask>]) -> Result<Vec<Subtask>> {
+        let mut subtasks: Vec<Subtask> = stored.iter().map(|subtask| subtask.value.clone()).collect();
+        let has_succeeded = |subtask: &Subtask| subtask.state == SubtaskState::Succeed;
+        let Some(id) = subtasks
+            .iter()
+            .find(|subtask| has_succeeded(subtask))
+            .map(|subtask| subtask.task_id)
+        else {
+            return Ok(subtasks);
+        };
+        let range = KeyRange::prefix(&[OUTPUT_PREFIX, &id.to_be_bytes()].concat());
+        let outputs = rows::scan::<Value>(&self.store, range, ScanOptions::default()).await?;
+        let mut outputs: BTreeMap<Bytes, Value> =
+            outputs.into_iter().map(|row| (row.key, row.value)).collect();
+        for subtask in subtasks.iter_mut().filter(|subtask| has_succeeded(subtask)) {
+            // Earlier versions have kept it in the subtask's row.
+            subtask.output = outputs.remove(&output_key(subtask)).or(subtask.output.take());
+        }
+        Ok(subtasks)
     }
 
     /// Errors: `Lost`, when a row is no longer as it was read; `NotOwner`, when the guard is over.

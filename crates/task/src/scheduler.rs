@@ -276,9 +276,9 @@ impl Scheduler {
         let takes_part = |n: &&NodeInfo| task.value.takes(&n.service_scope, &n.local_id);
         let slots: u32 = nodes.iter().filter(takes_part).map(|n| n.slots).sum();
         let mut earlier = vec![Vec::new(); kind.steps().len()];
-        for subtask in subtasks {
-            if let Some(of_step) = earlier.get_mut(subtask.value.step) {
-                of_step.push(subtask.value.clone());
+        for subtask in self.rows.with_outputs(subtasks).await? {
+            if let Some(of_step) = earlier.get_mut(subtask.step) {
+                of_step.push(subtask);
             }
         }
         for step in step..kind.steps().len() {

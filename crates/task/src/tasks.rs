@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::executor::{Executor, Place};
 use crate::kind::TaskKind;
 use crate::retry::DEFAULT_RETRY;
-use crate::rows::{ID_KEY, Rows, decode_id, key_key, subtask_key, task_key};
+use crate::rows::{ID_KEY, Rows, decode_id, key_key, output_key, subtask_key, task_key};
 use crate::scheduler::Scheduler;
 use crate::{Progress, RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
@@ -213,13 +213,7 @@ impl Tasks {
     }
 
     pub async fn subtasks(&self, id: TaskId) -> Result<Vec<Subtask>> {
-        Ok(self
-            .rows
-            .subtasks_of(id)
-            .await?
-            .into_iter()
-            .map(|s| s.value)
-            .collect())
+        self.rows.with_outputs(&self.rows.subtasks_of(id).await?).await
     }
 
     /// The name of a step of a kind of task.
@@ -332,6 +326,9 @@ impl Tasks {
                 subtask_key(id, subtask.value.step, subtask.value.ordinal),
                 Check::None,
             )?;
+            if subtask.value.state == SubtaskState::Succeed {
+                txn.delete(output_key(&subtask.value), Check::None)?;
+            }
         }
         txn.delete(task_key(id), Check::None)?;
         txn.delete(key_key(&task.key), Check::None)?;

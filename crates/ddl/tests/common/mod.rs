@@ -367,6 +367,7 @@ impl Node {
                 "i/ddl/storage/",
                 "i/task/t/",
                 "i/task/s/",
+                "i/task/o/",
                 "i/task/key/",
                 "i/mdl/",
                 "i/sync/",
