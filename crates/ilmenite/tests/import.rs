@@ -162,3 +162,31 @@ async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over()
     run(&mut conn, "DELETE FROM i WHERE id = -1").await;
     check_all_there(&mut conn).await;
 }
+
+/// Its client has seen no OK, and will send it again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_data_that_is_an_import_does_not_outlive_a_crash() {
+    let mut server = Server::with_small_slots().await;
+    let mut conn = server.connect().await;
+    let file = server.dir().join("rows");
+    let text: String = (0..5 * ROWS).map(|id| format!("{id}\t{id}\t1\tpad\n")).collect();
+    std::fs::write(&file, text).expect("a file");
+    create(&mut conn).await;
+    let load = format!(
+        "SET ilmenite_load_import_min_bytes = 1; LOAD DATA INFILE '{}' INTO TABLE i",
+        file.display()
+    );
+    let loading = tokio::spawn(async move { conn.query_drop(load).await });
+    wait_until(60, "the file is read", async || {
+        let jobs = rows(&mut server.connect().await, "SHOW IMPORT JOBS").await;
+        jobs.iter().any(|job| job[5] == "global-sorting")
+    })
+    .await;
+    server.kill();
+    assert!(loading.await.expect("no panic").is_err());
+    server.restart().await;
+    let mut conn = server.connect().await;
+    job::wait_for_all(&mut conn, 120).await;
+    assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM i").await, "0");
+    run(&mut conn, "INSERT INTO i (id) VALUES (1)").await;
+}

@@ -57,10 +57,10 @@ pub struct ImportInto {
     pub tolerated_errors: u64,
     #[serde(default)]
     pub on_duplicate: OnDuplicate,
-    /// It stands for a LOAD DATA, which can do without it: it ends with an error as soon as that would have something to remark, or
-    /// if the table has rows.
-    #[serde(default)]
-    pub is_load: bool,
+    /// It stands for a LOAD DATA, which can do without it, and has found the table empty with this id and `update_ts`. It ends with an
+    /// error where that is so no more, and as soon as the statement would have something to remark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_into: Option<(TableId, u64)>,
     #[serde(flatten)]
     pub found: Found,
 }

@@ -154,6 +154,7 @@ impl Worker {
             self.write(stored, next, term, Action::BeginRollback).await?;
             return Ok(Round::Next);
         }
+        self.check_load_is_awaited(job).await?;
         next.retry = None;
         if next.real_start_ts.0 == 0 {
             next.real_start_ts = self.store.timestamp().await?;

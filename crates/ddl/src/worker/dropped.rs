@@ -99,8 +99,10 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.names.create_table(self.txn, &schema, &table).await?;
-        let next = (last_auto_id > 0).then_some(last_auto_id as i64 + 1);
-        self.names.set_auto_id(self.txn, &schema, &table, next).await?;
+        let given_out = (last_auto_id > 0).then_some(last_auto_id);
+        self.names
+            .set_auto_id(self.txn, &schema, &table, given_out)
+            .await?;
         for id in table.physical_ids() {
             self.names.follow_rows(self.txn, &schema, &table, id).await?;
         }

@@ -4,6 +4,8 @@ use ilmenite_catalog::{LockMode, Meta, SchemaInfo, SchemaState, TableId, TableIn
 use ilmenite_error::Error;
 use ilmenite_table::row_handles;
 
+use super::Worker;
+use super::outcome::{StepError, StepResult};
 use super::step::Step;
 use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
@@ -60,6 +62,33 @@ pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
         job.begin_anew();
     }
     trusted
+}
+
+impl Worker {
+    /// A LOAD DATA ends with its session: its client, who has seen no OK, will send it again.
+    pub(super) async fn check_load_is_awaited(&self, job: &Job) -> StepResult<()> {
+        let is_load = job
+            .statement
+            .import()
+            .is_some_and(|import| import.load_into.is_some());
+        let Some(session) = job
+            .session
+            .as_ref()
+            .filter(|_| is_load && !job.state.is_finished())
+        else {
+            return Ok(());
+        };
+        match self
+            .catalog
+            .live_nodes()
+            .await?
+            .iter()
+            .any(|node| node.id == session.node)
+        {
+            true => Ok(()),
+            false => Err(StepError::Final(DdlError::JobCancelled)),
+        }
+    }
 }
 
 impl Step<'_> {
@@ -124,8 +153,10 @@ impl Step<'_> {
                     "IMPORT INTO that replaces rows to which foreign keys may refer, while foreign_key_checks is ON",
                 ));
             }
-            if import.is_load && !with_rows.is_empty() {
-                return Err(Error::import_precheck_failed("the table has got rows meanwhile").into());
+            let is_as_seen =
+                |seen: &(TableId, u64)| *seen == (table.id, table.update_ts) && with_rows.is_empty();
+            if !import.load_into.iter().all(is_as_seen) {
+                return Err(Error::import_precheck_failed("the table has changed meanwhile").into());
             }
             import.found.last_auto_id = last_auto_id;
             import.found.with_rows = with_rows;
@@ -191,9 +222,8 @@ impl Step<'_> {
     async fn number_on(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         let import = self.job.statement.import();
         let given_out = import.map_or(0, |import| import.found.last_auto_id);
-        let next = i64::try_from(given_out.saturating_add(1)).unwrap_or(i64::MAX);
         self.names
-            .set_auto_id(self.txn, schema, table, Some(next))
+            .set_auto_id(self.txn, schema, table, Some(given_out))
             .await?;
         for id in table.physical_ids() {
             self.names.follow_rows(self.txn, schema, table, id).await?;

@@ -276,23 +276,20 @@ impl Names {
         Ok(())
     }
 
-    /// AUTO_INCREMENT = `next`: the next value will be that, or what follows the greatest there is. Without `next` it is
-    /// only made sure that it follows.
+    /// The next AUTO_INCREMENT value will follow `given_out`, or the greatest there is. Without the first it is only made sure of the
+    /// second.
     pub(super) async fn set_auto_id(
         &mut self,
         txn: &mut Transaction,
         schema: &SchemaInfo,
         table: &TableInfo,
-        next: Option<i64>,
+        given_out: Option<u64>,
     ) -> Result<()> {
         let greatest = greatest_auto_id(txn.store(), table, txn.start_ts()).await?;
         let mut meta = Meta::new(txn);
         let last = meta.auto_id(schema.id, table.id).await?;
-        let wanted = match next {
-            Some(next) => greatest.max(next.max(1) as u64 - 1),
-            None => greatest.max(last),
-        };
-        if wanted != last || next.is_some() {
+        let wanted = greatest.max(given_out.unwrap_or(last));
+        if wanted != last || given_out.is_some() {
             meta.set_auto_id(schema.id, table.id, wanted).await?;
             self.auto_ids = true;
         }

@@ -88,9 +88,9 @@ impl Step<'_> {
         self.names.create_table(self.txn, &other_schema, &other).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         // Both go on behind what either had.
-        let next = (greatest > 0).then_some(greatest as i64 + 1);
+        let given_out = (greatest > 0).then_some(greatest);
         for (schema, table, id) in [(&schema, &table, coming), (&other_schema, &other, going)] {
-            self.names.set_auto_id(self.txn, schema, table, next).await?;
+            self.names.set_auto_id(self.txn, schema, table, given_out).await?;
             self.names.follow_rows(self.txn, schema, table, id).await?;
         }
         self.done(SchemaState::Public);

@@ -389,7 +389,7 @@ impl<'a> Step<'a> {
                 AlterAction::AutoIncrement(next) => {
                     table.auto_inc_id = *next;
                     self.names
-                        .set_auto_id(self.txn, &schema, &table, Some(*next))
+                        .set_auto_id(self.txn, &schema, &table, Some((*next).max(1) as u64 - 1))
                         .await?;
                 }
                 // It may have become AUTO_INCREMENT just now.
@@ -399,7 +399,7 @@ impl<'a> Step<'a> {
                     self.names.set_auto_id(self.txn, &schema, &table, None).await?;
                 }
                 AlterAction::AddColumn { .. } if subjob.numbered_column().is_some() => {
-                    self.names.set_auto_id(self.txn, &schema, &table, Some(1)).await?;
+                    self.names.set_auto_id(self.txn, &schema, &table, Some(0)).await?;
                 }
                 _ => {}
             }

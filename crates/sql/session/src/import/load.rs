@@ -7,11 +7,12 @@
 use std::io::Read;
 use std::path::Path;
 
-use ilmenite_catalog::TableInfo;
+use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_ddl::{DdlError, JobSettings, TableName};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
+use ilmenite_stats::written;
 use ilmenite_types::FieldFlags;
 
 use super::{job_of, submit};
@@ -33,7 +34,10 @@ fn least_bytes(ctx: &SessionContext) -> Result<u64> {
 
 /// Could the statement, which is a transaction by itself, be an import if its file is large?
 pub(crate) async fn suits(ctx: &SessionContext, load: &LoadData, table: &TableInfo) -> Result<bool> {
-    // Variables are the session's, and parents would be locked.
+    // Variables and sequences are the session's, and so may be what a default asks for.
+    let is_now = |default: &str| default.to_uppercase().starts_with("CURRENT_TIMESTAMP");
+    let is_own =
+        |column: &ColumnInfo| column.default_is_expr && !column.default.as_deref().is_some_and(is_now);
     let is_plain = load.assignments.is_empty()
         && load.partitions.is_empty()
         && load
@@ -41,9 +45,14 @@ pub(crate) async fn suits(ctx: &SessionContext, load: &LoadData, table: &TableIn
             .iter()
             .all(|field| matches!(field, LoadTarget::Column(_)))
         && ctx.vars.insert_id.is_none()
-        && (table.foreign_keys.own.is_empty() || !ctx.vars.foreign_key_checks);
-    let is_shared = ctx.engine.catalog.view().table_by_id(table.id).is_some() && !table.ends_with_transaction;
-    if least_bytes(ctx)? == 0 || !is_plain || !is_shared || ctx.table_locks.hold() {
+        && !table.columns.iter().any(is_own);
+    // Another table takes its place: parents would be locked, and what could be undone lost.
+    let is_replaceable = ctx.engine.catalog.view().table_by_id(table.id).is_some()
+        && !table.ends_with_transaction
+        && table.kept_indexes.is_empty()
+        && (!ctx.vars.foreign_key_checks
+            || (table.foreign_keys.own.is_empty() && table.foreign_keys.referred_by.is_empty()));
+    if least_bytes(ctx)? == 0 || !is_plain || !is_replaceable || ctx.table_locks.hold() {
         return Ok(false);
     }
     let (store, ts) = (&ctx.engine.store, ctx.engine.store.timestamp().await?);
@@ -52,7 +61,23 @@ pub(crate) async fn suits(ctx: &SessionContext, load: &LoadData, table: &TableIn
             return Ok(false);
         }
     }
-    Ok(true)
+    // Numbers that this node has in hand would be passed over.
+    let is_unused = gives_numbers(load, table).is_none()
+        || ctx.engine.catalog.next_auto_id(table.id).await? <= table.auto_inc_id.max(1) as u64;
+    Ok(is_unused && !written::of_table(store, table.id).await?.locked)
+}
+
+/// Does the file have a field for the AUTO_INCREMENT column? `None`: there is no such column.
+pub(crate) fn gives_numbers(load: &LoadData, table: &TableInfo) -> Option<bool> {
+    let mut columns = table.columns.iter();
+    let automatic = columns.find(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
+    automatic.map(|column| load.names(&column.name.original))
+}
+
+/// Has nobody else work for the slots? The statement is not to wait behind builds, with its table locked.
+async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
+    let tasks = ctx.engine.node.tasks.list().await.map_err(DdlError::from)?;
+    Ok(ctx.engine.ddl.running().await? == 0 && tasks.iter().all(|task| task.state.is_final()))
 }
 
 /// The URI of a file that is large, and that an import would read as it stands there.
@@ -70,15 +95,6 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
     (head != BYTE_ORDER_MARK && !uri.contains(['*', '['])).then_some(uri)
 }
 
-/// Are rows numbered as they come? Then they have to be read one after the other.
-fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
-    let mut automatic = table
-        .columns
-        .iter()
-        .filter(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
-    !table.has_clustered_key() || automatic.any(|column| !load.names(&column.name.original))
-}
-
 /// Of a statement that [`suits`], and whose file is at `path` on this machine. `None`: nothing was done.
 pub(crate) async fn load_by_import(
     ctx: &mut SessionContext,
@@ -89,6 +105,11 @@ pub(crate) async fn load_by_import(
     let Some(uri) = uri_of(path, least_bytes(ctx)?) else {
         return Ok(None);
     };
+    if !slots_are_free(ctx).await? {
+        return Ok(None);
+    }
+    // The job would wait for this session.
+    ctx.txn.statement_done();
     let mut load = LoadData {
         local: false,
         on_duplicate: OnDuplicate::Default,
@@ -100,7 +121,9 @@ pub(crate) async fn load_by_import(
     };
     let name = TableName::new(load.table.database.insert(database).clone(), &load.table.name);
     let mut import = ImportInto::new(load.clone(), ImportSource::Uri, Some(DataFormat::Csv));
-    import.part_bytes = numbers_rows(&load, table).then_some(u64::MAX);
+    // Rows that are numbered as they come are read one after the other.
+    let numbers_rows = !table.has_clustered_key() || gives_numbers(&load, table) == Some(false);
+    import.part_bytes = numbers_rows.then_some(u64::MAX);
     let settings = JobSettings {
         lock_wait_seconds: Some(LOCK_WAIT_SECONDS),
         // What is set for schema changes is not meant for this statement.
@@ -113,7 +136,7 @@ pub(crate) async fn load_by_import(
     };
     let queued = async {
         let mut job = job_of(ctx, &import, name, uri, format!("LOAD DATA {}", statement.file)).await?;
-        job.is_load = true;
+        job.load_into = Some((table.id, table.update_ts));
         match job.files.iter().any(|file| file.packing().1.is_some()) {
             true => Err(Error::import_precheck_failed(
                 "by its name the file would be unpacked",

@@ -24,7 +24,7 @@ use crate::ddl_translate::{job_settings, wait_for_end};
 use crate::server_files::check_file;
 use crate::statement::{Reading, prepare_import};
 
-pub(crate) use load::{load_by_import, suits};
+pub(crate) use load::{gives_numbers, load_by_import, suits};
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
 pub(crate) use source::receive;
 
@@ -110,7 +110,7 @@ async fn job_of(
             OnDuplicate::Ignore => ilmenite_ddl::OnDuplicate::Ignore,
             OnDuplicate::Replace => ilmenite_ddl::OnDuplicate::Replace,
         },
-        is_load: false,
+        load_into: None,
         found: Default::default(),
     })
 }

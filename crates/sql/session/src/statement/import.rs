@@ -210,6 +210,8 @@ async fn make(
     let (plan, _) = plan(ctx, &load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
+    // Where a file gives some numbers and not others, these depend on how it is read.
+    let gives_numbers = crate::import::gives_numbers(&load, &plan.table.info) == Some(true);
     let mut batch = KvBatch::new();
     loop {
         batch.clear();
@@ -229,14 +231,10 @@ async fn make(
             return Err(records.text.cannot_read("it ends within the quotes of a field"));
         }
         taken?;
-        if import.is_load {
-            // Parts that are read side by side would not be numbered in the order of the file.
-            let is_divided = !records.text.file().divisions.is_empty();
-            if eval.warnings.count() > 0 || (is_divided && stored.first_auto_id().is_some()) {
-                return Err(Error::import_precheck_failed(
-                    "it takes a transaction to load these rows as LOAD DATA does",
-                ));
-            }
+        let has_remarks = eval.warnings.count() > 0 || (gives_numbers && stored.first_auto_id().is_some());
+        if import.load_into.is_some() && has_remarks {
+            let said = "it takes a transaction to load these rows as LOAD DATA does";
+            return Err(Error::import_precheck_failed(said));
         }
         let Some(rows) = &mut rows else { break };
         if !batch.is_empty() {

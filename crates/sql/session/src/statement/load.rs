@@ -124,12 +124,8 @@ async fn table_to_import_into(
         &eval,
         ctx.engine.store.timestamp().await?,
     )?;
-    if !suits(ctx, statement, &plan.table.info).await? {
-        return Ok(None);
-    }
-    // The job would wait for this session.
-    ctx.txn.statement_done();
-    Ok(Some(plan.table.info.clone()))
+    let table = &plan.table.info;
+    Ok(suits(ctx, statement, table).await?.then(|| table.clone()))
 }
 
 /// `writes`: to write to the table.

@@ -127,6 +127,29 @@ async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn numbers_of_any_size_are_not_given_out_again() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    write(files.path(), "twice", "1\n1\n");
+    ok(
+        s,
+        "CREATE TABLE t (id BIGINT UNSIGNED AUTO_INCREMENT PRIMARY KEY)",
+    )
+    .await;
+    ok(s, "INSERT INTO t VALUES (10000000000000000000)").await;
+    ok(s, "DELETE FROM t").await;
+    assert_eq!(
+        fails(s, &format!("IMPORT INTO t FROM {}", uri(files.path(), "twice"))).await,
+        1062
+    );
+    for statement in ["DROP TABLE t", "RECOVER TABLE t", "INSERT INTO t VALUES (NULL)"] {
+        ok(s, statement).await;
+    }
+    assert_eq!(rows(s, "SELECT id > 10000000000000000000 FROM t").await, ["1"]);
+    node.stop().await;
+}
+
 /// How often the newest job began anew.
 async fn rounds(node: &Node, s: &mut SessionContext) -> u32 {
     let ids = ok(s, "SHOW IMPORT JOBS").await.column("Job_ID");

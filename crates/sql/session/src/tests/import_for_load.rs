@@ -127,3 +127,52 @@ async fn it_neither_commits_nor_waits_for_who_reads() {
     assert_eq!(rows(reader, "SELECT COUNT(*) FROM t").await, ["2"]);
     node.stop().await;
 }
+
+/// Each leaves something that another table in this one's place would not have, or has the statement do more than write rows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_an_import_would_do_otherwise_is_none() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    write(files.path(), "f", "1\n2\n");
+    let load = format!(
+        "LOAD DATA INFILE '{}' INTO TABLE t (a)",
+        files.path().join("f").display()
+    );
+    ok(s, "SET ilmenite_load_import_min_bytes = 1").await;
+    ok(s, "CREATE SEQUENCE s").await;
+    let slow = [
+        "CREATE TABLE other AS SELECT REPEAT('x', 700) AS pad FROM information_schema.collations",
+        "SET ilmenite_ddl_async = ON, GLOBAL tidb_ddl_reorg_max_write_speed = 1024",
+        "ALTER TABLE other ADD INDEX (pad(700))",
+    ];
+    for (more, before, finished) in [
+        ("n INT DEFAULT (NEXTVAL(s))", &[][..], 0),
+        (
+            "n INT AUTO_INCREMENT UNIQUE",
+            &["INSERT INTO t (a) VALUES (0)", "DELETE FROM t"],
+            0,
+        ),
+        ("KEY k (a)", &["ALTER TABLE t DROP INDEX k"], 0),
+        ("n INT", &["LOCK STATS t"], 0),
+        (
+            "n INT",
+            &["CREATE TABLE child (a INT, FOREIGN KEY (a) REFERENCES t (a))"],
+            0,
+        ),
+        ("n INT AUTO_INCREMENT UNIQUE, at TIMESTAMP DEFAULT NOW()", &[], 1),
+        ("n INT", &slow, 1),
+    ] {
+        ok(s, "DROP TABLE IF EXISTS child, t").await;
+        ok(s, &format!("CREATE TABLE t (a INT PRIMARY KEY, {more})")).await;
+        for statement in before {
+            ok(s, statement).await;
+        }
+        assert_eq!(ok(s, &load).await.outcome.affected, 2);
+        assert_eq!(
+            rows(s, "SHOW IMPORT JOBS").await.len(),
+            finished,
+            "{more} {before:?}"
+        );
+    }
+    node.stop().await;
+}

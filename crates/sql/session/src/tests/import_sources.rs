@@ -238,3 +238,27 @@ async fn what_a_newcomer_brings() {
         ["5|[]", "1000|{}"]
     );
 }
+
+/// The server would ask any address, and with its own credentials.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_uri_takes_the_privilege_file_and_rows_are_made_in_the_name_of_who_asks() {
+    use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
+    let node = Node::open().await;
+    ok(&mut node.session(), "CREATE TABLE t (id INT, who TEXT)").await;
+    let ann =
+        &mut super::objects::session_of(&node, "ann", &[("t", &[Select, Insert, Update, Delete, Alter])]);
+    for uri in ["file:///tmp/f.csv", "s3://b/f.csv?endpoint=http://127.0.0.1:1"] {
+        assert_eq!(
+            fails(ann, &format!("IMPORT INTO t FROM '{uri}'")).await,
+            1227,
+            "{uri}"
+        );
+    }
+    let import = "IMPORT INTO t (id) SET who = CURRENT_USER() FROM LOCAL 'f'";
+    run_with_file(ann, import, "1\n".into()).await.unwrap();
+    assert_eq!(
+        rows(ann, "SELECT who = CURRENT_USER(), LEFT(who, 4) FROM t").await,
+        ["1|ann@"]
+    );
+    node.stop().await;
+}

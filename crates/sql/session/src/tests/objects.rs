@@ -11,7 +11,7 @@ use ilmenite_planner::Privilege;
 use ilmenite_store::KeyRange;
 
 /// A session of another user, who may do this to tables of `test`.
-fn session_of(node: &Node, user: &str, granted: &[(&str, &[Privilege])]) -> SessionContext {
+pub(super) fn session_of(node: &Node, user: &str, granted: &[(&str, &[Privilege])]) -> SessionContext {
     let mut grants = Grants::default();
     for (table, privileges) in granted {
         let set = PrivilegeSet::of(privileges.iter().copied());
