@@ -120,13 +120,7 @@ impl Worker {
             }
             // Nothing was written in the first state: no need to wait for anyone.
             JobState::Cancelling if self.is_first_state(job) => {
-                let mut next = job.clone();
-                next.error.get_or_insert(DdlError::JobCancelled);
-                if job.statement.imports() {
-                    self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
-                        .await?;
-                }
-                self.write(stored, next, term, Action::RollBackAtOnce).await?;
+                self.cancel_at_once(stored, term, interrupt).await?;
                 return Ok(Round::Next);
             }
             _ => {}
@@ -195,6 +189,23 @@ impl Worker {
         let action = self.postponed(job, action).await?;
         self.write(stored, next, term, action).await?;
         Ok(Round::Next)
+    }
+
+    async fn cancel_at_once(
+        &self,
+        stored: &Stored<Job>,
+        term: &OwnerTerm,
+        interrupt: &CancellationToken,
+    ) -> StepResult<()> {
+        let mut next = stored.value.clone();
+        next.error.get_or_insert(DdlError::JobCancelled);
+        if next.statement.imports() {
+            self.stop_tasks(&next, &DdlError::JobCancelled, term, interrupt)
+                .await?;
+        }
+        self.write(stored, next, term, Action::RollBackAtOnce)
+            .await
+            .map(drop)
     }
 
     /// Is the table still as transactions from before the job know it? That of an import is, to the end.

@@ -1,7 +1,6 @@
 //! IMPORT INTO: what the statement asks for, and its job. `source` makes files of what a query or the client has; `shown` is what is
-//! shown of jobs, in TiDB's columns and words; `load` is a LOAD DATA that goes this way.
+//! shown of jobs, in TiDB's columns and words.
 
-mod load;
 mod shown;
 mod source;
 
@@ -24,7 +23,6 @@ use crate::ddl_translate::{job_settings, wait_for_end};
 use crate::server_files::check_file;
 use crate::statement::{Reading, prepare_import};
 
-pub(crate) use load::{gives_numbers, load_by_import, suits};
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
 pub(crate) use source::receive;
 
@@ -83,7 +81,7 @@ pub(crate) async fn import_into(
 }
 
 /// Of the files at `uri`. `source`: what people are told that they are.
-async fn job_of(
+pub(crate) async fn job_of(
     ctx: &SessionContext,
     import: &ImportInto,
     table: TableName,
@@ -116,7 +114,7 @@ async fn job_of(
 }
 
 /// Looks at the files, and queues the job. `load`: with its database.
-async fn submit(
+pub(crate) async fn submit(
     ctx: &mut SessionContext,
     import: &ImportInto,
     mut load: LoadData,

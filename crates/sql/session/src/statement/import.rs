@@ -12,7 +12,7 @@ use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
 
 use super::eval_context::eval_context;
-use super::load::{plan, tables_of};
+use super::load::{gives_numbers, plan, tables_of};
 use super::records::{Piece, Records};
 use crate::context::SessionContext;
 use crate::engine::Engine;
@@ -211,7 +211,7 @@ async fn make(
     let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
     // Where a file gives some numbers and not others, these depend on how it is read.
-    let gives_numbers = crate::import::gives_numbers(&load, &plan.table.info) == Some(true);
+    let gives_numbers = gives_numbers(&load, &plan.table.info) == Some(true);
     let mut batch = KvBatch::new();
     loop {
         batch.clear();

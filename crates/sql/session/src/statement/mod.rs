@@ -46,7 +46,6 @@ pub(crate) use import::{Reading, make_rows, prepare_import};
 pub(crate) use load::load_data;
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub(crate) use recommend::recommend;
-pub(crate) use records::BYTE_ORDER_MARK;
 pub(crate) use trial::changed_plans;
 pub(crate) use views::{TEXT_MODES, ViewSource, view_columns};
 
