@@ -206,9 +206,12 @@ impl Lab {
                 self.lift_the_limit(id).await;
                 self.wait_for(id, "reading", |_, running| running.contains(&"read-index".into()))
                     .await;
-                // A key is noted, and the step before reconciling is waiting for a transaction that knows the version
-                // before; one that knows the new one locks the key.
-                run(&mut self.conn, "UPDATE w SET s = 'noted' WHERE id = 9").await;
+                // A key is noted that two rows have had, and the step before reconciling is waiting for a transaction that knows the
+                // version before; one that knows the new one locks the key.
+                for (row, text) in [(8, "noted"), (8, "other"), (9, "noted")] {
+                    let update = format!("UPDATE w SET u = 0, c = '', s = '{text}' WHERE id = {row}");
+                    run(&mut self.conn, &update).await;
+                }
                 self.hold("UPDATE w SET k = k + 1 WHERE id = 7").await;
                 self.chaos(Action::ClearFaults(ClearFaults::default())).await;
                 self.wait_for(id, "its barrier", |job, _| job.comments.contains("blocked by"))

@@ -19,6 +19,12 @@ impl Progress {
         self.rows.store(rows, Ordering::Relaxed);
     }
 
+    /// What was received of a file is read once more.
+    pub fn read_anew(&self) {
+        self.bytes_read.store(0, Ordering::Relaxed);
+        *self.build.lock() = None;
+    }
+
     /// Bytes more of a file.
     pub fn read(&self, bytes: usize) {
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -27,17 +33,23 @@ impl Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let build = self
+            .build
+            .lock()
+            .map(|(phase, percent)| format!("{phase} {percent:.0}%"));
+        let count = |count: &AtomicU64, what: &str| {
+            let count = count.load(Ordering::Relaxed);
+            (count > 0).then(|| format!("{count} {what}"))
+        };
+        let parts = [
+            build,
+            count(&self.rows, "rows"),
+            count(&self.bytes_read, "bytes read"),
+        ];
         f.write_str("executing")?;
-        if let Some((phase, percent)) = *self.build.lock() {
-            write!(f, ": {phase} {percent:.0}%")?;
+        for (at, part) in parts.iter().flatten().enumerate() {
+            write!(f, "{} {part}", if at == 0 { ':' } else { ',' })?;
         }
-        match self.rows.load(Ordering::Relaxed) {
-            0 => {}
-            rows => write!(f, ": {rows} rows")?,
-        }
-        match self.bytes_read.load(Ordering::Relaxed) {
-            0 => Ok(()),
-            bytes => write!(f, ", {bytes} bytes read"),
-        }
+        Ok(())
     }
 }

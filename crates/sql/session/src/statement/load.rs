@@ -69,6 +69,7 @@ async fn run(
         {
             return Ok(outcome);
         }
+        ctx.statement.progress.read_anew();
     }
     let tables = tables_of(ctx, statement, true).await?;
     ctx.check_writable()?;
