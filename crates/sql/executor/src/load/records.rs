@@ -524,7 +524,8 @@ mod tests {
         let any = Format {
             line_ends: COMMON_LINE_ENDS.map(<[u8]>::to_vec).into(),
             ..format(",", "\"", "\n")
-        };
+        }
+        .with_special();
         let text = "1,a\r\n2,\"b\r\nc\"\n3,\"d\"\r4,e\r";
         assert_eq!(records(&any, 2, text), ["1|a", "2|b\r\nc", "3|d", "4|e"]);
     }
