@@ -15,6 +15,8 @@ use support::{Server, admin_check, binary, code, output, rows, run, seed, wait_u
 
 const SLOTS: u64 = 100;
 const LEASE_MS: &str = "4000";
+/// The number of the last transaction.
+const LAST: &str = "SELECT COUNT(*) FROM history";
 
 fn rounds() -> u32 {
     std::env::var("ILMENITE_ROUNDS").map_or(3, |count| count.parse().expect("ILMENITE_ROUNDS is a number"))
@@ -45,7 +47,7 @@ struct Acknowledged {
 
 /// Transactions 1, 2, …, from behind the last that is there, until one fails.
 async fn write(mut conn: Conn) -> Vec<Acknowledged> {
-    let (mut done, last) = (Vec::new(), conn.query_first("SELECT COUNT(*) FROM history").await);
+    let (mut done, last) = (Vec::new(), conn.query_first(LAST).await);
     for n in last.ok().flatten().map_or(0..0, |last: u64| last + 1..u64::MAX) {
         let (slot, sent_ms) = (n % SLOTS, wall_ms());
         let sql = format!(
@@ -198,6 +200,12 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
         let begin = standby.spawn();
         let writing = tokio::spawn(write(leader.connect().await));
         let (mut looking, mut reading) = (leader.connect().await, leader.connect().await);
+        if round == 0 {
+            // Each round may end before a segment is due, and rightly lose all that it wrote. Some are to outlive them all.
+            let has_written = || async { rows(&mut leader.connect().await, LAST).await != [["0"]] };
+            wait_until(90, "a transaction is there", has_written).await;
+            wait_for_checkpoint(&leader).await;
+        }
         tokio::time::sleep(Duration::from_millis(rng.random_range(300..2000))).await;
         if round % 3 == 2 {
             standby.kill();
@@ -215,7 +223,7 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
         if freezes {
             // It wakes, and thinks that it leads.
             leader.signal("CONT");
-            assert!(reading.query_drop("SELECT COUNT(*) FROM history").await.is_err());
+            assert!(reading.query_drop(LAST).await.is_err());
             assert_eq!(leader.exit(60).await.code(), Some(1));
             assert!(leader.log().contains("has taken over"));
         }
