@@ -76,6 +76,12 @@ impl Trial {
                 async move { alter.query_drop(change.statement).await },
             ));
         }
+        let are_submitted = || async {
+            let mut jobs = job::jobs(&mut self.cluster.nodes[0].connect().await, 20).await;
+            jobs.dedup_by_key(|job| job.id);
+            jobs.iter().filter(|job| job.id > last_job).count() >= changes.len()
+        };
+        wait_until(60, "both jobs are there", are_submitted).await;
         tokio::time::sleep(Duration::from_millis(self.rng.random_range(0..2000))).await;
         let (began, address) = (Instant::now(), self.cluster.store.address());
         let took = match away {

@@ -302,15 +302,16 @@ async fn rounds(
             tokio::time::sleep(FREEZE).await;
             cluster.nodes[victim].signal("CONT");
         }
-        let jobs = job::wait_for_all(&mut watcher, (LEASE + AFTER_LEASE).as_secs()).await;
-        let took = began.elapsed();
-        slowest = slowest.max(took);
+        // These first: the blow may have come before there was a job to wait for.
         for alter in alters {
             match alter.await.expect("the ALTER's task ends") {
                 Ok(()) | Err(Error::Io(_) | Error::Driver(_)) => {}
                 Err(e) => panic!("round {round}: {e}"),
             }
         }
+        let jobs = job::wait_for_all(&mut watcher, (LEASE + AFTER_LEASE).as_secs()).await;
+        let took = began.elapsed();
+        slowest = slowest.max(took);
         println!("round {round}: {blow:?} of node {victim} (owner {owner}): jobs ended {took:.1?} after it");
         for change in &chosen {
             println!("    {}", change.statement);

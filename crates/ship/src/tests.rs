@@ -395,8 +395,9 @@ async fn what_is_too_old_goes_and_the_rest_is_enough() {
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(history.len() < 3000, "nothing is deleted");
     }
-    leader.close(Duration::from_secs(60)).await.unwrap();
+    // While the store's time goes on: by that they are old.
     assert!((2..=6).contains(&world.bases()), "{}", world.bases());
+    leader.close(Duration::from_secs(60)).await.unwrap();
     let begin_ms = history[history.len() - 1].0.millis() - 400;
     for (ts, value) in history
         .iter()

@@ -141,7 +141,9 @@ async fn what_an_import_would_do_otherwise_is_none() {
     ok(s, "SET ilmenite_load_import_min_bytes = 1").await;
     ok(s, "CREATE SEQUENCE s").await;
     let slow = [
-        "CREATE TABLE other AS SELECT REPEAT('x', 700) AS pad FROM information_schema.collations",
+        // More than one batch: the first is not held back.
+        "CREATE TABLE other AS SELECT REPEAT('x', 700) AS pad \
+         FROM information_schema.collations a, information_schema.collations b LIMIT 1000",
         "SET ilmenite_ddl_async = ON, GLOBAL tidb_ddl_reorg_max_write_speed = 1024",
         "ALTER TABLE other ADD INDEX (pad(700))",
     ];
