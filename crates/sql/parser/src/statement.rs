@@ -133,6 +133,7 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             "traditional" | "row" => ExplainFormat::Row,
             "brief" => ExplainFormat::Brief,
             "tree" => ExplainFormat::Tree,
+            "candidates" => ExplainFormat::Candidates,
             "dot" => ExplainFormat::Dot,
             "json" | "tidb_json" => ExplainFormat::Json,
             "" => return Err(Stop::At(offset)),

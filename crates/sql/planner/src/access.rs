@@ -10,6 +10,7 @@ use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::TypeCode;
 
 use super::binder::{Binder, Block, Source};
+use super::candidates::{Candidate, best_of};
 use super::condition::{is_volatile, walk};
 use super::cost;
 use super::estimate::Estimate;
@@ -70,6 +71,32 @@ pub(crate) struct Choice {
     /// The rows come in the order asked for.
     pub ordered: bool,
     pub cost: f64,
+    /// This path and the others, where the plan is to tell.
+    pub candidates: Vec<Candidate>,
+}
+
+impl Choice {
+    fn as_candidate(&self, alias: &str, key: &Key<'_>, request: &Request<'_>) -> Candidate {
+        let name = key
+            .index
+            .map_or(alias.into(), |index| format!("{alias} by index {}", index.name));
+        let remarks = [
+            (self.path.bounds().is_empty(), ", all of it"),
+            (
+                matches!(self.path, Path::Index { covering: true, .. }),
+                ", covering",
+            ),
+            (!request.order.is_empty() && self.ordered, ", in order"),
+            (!self.ordered, ", and a sort"),
+        ];
+        let remarks = remarks.into_iter().filter(|(holds, _)| *holds);
+        Candidate {
+            way: remarks.fold(name, |way, (_, remark)| way + remark),
+            rows: self.scan_rows,
+            cost: self.cost,
+            is_chosen: false,
+        }
+    }
 }
 
 impl Binder<'_> {
@@ -94,20 +121,30 @@ impl Binder<'_> {
         };
         access.partitions = access.partitioned()?;
         let mut best: Option<Choice> = None;
-        let mut by_key = false;
+        let (mut by_key, mut candidates, mut chosen) = (false, Vec::new(), 0);
         for key in access.keys() {
             let Some(choice) = access.by_key(&key) else {
                 continue;
             };
             by_key |= choice.by_key;
+            candidates.extend(
+                self.env
+                    .mode
+                    .weighs
+                    .then(|| choice.as_candidate(&source.alias, &key, request)),
+            );
             if best.as_ref().is_none_or(|best| choice.cost < best.cost) {
-                best = Some(choice);
+                (best, chosen) = (Some(choice), candidates.len());
             }
+        }
+        if let Some(candidate) = candidates[..chosen].last_mut() {
+            candidate.is_chosen = true;
         }
         let best = best.ok_or_else(|| Error::bug(format!("table {} has no path", table.info.name)))?;
         Ok(Choice {
             by_key,
             partitions: access.partitions,
+            candidates: best_of(candidates),
             ..best
         })
     }
@@ -299,6 +336,7 @@ impl<'a> Access<'a> {
             reverse: ordered && reverse,
             ordered: wanted_satisfied,
             cost,
+            candidates: Vec::new(),
         })
     }
 

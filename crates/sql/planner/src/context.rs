@@ -148,6 +148,8 @@ pub struct PlanMode {
     pub describing: bool,
     /// The plan is used again with other values: those of now decide nothing.
     pub keep: bool,
+    /// Operators tell what else was weighed for them.
+    pub weighs: bool,
 }
 
 /// One statement's planning: where it looks things up, and what it met.

@@ -11,12 +11,12 @@
 //! - `join`: FROM and WHERE as a plan, conditions pushed down and joins put in order; `condition` looks into conditions;
 //! - `access`: how one table is read, by the key that costs least (`cost`, and `estimate` where its values are known); `indexed`, `arrays`: what indexes have computed;
 //!   `ranges`: which conditions bound a key's columns;
-//! - `node`: the plan, a tree of operators (`ops` puts them over each other); `explain` writes it out, `text` its expressions;
+//! - `node`: the plan, a tree of operators (`ops` puts them over each other); `explain` writes it out, `text` its expressions; `candidates`: what else was weighed;
 //! - `readers`: what a scan reads with, worked out once for a plan; `keys`: when the plan runs, the key ranges that its
 //!   bounds come to; `bounds`: a bound as a value of the column;
 //! - `partitions`: which partitions of a table a scan reads;
 //! - `guard`: which plans a session wants refused; `hints`: what comments ask of joins and indexes; `switches`: which optimisations are on;
-//! - `digest`: the outline of a plan, by which two plans of a statement are told apart;
+//! - `digest`: the outline of a plan, by which two plans of a statement are told apart; `kept`: when one that is kept gives way to another;
 //! - `privilege`: the rights there are, since binding asks for them.
 //!
 //! A plan's rows are vectors of datums, one *slot* for each column the statement really uses: slots are given out as names
@@ -30,6 +30,7 @@ mod aggregates;
 mod arrays;
 mod binder;
 mod bounds;
+mod candidates;
 mod condition;
 mod context;
 mod copy;
@@ -46,6 +47,7 @@ mod hints;
 mod indexed;
 mod join;
 mod json_table;
+mod kept;
 mod keys;
 mod names;
 mod node;
@@ -68,6 +70,7 @@ mod view;
 mod window;
 
 pub use binder::same_name;
+pub use candidates::Candidate;
 pub use condition::Needs;
 pub use context::{
     PlanContext, PlanEnv, PlanMode, Rights, Star, TableUse, UsedVariables, ViewUse, VirtualColumn,

@@ -98,6 +98,7 @@ pub struct LockMode {
 pub struct Node {
     pub rows: f64,
     pub kind: NodeKind,
+    pub candidates: Vec<crate::Candidate>,
 }
 
 /// Tells the operators of a plan apart, as long as it is there.
@@ -113,7 +114,12 @@ impl Node {
         Node {
             rows: rows.max(0.0),
             kind,
+            candidates: Vec::new(),
         }
+    }
+
+    pub(crate) fn among(self, candidates: Vec<crate::Candidate>) -> Node {
+        Node { candidates, ..self }
     }
 
     /// All that the operator itself evaluates.

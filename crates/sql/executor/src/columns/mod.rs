@@ -59,13 +59,23 @@ async fn start(node: &Node, rt: &Runtime<'_>) -> Result<(Stream, Batch)> {
     Ok((stream, first.unwrap_or_default()))
 }
 
+impl Columns<'_> {
+    /// Columns cost a change of threads, to those of long statements; and they see nothing of what the transaction has written.
+    fn is_better_by_row(&self, rt: &Runtime<'_>) -> bool {
+        let has_written = rt.view.txn.is_some_and(|txn| !txn.is_read_only());
+        let are_few = |rows: f64| rows < rt.env.settings.columns_min_rows as f64;
+        // A plan that is kept has only guessed what `id BETWEEN ? AND ?` reads.
+        let at_most = || suits::only_scan(self.node)?.rows_at_most(&rt.eval);
+        has_written || are_few(self.read_rows) || at_most().is_some_and(are_few)
+    }
+}
+
 #[async_trait]
 impl Executor for Columns<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if let State::New = self.state {
-            let has_written = rt.view.txn.is_some_and(|txn| !txn.is_read_only());
-            self.state = if has_written || self.read_rows < rt.env.settings.columns_min_rows as f64 {
+            self.state = if self.is_better_by_row(rt) {
                 State::ByRow(build_rows(self.node)?)
             } else {
                 match start(self.node, rt).await {

@@ -19,6 +19,18 @@ pub(super) fn rows_read(node: &Node) -> Option<f64> {
     if worth_it { rows_of(node) } else { None }
 }
 
+/// The table, where the part reads one and nothing else.
+pub(super) fn only_scan(node: &Node) -> Option<&TableScan> {
+    match &node.kind {
+        NodeKind::Table(scan) => Some(scan),
+        NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
+            only_scan(input)
+        }
+        NodeKind::Aggregate(aggregate) => only_scan(&aggregate.input),
+        _ => None,
+    }
+}
+
 pub(super) fn runs_in_columns(node: &Node) -> bool {
     rows_of(node).is_some()
 }

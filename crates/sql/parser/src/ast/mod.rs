@@ -180,6 +180,8 @@ pub enum ExplainFormat {
     Json,
     /// For Graphviz.
     Dot,
+    /// What was weighed for each operator.
+    Candidates,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -10,8 +10,8 @@ use ilmenite_expr::{EvalContext, Expr};
 
 use crate::text::{expr_text, list_text};
 use crate::{
-    Aggregate, CteScan, InsertSource, Join, JoinKind, JoinMethod, Limit, Needs, Node, NodeId, NodeKind,
-    Planned, PlannedKind, SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, Union, VirtualScan,
+    Aggregate, Candidate, CteScan, InsertSource, Join, JoinKind, JoinMethod, Limit, Needs, Node, NodeId,
+    NodeKind, Planned, PlannedKind, SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, Union, VirtualScan,
 };
 
 #[derive(Debug, Clone)]
@@ -23,6 +23,7 @@ pub struct ExplainRow {
     pub task: &'static str,
     pub access: String,
     pub info: String,
+    pub candidates: Vec<Candidate>,
 }
 
 /// The rows EXPLAIN shows of a planned statement.
@@ -150,6 +151,7 @@ impl Writer<'_> {
             task: operator.task,
             access: operator.access,
             info: operator.info,
+            candidates: Vec::new(),
         });
     }
 
@@ -185,6 +187,7 @@ impl Writer<'_> {
         // Of one that is not shown its input's row says what it gives.
         if let Some(row) = self.rows.get_mut(first) {
             row.node = Some(node.id());
+            row.candidates.extend_from_slice(&node.candidates);
         }
     }
 
@@ -346,6 +349,7 @@ impl Writer<'_> {
     fn headed(&mut self, id: String, info: String, root: &Node) {
         self.rows.push(ExplainRow {
             node: None,
+            candidates: Vec::new(),
             id,
             rows: format!("{:.2}", root.rows),
             task: "root",

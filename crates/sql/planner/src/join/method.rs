@@ -6,6 +6,7 @@ use super::graph::{Input, classes};
 use super::unit::Unit;
 use crate::access::{Choice, Request};
 use crate::binder::Binder;
+use crate::candidates::{Candidate, best_of};
 use crate::condition::{equality, walk};
 use crate::cost::{hashed, looked_up, paired};
 use crate::from::FromTree;
@@ -59,15 +60,28 @@ impl Binder<'_> {
                 true => cost + hashed(sides.left.rows, rows),
                 false => cost + paired(sides.left.rows, rows),
             };
-            let is_better = |choice: Choice| looked_up(sides.left.rows, choice.cost) <= by_rows;
+            let by_index = choice.map(|choice| looked_up(sides.left.rows, choice.cost));
             let hints = &self.blocks[level].hints;
             let is_forced = self.is_forced(level, &right) || hints.by_index & right.sources != 0;
             let may_be = hints.by_hash & (left_set | right.sources) == 0;
-            if choice.is_some_and(|choice| is_forced || (may_be && is_better(choice))) {
-                return self.by_index(level, sides, right);
+            let is_by_index = by_index.is_some_and(|by_index| is_forced || (may_be && by_index <= by_rows));
+            let weighed = [(true, by_index), (false, Some(by_rows))].into_iter();
+            let weighed = weighed
+                .filter(|_| self.env.mode.weighs)
+                .filter_map(|(by_index, cost)| {
+                    Some(Candidate {
+                        way: self.join_in_words(level, by_index, left_set, right.sources),
+                        rows: sides.rows,
+                        cost: cost?,
+                        is_chosen: by_index == is_by_index,
+                    })
+                });
+            let candidates = best_of(weighed.collect());
+            if is_by_index {
+                return Ok(self.by_index(level, sides, right)?.among(candidates));
             }
             let right = self.plan_unit(level, right, &[], None)?.node;
-            return Ok(self.by_rows(level, sides, right));
+            return Ok(self.by_rows(level, sides, right).among(candidates));
         }
         // Not only a unit: inner joins may be optional as a whole.
         let sources = right.sources;
@@ -77,6 +91,23 @@ impl Binder<'_> {
         let inputs = [left, self.input_of(sources, &right)];
         self.count_rows(level, &mut sides, inputs);
         Ok(self.by_rows(level, sides, right))
+    }
+
+    /// `IndexJoin of a, b with c`, by the sources of each side.
+    pub(super) fn join_in_words(&self, level: usize, by_index: bool, left: u64, right: u64) -> String {
+        let names = |set: u64| {
+            let sources = self.blocks[level].sources.iter().enumerate();
+            let within = sources.filter(|(at, _)| set >> at & 1 == 1);
+            within
+                .map(|(_, source)| &source.alias[..])
+                .collect::<Vec<_>>()
+                .join(", ")
+        };
+        match (by_index, right) {
+            (_, 0) => format!("a subquery for the rows of {}", names(left)),
+            (true, _) => format!("IndexJoin of {} with {}", names(left), names(right)),
+            (false, _) => format!("HashJoin of {} with {}", names(left), names(right)),
+        }
     }
 
     /// What is expected of an outer join of the two.
@@ -138,15 +169,15 @@ impl Binder<'_> {
     pub(super) fn by_index(&mut self, level: usize, sides: Sides, right: Unit) -> Result<Node> {
         let (later, on): (Vec<Expr>, Vec<Expr>) = sides.on.into_iter().partition(has_subquery);
         let choice = self.index_for(level, sides.left_set, &right, &on)?;
-        let (FromTree::Source(source), Some(choice)) = (right.tree, choice) else {
+        let (FromTree::Source(source), Some(mut choice)) = (right.tree, choice) else {
             return Err(Error::bug("an index join of what is no table"));
         };
-        let per_row = choice.rows;
+        let (per_row, candidates) = (choice.rows, std::mem::take(&mut choice.candidates));
         let scan = self.table_scan(level, source, choice)?;
         let join = Join {
             kind: sides.kind,
             left: sides.left,
-            right: Node::new(per_row, NodeKind::Table(Arc::new(scan))),
+            right: Node::new(per_row, NodeKind::Table(Arc::new(scan))).among(candidates),
             few_wanted: false,
             right_slots: self.blocks[level].slots_of(source),
             method: JoinMethod::Index,

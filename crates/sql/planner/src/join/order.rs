@@ -10,6 +10,7 @@ use super::method::Sides;
 use super::unit::{Joined, Unit};
 use crate::access::{Request, WantedOrder};
 use crate::binder::{Binder, SourceKind};
+use crate::candidates::{Candidate, best_of};
 use crate::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::from::FromTree;
 use crate::{JoinKind, Node, cost};
@@ -41,11 +42,18 @@ struct Way {
     by_index: bool,
 }
 
+/// What a search has found, by sets of inputs.
+struct Found {
+    ways: BTreeMap<u64, Way>,
+    /// Of the sets that all is joined from, where the plan is to tell.
+    candidates: BTreeMap<u64, Vec<Candidate>>,
+}
+
 /// In which order the rows come of the table that all others are joined to, and how many of them will do, about.
 type Leading<'o> = (&'o WantedOrder, u64);
 
 /// How to join all, and from which rows on.
-type FirstRows<'o> = (BTreeMap<u64, Way>, Option<Leading<'o>>);
+type FirstRows<'o> = (Found, Option<Leading<'o>>);
 
 /// A condition, and the sources it reads.
 type Tied = (Expr, u64);
@@ -127,9 +135,12 @@ impl Binder<'_> {
             _ => None,
         };
         let is_first = first.is_some();
-        let (ways, leading) = first.unwrap_or((search.ways, None));
+        let (found, leading) = match first {
+            Some(first) => first,
+            None => (search.found(all)?, None),
+        };
         let mut sides: Vec<Option<Side>> = sides.into_iter().map(Some).collect();
-        let joined = self.joined(level, (all, leading), &ways, &graph, &mut sides)?;
+        let joined = self.joined(level, (all, leading), &found, &graph, &mut sides)?;
         Ok(Joined {
             node: self.kept(joined, rest.into_iter().map(|(condition, _)| condition).collect())?,
             ordered: is_first,
@@ -163,11 +174,12 @@ impl Binder<'_> {
         &mut self,
         level: usize,
         (set, leading): (u64, Option<Leading<'_>>),
-        ways: &BTreeMap<u64, Way>,
+        found: &Found,
         graph: &Graph,
         sides: &mut [Option<Side>],
     ) -> Result<Node> {
-        let way = ways
+        let way = found
+            .ways
             .get(&set)
             .ok_or_else(|| Error::bug("no way to join tables"))?;
         let mut take = |set: u64| {
@@ -193,7 +205,7 @@ impl Binder<'_> {
         } else {
             None
         };
-        let left = self.joined(level, (way.left, leading), ways, graph, sides)?;
+        let left = self.joined(level, (way.left, leading), found, graph, sides)?;
         let sides_of_join = |left: Node| Sides {
             kind: JoinKind::Inner,
             left,
@@ -202,23 +214,23 @@ impl Binder<'_> {
             on: graph.between(way.left, right),
             rows: way.rows,
         };
-        let right = match single {
-            Some(Side::Condition(condition, _)) => return self.kept(left, vec![condition]),
-            Some(Side::Unit(unit)) if way.by_index => {
-                return self.by_index(level, sides_of_join(left), unit);
+        let node = match single {
+            Some(Side::Condition(condition, _)) => self.kept(left, vec![condition])?,
+            Some(Side::Unit(unit)) if way.by_index => self.by_index(level, sides_of_join(left), unit)?,
+            Some(Side::Unit(unit)) if self.query_of(level, &unit).is_some() => {
+                self.by_run(level, sides_of_join(left), unit)?
             }
             Some(Side::Unit(unit)) => {
-                let sides = sides_of_join(left);
-                if self.query_of(level, &unit).is_some() {
-                    return self.by_run(level, sides, unit);
-                }
                 let right = self.plan_unit(level, unit, &[], None)?.node;
-                return Ok(self.by_rows(level, sides, right));
+                self.by_rows(level, sides_of_join(left), right)
             }
-            Some(Side::Rows(node)) => *node,
-            None => self.joined(level, (right, None), ways, graph, sides)?,
+            Some(Side::Rows(right)) => self.by_rows(level, sides_of_join(left), *right),
+            None => {
+                let right = self.joined(level, (right, None), found, graph, sides)?;
+                self.by_rows(level, sides_of_join(left), right)
+            }
         };
-        Ok(self.by_rows(level, sides_of_join(left), right))
+        Ok(node.among(found.candidates.get(&set).cloned().unwrap_or_default()))
     }
 }
 
@@ -283,7 +295,40 @@ impl Search<'_, '_> {
         };
         let first = search.ways.get(&all);
         let is_better = first.is_some_and(|first| search.price(first) < best.cost + sorting);
-        Ok(is_better.then_some((search.ways, leading)))
+        is_better.then(|| Ok((search.found(all)?, leading))).transpose()
+    }
+
+    /// The search is over. What else could have been done is weighed once more, for the few sets that it comes to.
+    fn found(mut self, all: u64) -> Result<Found> {
+        let (binder, graph) = (self.binder, self.graph);
+        let (mut candidates, mut open) = (
+            BTreeMap::new(),
+            Vec::from_iter(binder.env.mode.weighs.then_some(all)),
+        );
+        while let Some(set) = open.pop() {
+            let Some(chosen) = self.ways.get(&set).copied().filter(|way| way.left != 0) else {
+                continue;
+            };
+            open.extend([chosen.left, set & !chosen.left]);
+            let parts = self
+                .ways
+                .keys()
+                .filter(|part| **part & set == **part && **part != set);
+            let mut weighed = Vec::new();
+            for left in parts.copied().collect::<Vec<_>>() {
+                let (of_left, of_right) = (graph.sources(left), graph.sources(set & !left));
+                let ways = self.ways_to_join(left, set & !left, chosen.rows)?;
+                weighed.extend(ways.into_iter().flatten().map(|way| Candidate {
+                    way: binder.join_in_words(self.level, way.by_index, of_left, of_right),
+                    rows: way.rows,
+                    cost: self.price(&way),
+                    is_chosen: (way.left, way.by_index) == (chosen.left, chosen.by_index),
+                }));
+            }
+            candidates.insert(set, best_of(weighed));
+        }
+        let ways = self.ways;
+        Ok(Found { ways, candidates })
     }
 
     /// Each input that can be read by itself.
@@ -328,19 +373,33 @@ impl Search<'_, '_> {
         u64::MAX >> (u64::BITS as usize - self.sides.len())
     }
 
-    /// The cheapest way to join two sets, the right one being kept, or looked up in, for each row of the left.
+    /// The cheapest way to join two sets, or the one that is hinted at.
     fn join(&mut self, left: u64, right: u64, rows: f64) -> Result<Option<Way>> {
-        let Some(outer) = self.ways.get(&left).copied() else {
+        let [Some(by_rows), by_index] = self.ways_to_join(left, right, rows)? else {
             return Ok(None);
+        };
+        let hints = &self.binder.blocks[self.level].hints;
+        let wanted = |by_index: &Way| {
+            hints.by_index & self.graph.sources(right) != 0
+                || (self.price(by_index) <= self.price(&by_rows)
+                    && hints.by_hash & self.graph.sources(left | right) == 0)
+        };
+        Ok(Some(by_index.filter(wanted).unwrap_or(by_rows)))
+    }
+
+    /// With the right set kept; and looked up in, for each row of the left.
+    fn ways_to_join(&mut self, left: u64, right: u64, rows: f64) -> Result<[Option<Way>; 2]> {
+        let Some(outer) = self.ways.get(&left).copied() else {
+            return Ok([None; 2]);
         };
         let hints = &self.binder.blocks[self.level].hints;
         let (of_left, of_right) = (self.graph.sources(left), self.graph.sources(right));
         if self.leading & of_right != 0 {
-            return Ok(None);
+            return Ok([None; 2]);
         }
         let is_inner = left.count_ones() == 1 && hints.by_index & of_left != 0;
         if self.goes_by_hints && (is_inner || !hints.allow(of_left, of_right)) {
-            return Ok(None);
+            return Ok([None; 2]);
         }
         let way = |cost: f64, before: f64, by_index| Way {
             cost: outer.cost + cost + rows * JOINED_ROW,
@@ -353,26 +412,20 @@ impl Search<'_, '_> {
         if let (1, Side::Condition(condition, sources)) = (right.count_ones(), only) {
             let possible = sources & !self.graph.sources(left) == 0;
             let cost = self.binder.cost_of_runs(condition, outer.rows);
-            return Ok(possible.then(|| way(cost, 0.0, false)));
+            return Ok([possible.then(|| way(cost, 0.0, false)), None]);
         }
         let Some(inner) = self.ways.get(&right).copied() else {
-            return Ok(None);
+            return Ok([None; 2]);
         };
         let by_rows = match self.graph.are_equal(left, right) {
             true => hashed(outer.rows, inner.rows),
             false => paired(outer.rows, inner.rows),
         };
-        let best = way(inner.cost + by_rows, inner.cost + kept(inner.rows), false);
+        let by_rows = way(inner.cost + by_rows, inner.cost + kept(inner.rows), false);
         let by_index = self
             .lookup(left, right)?
             .map(|cost| way(looked_up(outer.rows, cost), 0.0, true));
-        let wanted = |by_index: &Way| {
-            if hints.by_index & of_right != 0 {
-                return true;
-            }
-            self.price(by_index) <= self.price(&best) && hints.by_hash & (of_left | of_right) == 0
-        };
-        Ok(Some(by_index.filter(wanted).unwrap_or(best)))
+        Ok([Some(by_rows), by_index])
     }
 
     fn lookup(&mut self, left: u64, right: u64) -> Result<Option<f64>> {

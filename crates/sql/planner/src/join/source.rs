@@ -83,8 +83,9 @@ impl Binder<'_> {
         })
     }
 
-    fn plan_path(&self, request: &Request<'_>, choice: Choice) -> Result<Joined> {
+    fn plan_path(&self, request: &Request<'_>, mut choice: Choice) -> Result<Joined> {
         let (rows, ordered) = (choice.rows, choice.ordered);
+        let candidates = std::mem::take(&mut choice.candidates);
         let mut scan = self.table_scan(request.level, request.source, choice)?;
         let selects = scan.readers.entries.as_ref().is_some_and(EntryReader::selects);
         let exact = scan.filter.is_empty() && scan.index_filter.is_empty() && !selects;
@@ -92,7 +93,7 @@ impl Binder<'_> {
             scan.limit = request.limit;
         }
         let rows = scan.limit.map_or(rows, |limit| rows.min(limit as f64));
-        let node = Node::new(rows, NodeKind::Table(Arc::new(scan)));
+        let node = Node::new(rows, NodeKind::Table(Arc::new(scan))).among(candidates);
         Ok(Joined { node, ordered })
     }
 

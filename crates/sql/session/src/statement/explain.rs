@@ -25,7 +25,11 @@ pub(crate) async fn explain(
     params: &[Datum],
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
+    let is_planned = matches!(explain.target, ExplainTarget::Query(_)) && !explain.analyze;
     let result = match &explain.target {
+        _ if explain.format == ExplainFormat::Candidates && !is_planned => Err(Error::not_supported_yet(
+            "FORMAT = 'candidates' with ANALYZE, FOR CONNECTION or a schema change",
+        )),
         ExplainTarget::Query(statement) => {
             explain_inner(ctx, statement, params, explain.format, explain.analyze).await
         }
@@ -96,7 +100,11 @@ async fn explain_inner(
     };
     let tables = StatementTables::to_describe(ctx, statement).await?;
     let eval = eval_context(ctx, is_dml(statement), params);
-    let planned = plan(ctx, statement, &tables, &eval, read_ts, PlanMode::default()).await?;
+    let mode = PlanMode {
+        weighs: format == ExplainFormat::Candidates,
+        ..PlanMode::default()
+    };
+    let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     let mut rows = ilmenite_planner::explain(&planned, &eval);
     let mut profile = None;
     if analyze {
@@ -152,11 +160,32 @@ fn as_dot(rows: &[ExplainRow]) -> String {
     text + "}"
 }
 
+/// A row for each way that was weighed, under the name that its operator has in other formats.
+fn as_candidates(rows: &[ExplainRow]) -> (Vec<ResultColumn>, Vec<Row>) {
+    let weighed = rows.iter().flat_map(|row| {
+        row.candidates.iter().map(|candidate| {
+            let cells = [
+                row.id.trim_start_matches(BRANCHES).to_owned(),
+                candidate.way.clone(),
+                format!("{:.2}", candidate.rows),
+                format!("{:.2}", candidate.cost),
+                if candidate.is_chosen { "yes" } else { "" }.to_owned(),
+            ];
+            cells.map(text_datum).into()
+        })
+    });
+    let names = ["id", "candidate", "estRows", "estCost", "chosen"];
+    (names.map(text_column).into(), weighed.collect())
+}
+
 fn shown(
     mut rows: Vec<ExplainRow>,
     profile: Option<(Arc<Profile>, u64)>,
     format: ExplainFormat,
 ) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
+    if format == ExplainFormat::Candidates {
+        return Ok(as_candidates(&rows));
+    }
     if format == ExplainFormat::Dot {
         return Ok((
             vec![text_column("dot contents")],

@@ -31,6 +31,8 @@ pub(crate) struct PreparedPlan {
     made: Instant,
     /// Snapshots before it may not use the plan's indexes.
     readable_since: u64,
+    /// It has `?`, and may read so much that some of their values deserve a plan of their own.
+    may_read_much: bool,
 }
 
 /// What of a parameter's value a plan depends on: values of other types compare and convert differently. How long a value
@@ -133,7 +135,7 @@ async fn describe_inner(
     let tables = StatementTables::to_describe(ctx, statement).await?;
     let mode = PlanMode {
         describing: true,
-        keep: false,
+        ..PlanMode::default()
     };
     let eval = eval_context(ctx, is_dml(statement), &[]);
     let planned = plan(ctx, statement, &tables, &eval, Timestamp::MAX, mode).await?;
@@ -191,9 +193,25 @@ impl PreparedPlan {
             && self.made.elapsed() < PLAN_AGE
             && same_tables(ctx, &self.tables)?)
     }
+
+    /// This plan; or, where it would read much, one for the values of `eval`.
+    async fn for_run(
+        &self,
+        ctx: &SessionContext,
+        statement: &Statement,
+        eval: &EvalContext,
+        read_ts: Timestamp,
+    ) -> Result<Arc<DigestedPlan>> {
+        if !self.may_read_much || !self.planned.planned.is_worth_planning_again(Some(eval)) {
+            return Ok(self.planned.clone());
+        }
+        // Boxed: the state of every short statement would have room for it.
+        let planning = plan(ctx, statement, &self.tables, eval, read_ts, PlanMode::default());
+        Ok(DigestedPlan::new(Box::pin(planning).await?))
+    }
 }
 
-/// The kept plan, when it holds (`tables` is `None`) and may be read by at that time; else a new one.
+/// The kept plan, when it holds (`tables` is `None`) and may be read by at that time, or else a new one that is kept.
 async fn plan_again(
     ctx: &SessionContext,
     statement: &Statement,
@@ -202,11 +220,33 @@ async fn plan_again(
     eval: &EvalContext,
     read_ts: Timestamp,
 ) -> Result<Arc<DigestedPlan>> {
-    let tables = match (kept.as_ref(), tables) {
-        (Some(cached), None) if cached.readable_since <= read_ts.0 => return Ok(cached.planned.clone()),
-        (_, Some(tables)) => tables,
-        (_, None) => StatementTables::of(ctx, statement).await?,
+    let is_readable = |cached: &PreparedPlan| cached.readable_since <= read_ts.0;
+    let cached = match kept {
+        Some(cached) if tables.is_none() && is_readable(cached) => cached,
+        _ => {
+            let tables = match tables {
+                Some(tables) => tables,
+                None => StatementTables::of(ctx, statement).await?,
+            };
+            let made = plan_to_keep(ctx, statement, tables, eval, read_ts).await?;
+            // Types of user variables may change with every use.
+            if made.planned.planned.variables.any() {
+                *kept = None;
+                return made.for_run(ctx, statement, eval, read_ts).await;
+            }
+            kept.insert(made)
+        }
     };
+    cached.for_run(ctx, statement, eval, read_ts).await
+}
+
+async fn plan_to_keep(
+    ctx: &SessionContext,
+    statement: &Statement,
+    tables: StatementTables,
+    eval: &EvalContext,
+    read_ts: Timestamp,
+) -> Result<PreparedPlan> {
     let params = eval.params();
     let readable_since = tables
         .used()
@@ -215,20 +255,19 @@ async fn plan_again(
         .unwrap_or_default()
         .max(tables.rows_since(TxnMode::Optimistic));
     let mode = PlanMode {
-        describing: false,
         keep: true,
+        ..PlanMode::default()
     };
     let made = DigestedPlan::new(plan(ctx, statement, &tables, eval, read_ts, mode).await?);
-    // Types of user variables may change with every use.
-    *kept = (!made.planned.variables.any()).then(|| PreparedPlan {
-        planned: made.clone(),
+    Ok(PreparedPlan {
+        may_read_much: !params.is_empty() && made.planned.is_worth_planning_again(None),
+        planned: made,
         tables,
         params: params.iter().map(ParamType::of).collect(),
         settings: Settings::of(ctx),
         made: Instant::now(),
         readable_since,
-    });
-    Ok(made)
+    })
 }
 
 /// Are all tables, by name and as this transaction goes by them, those the plan was made for?

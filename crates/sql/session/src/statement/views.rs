@@ -124,7 +124,7 @@ fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(Planned, St
     };
     let mode = PlanMode {
         describing: true,
-        keep: false,
+        ..PlanMode::default()
     };
     let eval = eval_context(ctx, false, &[]);
     let env = PlanEnv::new(&view, build_options(ctx), eval, Timestamp::MAX, mode);

@@ -209,3 +209,48 @@ async fn switches_are_set_one_by_one() {
     assert_eq!(fails(ctx, "SET optimizer_switch = 'semijoin'").await, 1231);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_tells_what_was_weighed() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(
+        s,
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b), KEY (c))",
+    )
+    .await;
+    let numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)";
+    ok(
+        s,
+        &format!("INSERT INTO t {numbers} SELECT i, i, i % 2, i FROM n"),
+    )
+    .await;
+    ok(s, "ANALYZE TABLE t").await;
+    let mut weighed = async |query: &str| -> Vec<String> {
+        let shown = rows(s, &format!("EXPLAIN FORMAT = 'candidates' {query}")).await;
+        let without_numbers = |row: &String| {
+            let cells: Vec<&str> = row.split('|').collect();
+            format!("{} {}", cells[1], cells[4]).trim_end().to_owned()
+        };
+        shown.iter().map(without_numbers).collect()
+    };
+    assert_eq!(
+        weighed("SELECT * FROM t WHERE a < 9 AND b = 1").await,
+        ["t by index a yes", "t, all of it", "t by index b"]
+    );
+    let join = "x.c, y.c FROM t x JOIN t y ON y.id = x.c WHERE x.a < 9";
+    let shown = weighed(&format!("SELECT {join}")).await;
+    assert_eq!(shown[0], "IndexJoin of x with y yes");
+    for other in [
+        "HashJoin of x with y",
+        "HashJoin of y with x",
+        "IndexJoin of y with x",
+    ] {
+        assert!(shown.iter().any(|way| way == other), "{shown:#?}");
+    }
+    let shown = weighed(&format!("SELECT /*+ HASH_JOIN(x, y) */ {join}")).await;
+    assert_eq!(shown[..2], ["IndexJoin of x with y", "HashJoin of y with x yes"]);
+    let shown = weighed(&format!("SELECT {}", join.replace("JOIN", "LEFT JOIN"))).await;
+    assert_eq!(shown[..2], ["IndexJoin of x with y yes", "HashJoin of x with y"]);
+    node.stop().await;
+}

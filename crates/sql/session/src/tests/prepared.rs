@@ -170,3 +170,57 @@ async fn memory_is_kept_within_its_quota() {
     assert_eq!(s.statement.memory.used_bytes(), 0, "all of it is given back");
     node.stop().await;
 }
+
+/// Which keys the last statement of the session was planned to read.
+fn keys_read(s: &SessionContext) -> Vec<String> {
+    let mut keys = Vec::new();
+    s.plan.as_ref().unwrap().planned.outline(&mut |step| {
+        let name = |_| step.index.map_or("PRIMARY", |index| &index.name.original);
+        keys.extend(step.scan.map(name).map(str::to_owned));
+    });
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_kept_plan_that_would_read_much_gives_way_to_one_for_the_values() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(
+        s,
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b))",
+    )
+    .await;
+    let numbers = "WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 99)";
+    let rows = "SELECT i, i, -i, 1 FROM (SELECT x.i * 100 + y.i AS i FROM n x, n y) z";
+    ok(s, &format!("INSERT INTO t {numbers} {rows}")).await;
+    ok(s, "ANALYZE TABLE t").await;
+    let ints = |values: [i64; 2]| values.map(Datum::Int);
+
+    let (statement, mut kept) = (parsed("SELECT SUM(c) FROM t WHERE a >= ? AND b >= ?"), None);
+    for (values, sum, key) in [
+        ([9_995, -10_000], "5", "a"),
+        ([0, -2], "3", "b"),
+        ([0, -10_000], "10000", "PRIMARY"),
+    ] {
+        assert_eq!(again(s, &statement, &mut kept, &ints(values)).await, [sum]);
+        assert_eq!(keys_read(s), [key], "{values:?}");
+    }
+
+    // How few rows a range of the integer key has is known without planning, and a LIMIT tells it, too.
+    for (text, is_kept_for_many) in [
+        ("SELECT c FROM t WHERE id >= -5 AND id <= ? + ?", false),
+        (
+            "SELECT c FROM t WHERE id >= -5 AND id <= ? + ? ORDER BY id LIMIT 3",
+            true,
+        ),
+    ] {
+        let (statement, mut kept, mut plans) = (parsed(text), None, Vec::new());
+        for values in [[255, 257], [-1, 2], [0, 9_000]] {
+            again(s, &statement, &mut kept, &ints(values)).await;
+            plans.extend(s.plan.clone());
+        }
+        assert!(Arc::ptr_eq(&plans[0], &plans[1]), "{text}");
+        assert_eq!(Arc::ptr_eq(&plans[0], &plans[2]), is_kept_for_many, "{text}");
+    }
+    node.stop().await;
+}
