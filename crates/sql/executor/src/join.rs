@@ -1,25 +1,23 @@
-//! Joins: by index, by hash, every pair (`hash`, and `parts` for what does not fit the memory); and semi joins.
+//! Joins: by index (`index`), by hash, every pair (`hash`, and `parts` for what does not fit the memory); and semi joins.
 
 mod hash;
+mod index;
 mod parts;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use ilmenite_types::Datum;
 
-use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
-use super::scan::TableAccess;
+use super::runtime::{Executor, Runtime, build as build_node, holds};
 use super::simple::values;
 use crate::members::Members;
-use crate::profile::{Operator, operator_of};
 use crate::result::Row;
 use hash::HashJoin;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_expr::{Expr, SubqueryId};
-use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, NodeKind, SemiJoin, Slot};
+use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, SemiJoin, Slot};
+use index::IndexJoin;
 
 pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
     Ok(match &join.method {
@@ -63,143 +61,6 @@ impl<'p> Matching<'p> {
             row[*slot] = right[*slot].clone();
         }
         row
-    }
-}
-
-/// Reads the right table for each left row, by an index or its key.
-struct IndexJoin<'p> {
-    left: Box<dyn Executor + 'p>,
-    access: TableAccess<'p>,
-    /// What the right side did is counted here: it has no executor of its own.
-    right: Option<Arc<Operator>>,
-    matching: Matching<'p>,
-    /// Left rows to come, those at work, and how many to take next: few at first where few may be wanted.
-    rows: std::vec::IntoIter<Row>,
-    batch: Vec<Row>,
-    at_once: usize,
-}
-
-/// Left rows that an index join begins with under a small LIMIT.
-const FIRST_ROWS: usize = 32;
-
-impl<'p> IndexJoin<'p> {
-    fn new(join: &'p Join) -> Result<Self> {
-        let NodeKind::Table(scan) = &join.right.kind else {
-            return Err(Error::bug("an index join of what is no table"));
-        };
-        Ok(IndexJoin {
-            left: build_node(&join.left)?,
-            access: TableAccess::new(scan),
-            right: operator_of(&join.right),
-            matching: Matching::new(join),
-            rows: Vec::new().into_iter(),
-            batch: Vec::new(),
-            at_once: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
-        })
-    }
-
-    /// All lookups of the batch in one request, when each is for one key.
-    async fn join_points(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
-        let began = self.right.is_some().then(Instant::now);
-        let mut keys: Vec<Bytes> = Vec::with_capacity(self.batch.len());
-        let mut whose: Vec<usize> = Vec::with_capacity(self.batch.len());
-        for (at, row) in self.batch.iter().enumerate() {
-            for range in self.access.ranges(row, &rt.eval)? {
-                if !range.point {
-                    return self.join_ranges(rt, out).await;
-                }
-                keys.push(self.access.point_key(range));
-                whose.push(at);
-            }
-        }
-        let lefts: Vec<&[Datum]> = whose.iter().map(|at| &self.batch[*at][..]).collect();
-        let (mut rows, mut origins) = (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
-        self.access
-            .get_rows(&keys, Some(&lefts), rt, &mut rows, Some(&mut origins))
-            .await?;
-        drop(lefts);
-        if let (Some(right), Some(began)) = (&self.right, began) {
-            right.begin(self.batch.len());
-            right.add(rows.len(), began);
-        }
-        let mut found = rows
-            .into_iter()
-            .zip(origins.into_iter().map(|at| whose[at]))
-            .peekable();
-        let pairs = self.matching.kind.gives_pairs();
-        for (at, left) in self.batch.drain(..).enumerate() {
-            rt.env.statement.turn_at(at).await?;
-            let mut matched = false;
-            while let Some((row, _)) = found.next_if(|(_, origin)| *origin == at) {
-                if (matched && !pairs) || !self.matching.fits(&row, rt).await? {
-                    continue;
-                }
-                matched = true;
-                if pairs {
-                    out.push(row);
-                }
-            }
-            if self.matching.kind.gives_left(matched) {
-                out.push(left);
-            }
-        }
-        Ok(())
-    }
-
-    async fn join_ranges(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
-        let pairs = self.matching.kind.gives_pairs();
-        let mut rows = Vec::new();
-        for left in std::mem::take(&mut self.batch) {
-            rt.env.statement.turn().await?;
-            rows.clear();
-            let began = self.right.is_some().then(Instant::now);
-            self.access.read_all(&left, rt, &mut rows).await?;
-            if let (Some(right), Some(began)) = (&self.right, began) {
-                right.begin(1);
-                right.add(rows.len(), began);
-            }
-            let mut matched = false;
-            for (at, row) in rows.drain(..).enumerate() {
-                rt.env.statement.turn_at(at).await?;
-                if (matched && !pairs) || !self.matching.fits(&row, rt).await? {
-                    continue;
-                }
-                matched = true;
-                if pairs {
-                    out.push(row);
-                }
-            }
-            if self.matching.kind.gives_left(matched) {
-                out.push(left);
-            }
-        }
-        Ok(())
-    }
-}
-
-#[async_trait]
-impl Executor for IndexJoin<'_> {
-    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
-        out.clear();
-        while out.is_empty() {
-            rt.env.statement.turn().await?;
-            if self.rows.len() == 0 {
-                let mut rows = Vec::new();
-                if !self.left.next(rt, &mut rows).await? {
-                    return Ok(false);
-                }
-                self.rows = rows.into_iter();
-            }
-            self.batch.clear();
-            self.batch.extend(self.rows.by_ref().take(self.at_once));
-            self.at_once = (4 * self.at_once).min(BATCH_ROWS);
-            if self.access.is_point() {
-                self.join_points(rt, out).await?;
-            } else {
-                self.join_ranges(rt, out).await?;
-            }
-        }
-        Ok(true)
     }
 }
 

@@ -128,10 +128,7 @@ impl<'p> TableAccess<'p> {
     }
 
     pub(crate) fn is_point(&self) -> bool {
-        matches!(
-            self.scan.path,
-            Path::Table { point: true, .. } | Path::Index { point: true, .. }
-        )
+        self.scan.path.is_point()
     }
 
     fn covering(&self) -> bool {
@@ -141,11 +138,20 @@ impl<'p> TableAccess<'p> {
     /// The key ranges for this outer row.
     pub(crate) fn ranges(&self, row: &[Datum], eval: &EvalContext) -> Result<Vec<BytesRange>> {
         let (Path::Table { bounds, .. } | Path::Index { bounds, .. }) = &self.scan.path;
-        let ranges = self.scan.readers.keys.ranges(bounds, row, eval)?;
+        let ranges = self.scan.readers.ranges(bounds, row, eval)?;
         match &self.scan.partitions {
             None => Ok(ranges),
             Some(partitions) => partitions.spread(ranges, row, eval),
         }
+    }
+
+    /// `ranges`, once the subqueries that bound them have run for that row.
+    pub(crate) async fn ranges_for(&self, row: &[Datum], rt: &Runtime<'_>) -> Result<Vec<BytesRange>> {
+        let subqueries = &self.scan.readers.bound_subqueries;
+        if !subqueries.is_empty() {
+            rt.subqueries.prepare(rt, subqueries, row).await?;
+        }
+        self.ranges(row, &rt.eval)
     }
 
     /// The key, where it is one that is read.
@@ -321,22 +327,6 @@ impl<'p> TableAccess<'p> {
             let value = value.ok_or_else(|| self.dangling(key))?;
             let row = self.read_row(left, key, &value, &zone)?;
             self.keep(row, rt, out).await?;
-        }
-        Ok(())
-    }
-
-    /// All rows for one outer row: of ranges, for index joins.
-    pub(crate) async fn read_all(
-        &mut self,
-        left: &[Datum],
-        rt: &Runtime<'_>,
-        out: &mut Vec<Row>,
-    ) -> Result<()> {
-        let ranges = self.ranges(left, &rt.eval)?;
-        let mut position = Position::new(self, ranges, Some(left.to_vec()));
-        let mut batch = Vec::new();
-        while position.next(self, rt, &mut batch).await? {
-            out.append(&mut batch);
         }
         Ok(())
     }
@@ -556,11 +546,7 @@ impl<'p> TableExecutor<'p> {
 impl Executor for TableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.position.is_none() {
-            let subqueries = &self.access.scan.readers.bound_subqueries;
-            if !subqueries.is_empty() {
-                rt.subqueries.prepare(rt, subqueries, &[]).await?;
-            }
-            let ranges = self.access.ranges(&[], &rt.eval)?;
+            let ranges = self.access.ranges_for(&[], rt).await?;
             self.position = Some(Position::new(&self.access, ranges, None));
         }
         match &mut self.position {

@@ -1,6 +1,7 @@
 //! How one table is read: by its rows' keys, or by an index.
 
 mod key;
+mod keyset;
 mod merge;
 mod skip;
 
@@ -19,9 +20,10 @@ use super::ranges::{ColumnBound, Matched, match_condition, pinned};
 use super::{EntryReader, Path, Readers, Slot, TableScan, TableUse};
 use crate::switches::Optimization;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, Op};
+use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_table::Partitioner;
 use key::{Key, KeyColumn, order_given};
+pub(crate) use merge::Paths;
 
 /// An order asked of a table: (position of the column, descending).
 pub(crate) type WantedOrder = [(usize, bool)];
@@ -64,6 +66,8 @@ pub(crate) struct Choice {
     pub by_key: bool,
     pub filter: Vec<Expr>,
     pub index_filter: Vec<Expr>,
+    /// See `Readers::branches`.
+    pub branches: Vec<Vec<ColumnBound>>,
     pub scan_rows: f64,
     /// After all filters.
     pub rows: f64,
@@ -120,7 +124,7 @@ impl Binder<'_> {
             partitions: None,
         };
         access.partitions = access.partitioned()?;
-        let mut best: Option<Choice> = None;
+        let mut best: Option<(Key<'_>, Choice)> = None;
         let (mut by_key, mut candidates, mut chosen) = (false, Vec::new(), 0);
         for key in access.keys() {
             let Some(choice) = access.by_key(&key) else {
@@ -133,16 +137,17 @@ impl Binder<'_> {
                     .weighs
                     .then(|| choice.as_candidate(&source.alias, &key, request)),
             );
-            if best.as_ref().is_none_or(|best| choice.cost < best.cost) {
-                (best, chosen) = (Some(choice), candidates.len());
+            if best.as_ref().is_none_or(|(_, best)| choice.cost < best.cost) {
+                (best, chosen) = (Some((key, choice)), candidates.len());
             }
         }
         if let Some(candidate) = candidates[..chosen].last_mut() {
             candidate.is_chosen = true;
         }
-        let best = best.ok_or_else(|| Error::bug(format!("table {} has no path", table.info.name)))?;
+        let (key, best) = best.ok_or_else(|| Error::bug(format!("table {} has no path", table.info.name)))?;
         Ok(Choice {
             by_key,
+            branches: access.bounds_of_branches(&key, &best),
             partitions: access.partitions,
             candidates: best_of(candidates),
             ..best
@@ -159,7 +164,8 @@ impl Binder<'_> {
         let columns = block.used_columns(source_at);
         let named = &source.hints.partitions;
         let filter = &choice.filter;
-        let readers = Readers::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
+        let mut readers = Readers::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
+        readers.branches = choice.branches;
         // An index over all partitions has one range of keys for all of them.
         let in_one = readers.entries.as_ref().is_some_and(EntryReader::selects);
         Ok(TableScan {
@@ -218,8 +224,9 @@ impl<'a> Access<'a> {
             index: None,
             columns: columns.map(|column| KeyColumn::ascending(*column)).collect(),
             unique: false,
+            ends_unsigned: false,
         };
-        let bounds = self.bounded(&key, false).bounds;
+        let bounds = self.bounded(&key, self.request.conditions, false).bounds;
         let named = self.source.hints.partitions.clone();
         let eval = &self.binder.env.eval;
         let scan = PartitionedScan::new(self.table, partitioner, named, bounds, eval)?;
@@ -271,14 +278,15 @@ impl<'a> Access<'a> {
     /// Reading by one key; `None` when that would gain nothing.
     fn by_key(&self, key: &Key<'_>) -> Option<Choice> {
         let Bounded {
-            bounds,
+            mut bounds,
             residual,
             points,
         } = self.bounded(
             key,
-            self.request.available == 0 && self.binder.env.may(Optimization::SubqueryRanges),
+            self.request.conditions,
+            self.binder.env.may(Optimization::SubqueryRanges),
         );
-        let (ordered, reverse) = order_given(key, &bounds, self.request.order);
+        let (ordered, reverse) = order_given(key, &mut bounds, self.request.order);
         let held = self.slots_held(key);
         let covering = key.index.is_some() && self.covered_by(&held);
         let useful = key.index.is_none()
@@ -337,13 +345,13 @@ impl<'a> Access<'a> {
             ordered: wanted_satisfied,
             cost,
             candidates: Vec::new(),
+            branches: Vec::new(),
         })
     }
 
     /// Bounds on the key's first columns, from the conditions that are ranges of them.
-    /// `by_subqueries`: also from those that are run once, before the table is read.
-    fn bounded(&self, key: &Key<'_>, by_subqueries: bool) -> Bounded {
-        let conditions = self.request.conditions;
+    /// `by_subqueries`: also from those that are run before the table is read: once, or for each row that it is joined to.
+    fn bounded(&self, key: &Key<'_>, conditions: &[Expr], by_subqueries: bool) -> Bounded {
         let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
         let mut used = vec![false; conditions.len()];
         let mut counted = vec![false; conditions.len()];
@@ -424,7 +432,15 @@ impl<'a> Access<'a> {
                     .owners
                     .get(*slot)
                     .is_some_and(|owner| self.request.available & (1 << owner) != 0),
-                Op::Subquery { fixed, .. } => by_subqueries && *fixed,
+                Op::Subquery { fixed, usage, .. } => {
+                    let Request { level, available, .. } = *self.request;
+                    let is_of_others = || self.binder.sources_of(level, node) & !available == 0;
+                    by_subqueries
+                        && match available {
+                            0 => *fixed,
+                            _ => !fixed && *usage == SubqueryUse::Scalar && is_of_others(),
+                        }
+                }
                 Op::Aggregate { .. } | Op::Window { .. } | Op::Row => false,
                 _ => true,
             };
@@ -434,7 +450,8 @@ impl<'a> Access<'a> {
 
     /// Slots of the columns that stand in every entry of the key.
     fn slots_held(&self, key: &Key<'_>) -> Vec<Slot> {
-        let whole = key.columns.iter().filter(|column| column.whole);
+        let own = key.index.map_or(key.columns.len(), |index| index.columns.len());
+        let whole = key.columns[..own].iter().filter(|column| column.whole);
         whole
             .filter_map(|column| self.source.slot_of(column.at))
             .chain(handle_slots(&self.table.info, self.source))

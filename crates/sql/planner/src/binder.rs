@@ -74,6 +74,8 @@ pub(crate) struct Joinable {
     pub conditions: Vec<Expr>,
     /// Its columns.
     pub selected: Vec<Expr>,
+    /// It has DISTINCT, too, which is nothing to EXISTS and IN.
+    pub is_distinct: bool,
     /// By alias and database.
     pub tables: Vec<(String, Option<String>, TableUse, IndexHints)>,
     /// Source and column of each slot.
@@ -305,6 +307,8 @@ pub(crate) struct Origin {
     pub views: Vec<OpenView>,
     pub acting: Vec<Arc<dyn Rights + Send + Sync>>,
     pub joinable: Option<Joinable>,
+    /// `query` is not what was planned any more.
+    pub is_changed: bool,
 }
 
 /// A column of a query in FROM.

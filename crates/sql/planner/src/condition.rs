@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::binder::{Binder, Block};
+use crate::PlanMode;
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId};
 use ilmenite_types::TypeCode;
@@ -154,6 +155,63 @@ pub(crate) fn is_fixed(expr: &Expr) -> bool {
 }
 
 impl Binder<'_> {
+    /// `? IS NULL OR a = ?`, as programs write a filter that may be left out: ORs without the branches that are decided already.
+    pub(crate) fn settled(&self, conditions: Vec<Expr>) -> Vec<Expr> {
+        let mut open = Vec::with_capacity(conditions.len());
+        for condition in conditions {
+            let mut decides = false;
+            if matches!(condition.op, Op::Or) && !is_volatile(&condition) {
+                walk(&condition, &mut |node| {
+                    let is_junction = matches!(node.op, Op::Or | Op::And);
+                    decides |= is_junction && node.args.iter().any(|part| self.truth_of(part).is_some());
+                });
+            }
+            if !decides {
+                open.push(condition);
+                continue;
+            }
+            let mut branches = branches_of(&condition);
+            branches.retain(|branch| branch.iter().all(|part| self.truth_of(part) != Some(false)));
+            branches
+                .iter_mut()
+                .for_each(|branch| branch.retain(|part| self.truth_of(part).is_none()));
+            match branches.len() {
+                _ if branches.iter().any(Vec::is_empty) => {}
+                0 => open.push(Expr::null()),
+                1 => open.append(&mut branches[0]),
+                _ => {
+                    let branches = branches.into_iter().map(|branch| all_of(&condition, branch));
+                    split_and(either(&condition, branches), &mut open);
+                }
+            }
+        }
+        open
+    }
+
+    /// Whether it is true, where that is the same in all runs of the plan, and nothing is to be said of it.
+    fn truth_of(&self, condition: &Expr) -> Option<bool> {
+        fn is_given(expr: &Expr, mode: PlanMode) -> bool {
+            match expr.op {
+                Op::Param(_) => !mode.keep && !mode.describing,
+                Op::Const { .. } | Op::IsNull { .. } | Op::Not | Op::CompareInt(_) | Op::Compare(..) => {
+                    expr.args.iter().all(|arg| is_given(arg, mode))
+                }
+                _ => false,
+            }
+        }
+        if !is_given(condition, self.env.mode) {
+            return None;
+        }
+        let eval = &self.env.eval;
+        let (mark, before) = (eval.warnings.mark(), eval.warnings.count());
+        let truth = condition
+            .eval_bool(&[], eval)
+            .ok()
+            .filter(|_| eval.warnings.count() == before);
+        eval.warnings.back_to(&mark);
+        Some(truth? == Some(true))
+    }
+
     /// What an OR over several sources asks of single ones: `(a.x = 1 AND b.x = 2) OR (a.x = 3 AND b.x = 4)` has a row of `a` only
     /// where `a.x = 1 OR a.x = 3`. The OR itself still holds.
     pub(crate) fn implied(&self, level: usize, condition: &Expr) -> Vec<Expr> {
@@ -310,6 +368,27 @@ pub(crate) fn equality(
         Some((b, a))
     } else {
         None
+    }
+}
+
+/// Of `a = b`: (a, b) and (b, a).
+pub(crate) fn equal_sides(condition: &Expr) -> impl Iterator<Item = (&Expr, &Expr)> {
+    let sides = match (&condition.op, &condition.args[..]) {
+        (Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _), [a, b]) => Some([(a, b), (b, a)]),
+        _ => None,
+    };
+    sides.into_iter().flatten()
+}
+
+/// Does the comparison tell all values of the column apart that DISTINCT and a unique key do?
+pub(crate) fn is_compared_as_itself(comparison: &Expr, column: &Expr) -> bool {
+    let ty = column.field_type();
+    match &comparison.op {
+        Op::CompareInt(_) => ty.is_integer(),
+        Op::Compare(_, comparer @ (Comparer::Int | Comparer::Bytes(_))) => {
+            (ty.is_integer() || ty.is_string()) && *comparer == Comparer::for_type(ty)
+        }
+        _ => false,
     }
 }
 

@@ -2,8 +2,10 @@
 //! asks of its rows, so that those conditions reach its tables and their indexes.
 
 use ilmenite_error::Result;
-use ilmenite_expr::Expr;
-use sqlparser::ast::Query;
+use ilmenite_expr::{Expr, Op};
+use sqlparser::ast::{
+    Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, Value,
+};
 
 use crate::QueryPlan;
 use crate::binder::{Binder, Origin, SourceKind};
@@ -31,7 +33,7 @@ impl Binder<'_> {
         let joinable = self
             .last_joinable
             .take()
-            .filter(|_| is_one_select(query) && query.order_by.is_none());
+            .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
         // What has an effect has it for all rows.
         let is_pure = self.volatile_calls == volatile_before && plan.lock.is_none();
         let is_kept = is_pure && !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
@@ -42,8 +44,46 @@ impl Binder<'_> {
             views: self.views.clone(),
             acting: self.env.acting.borrow().clone(),
             joinable,
+            is_changed: false,
         });
         Ok((plan, origin.map(Box::new)))
+    }
+
+    /// Of the source only the first `rows` in that order are wanted. If it is one SELECT, and the order one of its columns, it is
+    /// planned again as if it said so itself.
+    pub(crate) fn ask_for_first(&mut self, level: usize, source: usize, order: &[(Expr, bool)], rows: u64) {
+        let number = |n: u64| Ast::value(Value::Number(n.to_string(), false));
+        let source = &mut self.blocks[level].sources[source];
+        let key = |(key, descending): &(Expr, bool)| match key.op {
+            Op::Column { slot, .. } => {
+                let mut key = OrderByExpr::from(Ident::new(""));
+                key.expr = number(source.column_at(slot)? as u64 + 1);
+                key.options.sort = descending.then_some(OrderBySort::Desc);
+                Some(key)
+            }
+            _ => None,
+        };
+        let keys: Option<Vec<OrderByExpr>> = order.iter().map(key).collect();
+        if let (
+            Some(keys),
+            SourceKind::Derived {
+                origin: Some(origin), ..
+            },
+        ) = (keys, &mut source.kind)
+            && !keys.is_empty()
+            && is_one_select(&origin.query)
+        {
+            origin.query.order_by = Some(OrderBy {
+                kind: OrderByKind::Expressions(keys),
+                interpolate: None,
+            });
+            origin.query.limit_clause = Some(LimitClause::LimitOffset {
+                limit: Some(number(rows)),
+                offset: None,
+                limit_by: Vec::new(),
+            });
+            origin.is_changed = true;
+        }
     }
 
     /// A plan of the source's query that may leave out rows which do not fulfil `filter`.
@@ -65,13 +105,14 @@ impl Binder<'_> {
         let conditions: Vec<Expr> = steady
             .filter_map(|condition| over_columns(condition, &in_result))
             .collect();
-        let is_wanted = !conditions.is_empty()
-            && self.planned_again < MAX_PLANNED_AGAIN
-            && self.env.may(Optimization::DerivedPushdown);
+        let may_be = self.planned_again < MAX_PLANNED_AGAIN && self.env.may(Optimization::DerivedPushdown);
         let SourceKind::Derived { origin, .. } = &mut source.kind else {
             return Ok(None);
         };
-        let Some(mut origin) = origin.take().filter(|_| is_wanted) else {
+        let Some(mut origin) = origin
+            .take()
+            .filter(|origin| may_be && (origin.is_changed || !conditions.is_empty()))
+        else {
             return Ok(None);
         };
         self.planned_again += 1;

@@ -2,6 +2,7 @@
 
 mod describe;
 mod elements;
+mod unsigned;
 
 use std::cmp::Ordering;
 
@@ -59,6 +60,8 @@ pub struct KeyBuilder {
     columns: Vec<KeyColumn>,
     /// The integer handle: keys hold it without a flag, and unsigned ones as if signed.
     int_handle: Option<bool>,
+    /// The last column is an unsigned integer handle, behind those of an index.
+    ends_unsigned: bool,
 }
 
 impl KeyBuilder {
@@ -79,6 +82,7 @@ impl KeyBuilder {
                 prefix,
                 columns,
                 int_handle: Some(unsigned),
+                ends_unsigned: false,
             });
         }
         let columns = match table.primary_index() {
@@ -89,6 +93,7 @@ impl KeyBuilder {
             prefix,
             columns,
             int_handle: None,
+            ends_unsigned: false,
         })
     }
 
@@ -108,19 +113,20 @@ impl KeyBuilder {
             prefix: Vec::new(),
             columns: columns.collect::<Result<_>>()?,
             int_handle: None,
+            ends_unsigned: false,
         })
     }
 
     pub(crate) fn for_index(table: &TableInfo, index: &IndexInfo) -> Result<Self> {
         let prefix = ilmenite_codec::index_prefix(table.id, index.id).to_vec();
         let mut columns = key_columns(table, index)?;
-        if let Some(handle) = handle_behind(table, index) {
-            columns.extend(Self::for_columns(table, &[handle])?.columns);
-        }
+        let behind: Vec<usize> = handle_behind(table, index).collect();
+        columns.extend(Self::for_columns(table, &behind)?.columns);
         Ok(KeyBuilder {
             prefix,
             columns,
             int_handle: None,
+            ends_unsigned: !behind.is_empty() && has_unsigned_handle(table),
         })
     }
 
@@ -144,7 +150,7 @@ impl KeyBuilder {
 
     /// The ranges for `bounds` (on the first columns, in order), ascending and disjoint. An integer handle that is
     /// unsigned has its upper half first in keys; ranges come in the order of values.
-    pub fn ranges(
+    pub(crate) fn ranges(
         &self,
         bounds: &[ColumnBound],
         row: &[Datum],
@@ -152,11 +158,7 @@ impl KeyBuilder {
     ) -> Result<Vec<BytesRange>> {
         if bounds.is_empty() {
             return Ok(match self.int_handle {
-                Some(true) => self.unsigned_halves(vec![Span {
-                    start: vec![0; 8],
-                    end: Vec::new(),
-                    point: false,
-                }]),
+                Some(true) => unsigned::halves(&self.prefix, &[self.not_null()]),
                 _ => vec![self.everything()],
             });
         }
@@ -164,21 +166,24 @@ impl KeyBuilder {
         let mut pinned: Vec<Vec<u8>> = vec![self.prefix.clone()];
         let mut last: Option<Vec<Span>> = None;
         let mut point = true;
-        for (bound, column) in bounds.iter().zip(&self.columns) {
+        for (at, (bound, column)) in bounds.iter().zip(&self.columns).enumerate() {
             let spans = self.spans(bound, column, row, ctx)?;
             if spans.is_empty() {
                 return Ok(Vec::new());
             }
             if self.int_handle.is_some() {
                 return Ok(match self.int_handle {
-                    Some(true) => self.unsigned_halves(spans),
-                    _ => spans
-                        .into_iter()
-                        .map(|span| self.whole(&self.prefix, span))
-                        .collect(),
+                    Some(true) => unsigned::halves(&self.prefix, &spans),
+                    _ => spans.into_iter().map(|span| whole(&self.prefix, span)).collect(),
                 });
             }
             let fits = pinned.len().min(spans.len()) == 1 || pinned.len() * spans.len() <= MAX_RANGES;
+            if fits && self.ends_unsigned && at + 1 == self.columns.len() {
+                let halves = pinned
+                    .iter()
+                    .flat_map(|prefix| unsigned::halves_in_index(prefix, &spans));
+                return Ok(halves.collect());
+            }
             if fits && spans.iter().all(|span| span.point) {
                 let mut longer = Vec::with_capacity(pinned.len() * spans.len());
                 for prefix in &pinned {
@@ -207,61 +212,9 @@ impl KeyBuilder {
         };
         let mut ranges = Vec::with_capacity(pinned.len() * spans.len());
         for prefix in &pinned {
-            ranges.extend(spans.iter().map(|span| self.whole(prefix, span.clone())));
+            ranges.extend(spans.iter().map(|span| whole(prefix, span.clone())));
         }
         Ok(ranges)
-    }
-
-    fn whole(&self, prefix: &[u8], span: Span) -> BytesRange {
-        let with = |tail: &[u8]| {
-            let mut key = Vec::with_capacity(prefix.len() + tail.len());
-            key.extend_from_slice(prefix);
-            key.extend_from_slice(tail);
-            key
-        };
-        let end = if span.end.is_empty() {
-            ilmenite_codec::prefix_next(prefix)
-        } else {
-            with(&span.end)
-        };
-        BytesRange {
-            start: with(&span.start),
-            end,
-            point: span.point,
-        }
-    }
-
-    /// Spans of unsigned numbers as ranges of keys, which hold them as if signed: the upper half comes first there.
-    fn unsigned_halves(&self, spans: Vec<Span>) -> Vec<BytesRange> {
-        const MIDDLE: u128 = 1 << 63;
-        const END: u128 = 1 << 64;
-        // Ends are cut after the last byte that counts.
-        let number = |bytes: &[u8]| {
-            let bytes = bytes.iter().copied().chain(std::iter::repeat(0));
-            bytes.take(8).fold(0, |n, byte| n << 8 | u128::from(byte))
-        };
-        let key = |n: u128| (n as u64 ^ 1 << 63).to_be_bytes().to_vec();
-        let mut ranges = Vec::with_capacity(spans.len());
-        for span in spans {
-            let start = number(&span.start);
-            let end = if span.end.is_empty() {
-                END
-            } else {
-                number(&span.end)
-            };
-            for (from, to) in [(start, end.min(MIDDLE)), (start.max(MIDDLE), end)] {
-                if from < to {
-                    let half = Span {
-                        start: key(from),
-                        // The lower half's keys are the last of the table.
-                        end: if to == MIDDLE { Vec::new() } else { key(to) },
-                        point: span.point,
-                    };
-                    ranges.push(self.whole(&self.prefix, half));
-                }
-            }
-        }
-        ranges
     }
 
     /// The column's values allowed by all conditions, as spans in the order of the key.
@@ -509,6 +462,19 @@ impl KeyBuilder {
     }
 }
 
+fn whole(prefix: &[u8], span: Span) -> BytesRange {
+    let end = if span.end.is_empty() {
+        ilmenite_codec::prefix_next(prefix)
+    } else {
+        [prefix, &span.end].concat()
+    };
+    BytesRange {
+        start: [prefix, &span.start].concat(),
+        end,
+        point: span.point,
+    }
+}
+
 /// The values of a column that a bound allows, as its statistics have them. Nothing in the bound may read a row.
 pub(crate) fn values_within(
     column: &ColumnInfo,
@@ -527,16 +493,32 @@ pub(crate) fn values_within(
         prefix: Vec::new(),
         columns: Vec::new(),
         int_handle: None,
+        ends_unsigned: false,
     };
     alone.spans(bound, &column, &[], ctx)
 }
 
-/// The column that an index's keys have behind its own, as one more of them: a signed integer handle.
-pub(crate) fn handle_behind(table: &TableInfo, index: &IndexInfo) -> Option<usize> {
-    let handle = table.handle_column()?;
-    let is_own = index.columns.iter().any(|part| part.offset == handle.offset);
-    (!index.unique && !index.is_global() && !is_own && !handle.field_type.is_unsigned())
-        .then_some(handle.offset)
+/// The columns that an index's keys have behind its own, as more of them: the first of the clustered primary key.
+pub(crate) fn handle_behind<'t>(
+    table: &'t TableInfo,
+    index: &'t IndexInfo,
+) -> impl Iterator<Item = usize> + 't {
+    let clustered = table.primary_index().filter(|_| table.is_common_handle);
+    let parts = clustered.into_iter().flat_map(|key| &key.columns);
+    let parts = parts.map_while(|part| (part.length < 0 && !part.descending).then_some(part.offset));
+    let is_new = |column: &usize| index.columns.iter().all(|part| part.offset != *column);
+    let handle = table
+        .handle_column()
+        .map(|column| column.offset)
+        .into_iter()
+        .chain(parts);
+    handle.take_while(move |column| !index.unique && !index.is_global() && is_new(column))
+}
+
+pub(crate) fn has_unsigned_handle(table: &TableInfo) -> bool {
+    table
+        .handle_column()
+        .is_some_and(|column| column.field_type.is_unsigned())
 }
 
 fn key_columns(table: &TableInfo, index: &IndexInfo) -> Result<Vec<KeyColumn>> {

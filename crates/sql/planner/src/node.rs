@@ -375,6 +375,13 @@ pub enum Path {
 }
 
 impl Path {
+    pub fn is_point(&self) -> bool {
+        matches!(
+            self,
+            Path::Table { point: true, .. } | Path::Index { point: true, .. }
+        )
+    }
+
     /// On the first columns of its key.
     pub(crate) fn bounds(&self) -> &[ColumnBound] {
         match self {

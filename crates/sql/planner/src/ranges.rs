@@ -75,6 +75,33 @@ impl ColumnBound {
         self.all.iter().filter_map(|union| pinned(union)).min()
     }
 
+    /// All rows within it have the same value, or all NULL.
+    pub(crate) fn is_single(&self) -> bool {
+        self.all
+            .iter()
+            .any(|union| matches!(union[..], [Interval::Point { .. } | Interval::Null]))
+    }
+
+    /// It leaves one value that is not NULL, whatever it is compared with.
+    pub(crate) fn is_surely_one(&self) -> bool {
+        self.all.iter().any(|union| {
+            matches!(
+                union[..],
+                [Interval::Point {
+                    null_safe: false,
+                    comparer: Comparer::Int | Comparer::Bytes(_),
+                    ..
+                }]
+            )
+        })
+    }
+
+    /// It leaves all values.
+    pub(crate) fn not_null(column: usize) -> ColumnBound {
+        let all = vec![null_or_not(true).union];
+        ColumnBound { column, all }
+    }
+
     pub(crate) fn exprs<'b>(&'b self, into: &mut Vec<&'b Expr>) {
         self.all
             .iter()
@@ -204,6 +231,18 @@ impl Column<'_> {
         }
     }
 
+    /// Are texts that are equal that way equal by the column's own collation, which is another?
+    fn is_stricter(&self, comparer: &Comparer) -> bool {
+        let (own, Comparer::Bytes(other)) = (self.ty.collation, comparer) else {
+            return false;
+        };
+        // Other character sets have other bytes than they are stored with.
+        let is_utf8 = self.ty.is_string() && own.charset().name == Collation::UTF8MB4_BIN.charset().name;
+        is_utf8
+            && *other != own
+            && (other.is_binary() || (*other == Collation::UTF8MB4_BIN && own.is_pad_space()))
+    }
+
     /// May the value bound the column when the two are compared that way?
     fn usable(&self, value: &Expr, comparer: &Comparer) -> bool {
         (self.fixed)(value) && comparer_fits(comparer, self.ty, value)
@@ -217,6 +256,14 @@ impl Column<'_> {
         } else {
             return None;
         };
+        if op == CmpOp::Eq && self.is_stricter(comparer) {
+            // `name = BINARY 'x'`: among those that the key takes for equal.
+            let as_the_key = self.comparison(op, &Comparer::Bytes(self.ty.collation), column, value)?;
+            return Some(Matched {
+                exact: false,
+                ..as_the_key
+            });
+        }
         // Keys have an ENUM's members by number, which is not the order of their names.
         let ordered = self.ty.tp != TypeCode::Enum || matches!(op, CmpOp::Eq | CmpOp::NullSafeEq);
         if !ordered || !self.usable(value, comparer) {

@@ -7,11 +7,14 @@ use ilmenite_catalog::TableInfo;
 use ilmenite_codec::{IndexDecoder, RowColumn, RowDecoder};
 
 use crate::condition::Needs;
-use crate::keys::KeyBuilder;
+use crate::keys::{BytesRange, KeyBuilder};
 use crate::node::{Path, Slot};
+use crate::ranges::ColumnBound;
+use crate::spans::{Span, intersect, merge};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, SubqueryId};
+use ilmenite_expr::{EvalContext, Expr, SubqueryId};
 use ilmenite_table::{Extension, Partitioner};
+use ilmenite_types::Datum;
 
 /// Of one [`TableScan`](crate::TableScan).
 #[derive(Debug)]
@@ -30,6 +33,8 @@ pub struct Readers {
     pub filter_needs: Needs,
     /// Those that the path's bounds come from: run before the scan.
     pub bound_subqueries: Vec<SubqueryId>,
+    /// Bounds for each branch of an OR, if any: no row outside of all of them passes the filters.
+    pub(crate) branches: Vec<Vec<ColumnBound>>,
 }
 
 /// For those of a scan's columns that an index's entries hold in full.
@@ -74,6 +79,36 @@ impl EntryReader {
 }
 
 impl Readers {
+    /// The keys to be read of the path's `bounds`, for one row of what the table is joined to.
+    pub fn ranges(
+        &self,
+        bounds: &[ColumnBound],
+        row: &[Datum],
+        eval: &EvalContext,
+    ) -> Result<Vec<BytesRange>> {
+        let ranges = self.keys.ranges(bounds, row, eval)?;
+        if self.branches.is_empty() {
+            return Ok(ranges);
+        }
+        let span = |BytesRange { start, end, .. }| Span {
+            start,
+            end,
+            point: false,
+        };
+        let mut allowed = Vec::new();
+        for branch in &self.branches {
+            allowed.extend(self.keys.ranges(branch, row, eval)?.into_iter().map(span));
+        }
+        allowed.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+        let both = intersect(&Vec::from_iter(ranges.into_iter().map(span)), &merge(allowed));
+        let range = |Span { start, end, .. }| BytesRange {
+            start,
+            end,
+            point: false,
+        };
+        Ok(both.into_iter().map(range).collect())
+    }
+
     /// `named`: the partitions that PARTITION (…) allows.
     pub(crate) fn new(
         table: &TableInfo,
@@ -120,6 +155,7 @@ impl Readers {
         path.bounds().iter().for_each(|bound| bound.exprs(&mut bounds));
         Ok(Readers {
             bound_subqueries: Needs::of(bounds).subqueries,
+            branches: Vec::new(),
             keys,
             extension,
             rows: RowDecoder::new(&row_columns, &ilmenite_table::handle_layout(table)?)?,

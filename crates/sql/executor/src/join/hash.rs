@@ -248,6 +248,9 @@ impl Executor for HashJoin<'_> {
                 self.current = None;
             }
             let Some(left) = self.batch.next() else {
+                if self.join.few_wanted && !out.is_empty() {
+                    break;
+                }
                 rt.env.statement.turn().await?;
                 let mut batch = Vec::new();
                 if !self.left.next(rt, &mut batch).await? {

@@ -2,7 +2,7 @@
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
 
-use crate::keys::handle_behind;
+use crate::keys::{handle_behind, has_unsigned_handle};
 use crate::ranges::ColumnBound;
 
 /// A key that a table can be read by.
@@ -10,6 +10,8 @@ pub(super) struct Key<'k> {
     pub index: Option<&'k IndexInfo>,
     pub columns: Vec<KeyColumn>,
     pub unique: bool,
+    /// Its last column is an unsigned handle, which is in order only within one value of all others: see `keys::unsigned`.
+    pub ends_unsigned: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -42,6 +44,7 @@ impl<'k> Key<'k> {
         Key {
             index: None,
             unique: !columns.is_empty(),
+            ends_unsigned: false,
             columns,
         }
     }
@@ -56,6 +59,7 @@ impl<'k> Key<'k> {
         );
         Key {
             index: Some(index),
+            ends_unsigned: columns.len() > index.columns.len() && has_unsigned_handle(info),
             columns,
             unique: index.unique,
         }
@@ -79,19 +83,27 @@ pub(super) fn parts(index: &IndexInfo) -> Vec<KeyColumn> {
         .collect()
 }
 
-/// Do the key's rows come in the order wanted, and read backwards?
-pub(super) fn order_given(key: &Key<'_>, bounds: &[ColumnBound], wanted: &[(usize, bool)]) -> (bool, bool) {
+/// Do the key's rows come in the order wanted, and read backwards? Where that takes one more of `bounds`, it is added.
+pub(super) fn order_given(
+    key: &Key<'_>,
+    bounds: &mut Vec<ColumnBound>,
+    wanted: &[(usize, bool)],
+) -> (bool, bool) {
     let columns = &key.columns;
     let single = |column: usize| {
         bounds
             .iter()
-            .any(|bound| bound.column == column && bound.points() == Some(1))
+            .any(|bound| bound.column == column && bound.is_single())
     };
+    let mut halved = None;
     let mut at = 0;
     let mut reverse = None;
     for (column, descending) in wanted {
         // A column that has one value only sorts nothing.
-        while columns.get(at).is_some_and(|c| c.at != *column && single(c.at)) {
+        while columns
+            .get(at)
+            .is_some_and(|c| c.at != *column && c.whole && single(c.at))
+        {
             at += 1;
         }
         match columns.get(at) {
@@ -102,6 +114,12 @@ pub(super) fn order_given(key: &Key<'_>, bounds: &[ColumnBound], wanted: &[(usiz
                     return (false, false);
                 }
                 at += 1;
+                if key.ends_unsigned && at == columns.len() {
+                    if !columns[..at - 1].iter().all(|c| c.whole && single(c.at)) {
+                        return (false, false);
+                    }
+                    halved = Some(c.at).filter(|_| bounds.len() < at);
+                }
             }
             _ => return (false, false),
         }
@@ -110,5 +128,6 @@ pub(super) fn order_given(key: &Key<'_>, bounds: &[ColumnBound], wanted: &[(usiz
             break;
         }
     }
+    bounds.extend(halved.map(ColumnBound::not_null));
     (true, reverse.unwrap_or(false))
 }

@@ -14,7 +14,7 @@ use crate::switches::Optimization;
 const MAX_BRANCHES: usize = 16;
 const MAX_ORS: usize = 4;
 
-/// How a table is read by itself.
+/// How a table is read.
 pub(crate) struct Paths {
     /// One, or one for each branch of an OR.
     pub choices: Vec<Choice>,
@@ -31,7 +31,8 @@ impl Binder<'_> {
             cost: single.cost,
             choices: vec![single],
         };
-        if !self.env.may(Optimization::IndexMerge) {
+        // Joins rely on the order of the table that leads them.
+        if request.about || !self.env.may(Optimization::IndexMerge) {
             return Ok(best);
         }
         // An OR over one column is several ranges of one path already.
@@ -67,7 +68,10 @@ impl Binder<'_> {
         let (mut choices, mut before) = (Vec::new(), Vec::new());
         for branch in branches {
             let conditions = [&branch[..], &others].concat();
-            let mut choice = self.choose_path(&Request::alone(request.level, request.source, &conditions))?;
+            let mut choice = self.choose_path(&Request {
+                available: request.available,
+                ..Request::alone(request.level, request.source, &conditions)
+            })?;
             if choice.path.bounds().is_empty() {
                 return Ok(None);
             }

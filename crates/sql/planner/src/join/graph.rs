@@ -10,7 +10,7 @@ use crate::binder::{Binder, SourceKind};
 use crate::condition::is_fixed;
 use crate::from::FromTree;
 use crate::guard::work;
-use crate::{Node, Slot, TableUse, cost};
+use crate::{ColumnBound, Node, Slot, TableUse, cost};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_types::{FieldType, TypeCode};
@@ -219,10 +219,10 @@ impl Binder<'_> {
 
     /// A table, or one that reads those before it; `None` for what is planned by itself.
     pub(super) fn input(&self, level: usize, unit: &Unit) -> Result<Option<Input>> {
-        let FromTree::Source(at) = unit.tree else {
+        let (FromTree::Source(at), []) = (&unit.tree, &unit.distinct[..]) else {
             return Ok(None);
         };
-        let source = &self.blocks[level].sources[at];
+        let (at, source) = (*at, &self.blocks[level].sources[*at]);
         let (rows, cost, whole) = match &source.kind {
             SourceKind::Table(table) => {
                 let choice = self.choose_paths(&Request::alone(level, at, &unit.conditions))?;
@@ -248,6 +248,18 @@ impl Binder<'_> {
                 .filter_map(slots)
                 .collect(),
         }))
+    }
+
+    /// Do its conditions name one row of a table, by a unique key?
+    pub(super) fn has_one_row(&self, level: usize, unit: &Unit) -> Result<bool> {
+        let source = unit.sources.trailing_zeros() as usize;
+        if self.blocks[level].sources[source].table().is_none() {
+            return Ok(false);
+        }
+        let path = self
+            .choose_path(&Request::alone(level, source, &unit.conditions))?
+            .path;
+        Ok(path.is_point() && path.bounds().iter().all(ColumnBound::is_surely_one))
     }
 
     /// What is planned already.

@@ -1,16 +1,18 @@
 //! FROM and WHERE as a plan: outer joins made inner where that is the same, and conditions pushed to where they can be decided.
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
-//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is; `late` are conditions with subqueries,
+//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `semi`: from a subquery's rows); `late` are conditions with subqueries,
 //! `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
 mod graph;
 mod late;
 mod lateral;
+mod lookup;
 mod merge;
 mod method;
 mod order;
+mod semi;
 mod source;
 mod subquery;
 mod unit;
@@ -30,16 +32,21 @@ use ilmenite_expr::{Expr, Op};
 use method::has_subquery;
 use unit::{Joined, Unit, flatten, mask};
 
+/// Under a LIMIT, so many rows are reckoned with for each that a join or a filter above it lets pass. Where it is more, lookups cost some
+/// times what a hash table would; where it is fewer, they save nearly all.
+const LEFT_OUT: u64 = 20;
+
 impl Binder<'_> {
     /// Plans FROM and WHERE of block `level`.
     pub(crate) fn plan_from(
         &mut self,
         level: usize,
         tree: FromTree,
-        mut conditions: Vec<Expr>,
+        conditions: Vec<Expr>,
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<Joined> {
+        let mut conditions = self.settled(conditions);
         let mut tree = self.join_subqueries(level, tree, &mut conditions)?;
         self.read_indexed(level, &mut conditions)?;
         let implied = conditions
@@ -146,8 +153,19 @@ impl Binder<'_> {
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<Joined> {
-        let mut units = Vec::new();
-        let mut pending = conditions;
+        self.plan_with(level, (tree, None), conditions, order, limit)
+    }
+
+    /// The tree, and one more unit that is joined to it.
+    fn plan_with(
+        &mut self,
+        level: usize,
+        (tree, more): (FromTree, Option<Unit>),
+        mut pending: Vec<Expr>,
+        order: &WantedOrder,
+        limit: Option<u64>,
+    ) -> Result<Joined> {
+        let mut units = Vec::from_iter(more);
         let fixed_order = flatten(tree, &mut units, &mut pending);
         // Conditions that read no table decide about all rows at once; those of one unit go into it. What runs a subquery for each
         // row waits until they are few, unless nothing makes them fewer.
@@ -172,6 +190,7 @@ impl Binder<'_> {
                 // An outer join may hold part of its rows against it.
                 Some(unit) if !is_late || (alone && unit.is_outer_join()) => unit.conditions.push(condition),
                 Some(unit) if self.finds_rows(level, unit, &condition)? => unit.conditions.push(condition),
+                None if self.is_key_by_subquery(level, &condition) => between.push((condition, set)),
                 _ if is_late || has_subquery(&condition) => late.push((condition, set)),
                 _ => between.push((condition, set)),
             }
@@ -248,6 +267,7 @@ impl Binder<'_> {
         limit: Option<u64>,
     ) -> Result<Joined> {
         match unit.tree {
+            _ if !unit.distinct.is_empty() => self.plan_distinct(level, unit),
             FromTree::Source(source) => self.plan_source(level, source, unit.conditions, order, limit),
             FromTree::Join {
                 kind: JoinKind::Inner,
@@ -266,22 +286,40 @@ impl Binder<'_> {
                     .conditions
                     .into_iter()
                     .partition(|c| self.sources_of(level, c) & !left_set == 0);
-                // Each row of the left side comes at least once.
-                let enough = limit.filter(|_| kind == JoinKind::Left && above.is_empty());
                 let on = self.with_carried(level, on, &below, &right);
-                let mut outer = self.plan_tree(level, *left, below, order, enough)?;
-                if let Some(enough) = enough.filter(|_| outer.ordered) {
-                    outer.node.rows = outer.node.rows.min(enough as f64);
-                }
-                let (inner_only, on): (Vec<_>, Vec<_>) = on.into_iter().partition(|c| {
+                let (conditions, on): (Vec<_>, Vec<_>) = on.into_iter().partition(|c| {
                     let set = self.sources_of(level, c);
                     set != 0 && set & !right_set == 0
                 });
                 let right = Unit {
-                    tree: *right,
-                    sources: right_set,
-                    conditions: inner_only,
+                    conditions,
+                    ..Unit::of(*right)
                 };
+                if kind == JoinKind::Semi
+                    && let Some(right) = self.as_leading(level, (&left, &below), (&right, &on), limit)?
+                {
+                    return self.plan_with(
+                        level,
+                        (*left, Some(right)),
+                        [below, above, on].concat(),
+                        order,
+                        limit,
+                    );
+                }
+                // Each row of the left side comes at least once; or else there is no telling how many it takes.
+                let keeps_all = kind == JoinKind::Left && above.is_empty();
+                let enough = limit.map(|limit| {
+                    if keeps_all {
+                        limit
+                    } else {
+                        limit.saturating_mul(LEFT_OUT)
+                    }
+                });
+                self.blocks[level].may_lose_rows |= !keeps_all;
+                let mut outer = self.plan_tree(level, *left, below, order, enough)?;
+                if let Some(enough) = enough.filter(|_| outer.ordered) {
+                    outer.node.rows = outer.node.rows.min(enough as f64);
+                }
                 let node = self.outer_join(level, kind, (outer.node, left_set), right, on)?;
                 Ok(Joined {
                     node: self.kept(node, above)?,

@@ -3,17 +3,21 @@
 //!
 //! Conditions with subqueries are inputs as well: they come after those that they read, wherever that costs least.
 
+mod first;
+
 use std::collections::BTreeMap;
 
 use super::graph::{Graph, Input, classes};
 use super::method::Sides;
 use super::unit::{Joined, Unit};
-use crate::access::{Request, WantedOrder};
+use crate::access::WantedOrder;
 use crate::binder::{Binder, SourceKind};
 use crate::candidates::{Candidate, best_of};
 use crate::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::from::FromTree;
+use crate::ops::few_wanted;
 use crate::{JoinKind, Node, cost};
+use first::Leading;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 
@@ -49,24 +53,8 @@ struct Found {
     candidates: BTreeMap<u64, Vec<Candidate>>,
 }
 
-/// In which order the rows come of the table that all others are joined to, and how many of them will do, about.
-type Leading<'o> = (&'o WantedOrder, u64);
-
-/// How to join all, and from which rows on.
-type FirstRows<'o> = (Found, Option<Leading<'o>>);
-
 /// A condition, and the sources it reads.
 type Tied = (Expr, u64);
-
-/// Asks for the first rows of the only table of a unit.
-fn in_order<'r>(level: usize, unit: &'r Unit, (order, rows): Leading<'r>) -> Request<'r> {
-    Request {
-        order,
-        limit: Some(rows),
-        about: true,
-        ..Request::alone(level, unit.sources.trailing_zeros() as usize, &unit.conditions)
-    }
-}
 
 struct Search<'s, 'a> {
     binder: &'s Binder<'a>,
@@ -189,10 +177,7 @@ impl Binder<'_> {
         if way.left == 0 {
             return match take(set)? {
                 Side::Unit(unit) => match leading {
-                    Some((order, limit)) => {
-                        let request = in_order(level, &unit, (order, limit));
-                        Ok(self.plan_table(&request)?.node)
-                    }
+                    Some(leading) => Ok(self.plan_table(&leading.request(level, &unit))?.node),
                     None => Ok(self.plan_unit(level, unit, &[], None)?.node),
                 },
                 Side::Rows(node) => Ok(*node),
@@ -205,7 +190,15 @@ impl Binder<'_> {
         } else {
             None
         };
-        let left = self.joined(level, (way.left, leading), found, graph, sides)?;
+        // The table that gives the order is on the right of this join, or further left.
+        let ordered = leading.filter(|leading| leading.behind == way.left);
+        let left = self.joined(
+            level,
+            (way.left, leading.filter(|_| ordered.is_none())),
+            found,
+            graph,
+            sides,
+        )?;
         let sides_of_join = |left: Node| Sides {
             kind: JoinKind::Inner,
             left,
@@ -216,7 +209,22 @@ impl Binder<'_> {
         };
         let node = match single {
             Some(Side::Condition(condition, _)) => self.kept(left, vec![condition])?,
-            Some(Side::Unit(unit)) if way.by_index => self.by_index(level, sides_of_join(left), unit)?,
+            Some(Side::Unit(unit)) if way.by_index => {
+                let (sides, first) = (
+                    sides_of_join(left),
+                    ordered.map(|leading| (leading.order, leading.rows)),
+                );
+                let lookup = self.lookup(level, sides.left_set, &unit, &sides.on, first)?;
+                let lookup = lookup.filter(|lookup| first.is_none() || lookup.is_ordered());
+                let mut node = self.by_index(
+                    level,
+                    sides,
+                    lookup.ok_or_else(|| Error::bug("no key to join by"))?,
+                )?;
+                // Only by row does it keep the order.
+                first.iter().for_each(|_| few_wanted(&mut node));
+                node
+            }
             Some(Side::Unit(unit)) if self.query_of(level, &unit).is_some() => {
                 self.by_run(level, sides_of_join(left), unit)?
             }
@@ -244,58 +252,6 @@ impl Way {
 impl Search<'_, '_> {
     fn price(&self, way: &Way) -> f64 {
         way.price(self.part)
-    }
-
-    /// Where joining until there are `limit` rows in this order costs less than joining all, and sorting them: how.
-    fn for_first_rows<'o>(
-        &self,
-        all: u64,
-        fixed_order: bool,
-        order: &'o WantedOrder,
-        limit: u64,
-    ) -> Result<Option<FirstRows<'o>>> {
-        let Some(best) = self.ways.get(&all) else {
-            return Ok(None);
-        };
-        let mut search = Search {
-            part: (limit as f64 / best.rows.max(1.0)).min(1.0),
-            ways: BTreeMap::new(),
-            lookups: BTreeMap::new(),
-            ..*self
-        };
-        search.alone();
-        let mut leading = None;
-        if !order.is_empty() {
-            let Some(at) = self.binder.blocks[self.level].ordered_by else {
-                return Ok(None);
-            };
-            let is_it = |side: &Side| matches!(side, Side::Unit(unit) if unit.sources == 1 << at);
-            let side = self.sides.iter().position(is_it);
-            let Some((side, Side::Unit(unit))) = side.map(|side| (side, &self.sides[side])) else {
-                return Ok(None);
-            };
-            let rows = (self.graph.inputs[side].rows * search.part).ceil() as u64;
-            let choice = self
-                .binder
-                .choose_path(&in_order(self.level, unit, (order, rows)))?;
-            if !choice.ordered {
-                return Ok(None);
-            }
-            leading = Some((order, rows));
-            search.leading = unit.sources;
-            search.ways.entry(1 << side).and_modify(|way| {
-                (way.before, way.cost) = (choice.cost, choice.cost);
-            });
-        }
-        search.find(fixed_order)?;
-        let sorting = if order.is_empty() {
-            0.0
-        } else {
-            best.rows * cost::SORT_ROW
-        };
-        let first = search.ways.get(&all);
-        let is_better = first.is_some_and(|first| search.price(first) < best.cost + sorting);
-        is_better.then(|| Ok((search.found(all)?, leading))).transpose()
     }
 
     /// The search is over. What else could have been done is weighed once more, for the few sets that it comes to.
@@ -441,8 +397,8 @@ impl Search<'_, '_> {
             return Ok(*known);
         }
         let (sources, on) = (self.graph.sources(left), self.graph.between(left, right));
-        let choice = self.binder.index_for(self.level, sources, unit, &on)?;
-        let cost = choice.map(|choice| choice.cost);
+        let lookup = self.binder.lookup(self.level, sources, unit, &on, None)?;
+        let cost = lookup.map(|lookup| lookup.cost);
         self.lookups.insert((at, ties), cost);
         Ok(cost)
     }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use super::lookup::index_merge;
 use super::unit::Joined;
 use crate::access::{Choice, Request, WantedOrder};
 use crate::binder::{Binder, SourceKind};
 use crate::condition::is_fixed;
 use crate::context::VirtualTable;
-use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, Union, VirtualScan, cost};
+use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan, cost};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
 
@@ -56,10 +57,6 @@ impl Binder<'_> {
     }
 
     pub(super) fn plan_table(&self, request: &Request<'_>) -> Result<Joined> {
-        // Joins rely on the order of the table that leads them.
-        if request.about {
-            return self.plan_path(request, self.choose_path(request)?);
-        }
         let mut paths = self.choose_paths(request)?;
         if paths.choices.len() == 1 {
             return self.plan_path(request, paths.choices.remove(0));
@@ -72,13 +69,8 @@ impl Binder<'_> {
             .choices
             .into_iter()
             .map(|choice| Ok(self.plan_path(&branch, choice)?.node));
-        let union = Union {
-            inputs: inputs.collect::<Result<_>>()?,
-            distinct: 0,
-            keys: Vec::new(),
-        };
         Ok(Joined {
-            node: Node::new(paths.rows, NodeKind::IndexMerge(Box::new(union))),
+            node: index_merge(inputs.collect::<Result<_>>()?, paths.rows),
             ordered: request.order.is_empty(),
         })
     }
@@ -164,6 +156,11 @@ fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
                     *expr = Expr::null();
                 }
             }
+        }
+        // Rows that are only counted need no order.
+        NodeKind::Sort { input, .. } if wanted.is_empty() => {
+            *node = std::mem::replace(&mut **input, Node::new(0.0, NodeKind::Empty));
+            forget_others(node, wanted);
         }
         NodeKind::Sort { input, keys, .. } => {
             wanted.extend(keys.iter().map(|key| key.slot));

@@ -1,12 +1,12 @@
-//! Subqueries whose tables join those of the query around them: EXISTS as a semi join, NOT EXISTS as an anti join, and IN over a
-//! unique column as an inner join; any other IN as EXISTS, where few rows ask.
+//! Subqueries whose tables join those of the query around them: EXISTS as a semi join, NOT EXISTS as an anti join; EXISTS and IN as an
+//! inner join where a unique key finds the row; any other IN as EXISTS, where few rows ask.
 //!
 //! Such a subquery is a SELECT of tables and conditions and nothing more. It is kept as it was bound (`Joinable`), and where the
 //! query around it is planned its tables become sources there, which no name reaches.
 
 use crate::access::Request;
 use crate::binder::{Binder, Block, IndexHints, Joinable, Source, SourceKind};
-use crate::condition::{Needs, is_volatile};
+use crate::condition::{Needs, equal_sides, is_compared_as_itself, is_fixed, is_volatile};
 use crate::from::FromTree;
 use crate::guard::work;
 use crate::switches::Optimization;
@@ -25,6 +25,7 @@ impl Joinable {
         tree: &FromTree,
         conditions: &[Expr],
         selected: Vec<Expr>,
+        is_distinct: bool,
     ) -> Option<Self> {
         let mut exprs: Vec<&Expr> = conditions.iter().chain(selected.first()).collect();
         tree.conditions(&mut exprs);
@@ -53,11 +54,26 @@ impl Joinable {
             tree: tree.clone(),
             conditions: conditions.to_vec(),
             selected,
+            is_distinct,
             tables: tables.collect::<Option<_>>()?,
             owners: (0..block.width)
                 .map(|slot| block.owner(slot))
                 .collect::<Option<_>>()?,
         })
+    }
+
+    /// Do its conditions name one row of its table, by a unique key?
+    fn has_one_row(&self, binder: &Binder<'_>, sources: &[Source]) -> bool {
+        let is_given = |column: &usize| {
+            self.conditions.iter().any(|condition| {
+                equal_sides(condition).any(|(own, other)| {
+                    matches!(own.op, Op::Column { slot, .. } if self.owners[slot].1 == *column)
+                        && is_compared_as_itself(condition, own)
+                        && is_fixed(other)
+                })
+            })
+        };
+        matches!(sources, [only] if binder.keys_of_source(only).iter().any(|key| key.iter().all(is_given)))
     }
 
     /// Is the first column different in each row?
@@ -109,7 +125,12 @@ impl Binder<'_> {
             let sources: Vec<Source> = joinable.tables.iter().map(source_of).collect();
             let is_int = |expr: &Expr| expr.field_type().is_integer();
             let kind = match (usage, &condition.args[..]) {
-                (SubqueryUse::Exists { negated: false }, _) if !outer.is_empty() => JoinKind::Semi,
+                (SubqueryUse::Exists { negated: false }, _) if !outer.is_empty() => {
+                    match joinable.has_one_row(self, &sources) {
+                        true => JoinKind::Inner,
+                        false => JoinKind::Semi,
+                    }
+                }
                 (SubqueryUse::Exists { negated: true }, _) if !outer.is_empty() => JoinKind::Anti,
                 (SubqueryUse::In { negated: false }, [x])
                     if is_int(x) && is_int(&joinable.selected[0]) && joinable.selects_key(self, &sources) =>

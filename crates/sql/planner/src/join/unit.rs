@@ -13,12 +13,15 @@ pub(crate) struct Joined {
 }
 
 /// One side of inner joins: a source, or an outer join as a whole.
+#[derive(Clone)]
 pub(super) struct Unit {
     pub tree: FromTree,
     /// A set of bits.
     pub sources: u64,
     /// What reads no other source.
     pub conditions: Vec<Expr>,
+    /// Of the subquery of a semi join (see `semi`): only these columns, each combination once.
+    pub distinct: Vec<Expr>,
 }
 
 impl Unit {
@@ -27,6 +30,7 @@ impl Unit {
             sources: mask(&tree),
             tree,
             conditions: Vec::new(),
+            distinct: Vec::new(),
         }
     }
 

@@ -86,10 +86,17 @@ impl Binder<'_> {
 
     /// A query within another that is tables and conditions and nothing more: the other may join them.
     fn joinable(&self, level: usize, clauses: &Clauses, tail: &Tail<'_>) -> Option<Joinable> {
-        let plain = level > 0 && clauses.one_by_one() && clauses.having.is_empty() && tail.limit.is_none();
+        let by_row = !clauses.grouped && clauses.windows.is_empty();
+        let plain = level > 0 && by_row && clauses.having.is_empty() && tail.limit.is_none();
         let tree = clauses.tree.as_ref().filter(|_| plain)?;
         let selected = clauses.items.iter().map(|item| item.expr.clone()).collect();
-        Joinable::of(&self.blocks[level], tree, &clauses.conditions, selected)
+        Joinable::of(
+            &self.blocks[level],
+            tree,
+            &clauses.conditions,
+            selected,
+            clauses.distinct,
+        )
     }
 
     fn mode(&self, mode: u64) -> bool {

@@ -18,6 +18,8 @@ const MAX_COLUMNS: usize = 17;
 
 /// The beginning of ORDER BY, which a key of one table gives.
 struct Beginning {
+    keys: Vec<(Expr, bool)>,
+    /// The same, as columns of that table.
     order: Vec<(usize, bool)>,
     /// About so many rows are needed.
     rows: u64,
@@ -65,6 +67,17 @@ impl Binder<'_> {
             ));
         }
         let single = clauses.one_by_one();
+        let page = tail
+            .limit
+            .as_ref()
+            .filter(|limit| !limit.varies && tail.lock.is_none());
+        if let (FromTree::Source(source), Some(rows)) = (&tree, page.and_then(|limit| limit.known_rows))
+            && single
+            && may_stop
+            && conditions.is_empty()
+        {
+            self.ask_for_first(level, *source, &clauses.order, rows);
+        }
         let wanted = if single {
             self.wanted_order(level, &clauses.order)
         } else {
@@ -100,25 +113,30 @@ impl Binder<'_> {
             (!clauses.grouped || clauses.keys.contains(expr))
                 && (!clauses.distinct || clauses.items.iter().any(|item| item.expr == *expr))
         };
-        let longest = clauses
-            .order
-            .iter()
-            .take(MAX_COLUMNS)
-            .take_while(tells_apart)
-            .count();
+        // Where no order is asked for, any will do that brings the rows of a group together.
+        // DISTINCT over one table stops early as it is.
+        let is_slow = clauses.grouped || self.blocks[level].sources.len() > 1;
+        let of_groups = clauses
+            .one_row_of()
+            .filter(|_| is_slow && clauses.order.is_empty());
+        let sorted = match of_groups {
+            Some(keys) => keys.into_iter().map(|key| (key.clone(), false)).collect(),
+            None => clauses.order.clone(),
+        };
+        let longest = sorted.iter().take(MAX_COLUMNS).take_while(tells_apart).count();
         for len in (1..=longest).rev() {
-            let is_all = clauses.one_by_one() && len == clauses.order.len();
+            let is_all = clauses.one_by_one() && len == sorted.len();
             if is_all && len == 1 {
                 break;
             }
             let (Some(order), Some(source)) = (
-                self.wanted_order(level, &clauses.order[..len]),
+                self.wanted_order(level, &sorted[..len]),
                 self.blocks[level].ordered_by,
             ) else {
                 continue;
             };
             let values = self
-                .distinct(level, clauses.order[..len].iter().map(|(expr, _)| expr))
+                .distinct(level, sorted[..len].iter().map(|(expr, _)| expr))
                 .unwrap_or(cost::VALUES);
             let of_value = self.blocks[level].sources[source]
                 .table()
@@ -141,7 +159,8 @@ impl Binder<'_> {
                 })?
                 .ordered
             {
-                return Ok((!is_all).then_some(Beginning { order, rows }));
+                let keys = sorted[..len].to_vec();
+                return Ok((!is_all).then_some(Beginning { keys, order, rows }));
             }
         }
         Ok(None)
@@ -241,7 +260,8 @@ impl Binder<'_> {
 }
 
 fn leading(mut input: Node, clauses: &Clauses, beginning: &Beginning, limit: &Limit) -> Node {
-    let keys = clauses.order[..beginning.order.len()]
+    let keys = beginning
+        .keys
         .iter()
         .filter_map(|(expr, descending)| match expr.op {
             Op::Column { slot, .. } => Some(SortKey {

@@ -106,10 +106,9 @@ fn keys_of(scan: &TableScan, eval: &EvalContext) -> Result<String> {
             (index.name.original.as_str(), bounds)
         }
     };
-    let builder = &scan.readers.keys;
-    let prefix = builder.everything().start.len();
+    let prefix = scan.readers.keys.everything().start.len();
     let mut text = String::new();
-    for range in builder.ranges(bounds, &[], eval)? {
+    for range in scan.readers.ranges(bounds, &[], eval)? {
         let (start, end) = (range.start.get(prefix..), range.end.get(prefix..));
         let hex = |key: Option<&[u8]>| match key {
             Some(key) => key.iter().map(|byte| format!("{byte:02x}")).collect(),

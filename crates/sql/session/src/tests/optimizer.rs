@@ -13,7 +13,11 @@ INSERT INTO t SELECT n, NULLIF(n % 1000, 7), n DIV 10, NULLIF(n % 4, 3), CONCAT(
 CREATE TABLE few (id INT PRIMARY KEY, a INT)
 INSERT INTO few VALUES (1, 5), (2, 5), (3, 9), (4, NULL)
 CREATE VIEW sums AS SELECT a, SUM(b) AS s FROM t GROUP BY a
-ANALYZE TABLE t, few";
+CREATE TABLE u (id BIGINT UNSIGNED PRIMARY KEY, room INT, gone INT, at INT, KEY (room), KEY (room, gone, at))
+INSERT INTO u SELECT IF(n % 5 = 0, 18446744073709551615 - n, n), n % 2, NULLIF(n % 3, 0), n FROM numbers
+CREATE TABLE pair (x INT, y VARCHAR(9), z INT, PRIMARY KEY (x, y), KEY (z), KEY (y))
+INSERT INTO pair SELECT n DIV 2, n % 2, n % 4 FROM numbers
+ANALYZE TABLE t, few, u, pair";
 
 /// Each with the number of its rows.
 const READ_FEW: &[(&str, usize)] = &[
@@ -70,6 +74,48 @@ const READ_FEW: &[(&str, usize)] = &[
     ),
     ("SELECT g, MAX(b) FROM t GROUP BY g", 4),
     ("SELECT g, MIN(b) FROM t WHERE g > 0 GROUP BY g", 2),
+    (
+        "SELECT * FROM (SELECT id, a * 2 FROM t) d ORDER BY id DESC LIMIT 2, 3",
+        3,
+    ),
+    (
+        "SELECT name FROM t WHERE (8 IS NULL OR a = 8) AND (1 = 0 OR b >= 0)",
+        10,
+    ),
+    ("SELECT id FROM t WHERE name = BINARY 'A5'", 1),
+    (
+        "SELECT id FROM t WHERE id < 3 AND b IN (SELECT DISTINCT a FROM t)",
+        3,
+    ),
+    (
+        "SELECT name FROM t WHERE EXISTS (SELECT 1 FROM few WHERE few.id = t.a AND few.a = 5)",
+        20,
+    ),
+    (
+        "SELECT name FROM t WHERE EXISTS (SELECT 1 FROM few WHERE few.a = t.a)",
+        20,
+    ),
+    (
+        "SELECT id FROM few WHERE EXISTS (SELECT 1 FROM t JOIN t x ON x.id = t.b WHERE t.a = few.a)",
+        3,
+    ),
+    (
+        "SELECT x.name FROM few LEFT JOIN (t JOIN t x ON x.id = t.b AND x.id > 300) ON t.a = few.a",
+        22,
+    ),
+    ("SELECT t.name FROM few JOIN t ON t.a = few.a OR t.b = few.id", 70),
+    (
+        "SELECT t.name FROM few LEFT JOIN t ON t.a = few.a OR t.b = few.a - 5",
+        49,
+    ),
+    (
+        "SELECT t.name FROM few JOIN t ON t.id = (SELECT MAX(id) FROM t x WHERE x.a = few.a)",
+        3,
+    ),
+    (
+        "SELECT t.name FROM few LEFT JOIN t ON t.id = (SELECT MAX(id) FROM t x WHERE x.a = few.a)",
+        4,
+    ),
 ];
 
 /// These end after the first batch of an index.
@@ -77,6 +123,54 @@ const STOP_EARLY: &[(&str, usize)] = &[
     ("SELECT id FROM t ORDER BY a DESC, name, id LIMIT 3, 12", 12),
     ("SELECT a, SUM(b) FROM t GROUP BY a ORDER BY a LIMIT 1, 3", 3),
     ("SELECT DISTINCT b, g FROM t ORDER BY b, g LIMIT 6", 6),
+];
+
+/// These read a key in order, and end after its first batch. Each with its first row.
+const IN_ORDER: &[(&str, &str)] = &[
+    (
+        "SELECT id FROM u WHERE room = 1 ORDER BY id DESC LIMIT 3",
+        "18446744073709551610",
+    ),
+    (
+        "SELECT id FROM u FORCE INDEX (room) WHERE room = 1 ORDER BY id LIMIT 3",
+        "1",
+    ),
+    (
+        "SELECT id FROM u FORCE INDEX (room) WHERE room = 1 AND id > 9997 ORDER BY id LIMIT 3",
+        "9999",
+    ),
+    (
+        "SELECT id FROM u FORCE INDEX (room) WHERE room = 0 AND id < 18446744073709551615 ORDER BY id DESC LIMIT 3",
+        "18446744073709551605",
+    ),
+    (
+        "SELECT at FROM u WHERE room = 1 AND gone IS NULL ORDER BY at DESC LIMIT 3",
+        "9999",
+    ),
+    (
+        "SELECT x, y FROM pair FORCE INDEX (z) WHERE z = 1 ORDER BY x DESC, y DESC LIMIT 3",
+        "4998|1",
+    ),
+    (
+        "SELECT x FROM pair FORCE INDEX (y) WHERE y = '1' AND x > 70 ORDER BY x LIMIT 3",
+        "71",
+    ),
+    (
+        "SELECT t.b FROM few JOIN t ON t.g = few.id WHERE few.id + 0 = 1 AND few.id = 1 ORDER BY t.b DESC LIMIT 3",
+        "999",
+    ),
+    (
+        "SELECT t.b FROM few JOIN t ON t.g = few.a - 4 WHERE few.id = 1 ORDER BY t.b DESC LIMIT 3",
+        "999",
+    ),
+    (
+        "SELECT t.id FROM t LEFT JOIN u ON u.id = t.id WHERE u.gone IS NULL ORDER BY t.id DESC LIMIT 3",
+        "9999",
+    ),
+    (
+        "SELECT id FROM t WHERE NOT EXISTS (SELECT 1 FROM u WHERE u.id = t.id) ORDER BY id DESC LIMIT 3",
+        "9995",
+    ),
 ];
 
 /// What looks like those, and would be wrong if done so.
@@ -122,6 +216,47 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
         1,
     ),
     ("SELECT few.id FROM few LEFT JOIN t ON t.a = few.a", 31),
+    (
+        "SELECT id FROM u FORCE INDEX (room) WHERE room IN (0, 1) ORDER BY room, id LIMIT 3",
+        3,
+    ),
+    (
+        "SELECT id FROM u FORCE INDEX (room) WHERE room IN (0, 1) AND id > 9997",
+        2002,
+    ),
+    ("SELECT * FROM (SELECT DISTINCT a FROM few) d", 3),
+    (
+        "SELECT * FROM (SELECT id, a * 2 c FROM t) d WHERE c = 10 ORDER BY id LIMIT 3",
+        3,
+    ),
+    (
+        "SELECT * FROM (SELECT DISTINCT a % 7 c FROM t ORDER BY c) d ORDER BY c DESC LIMIT 3",
+        3,
+    ),
+    (
+        "SELECT id FROM t FORCE INDEX (gb) WHERE (g, b, id) < (0, 1, 16) OR (g = 2 AND b > 998)",
+        7,
+    ),
+    (
+        "SELECT id FROM few WHERE EXISTS (SELECT 1 FROM pair WHERE x = few.id)",
+        4,
+    ),
+    (
+        "SELECT id FROM t WHERE EXISTS (SELECT 1 FROM pair WHERE x = 1 AND y * 0 = t.a)",
+        10,
+    ),
+    (
+        "SELECT id FROM t WHERE name = 'A5' COLLATE utf8mb4_bin OR name = BINARY x'ff'",
+        1,
+    ),
+    (
+        "SELECT id FROM few WHERE NULL OR (a = 5 AND NULL IS NULL) OR (1 AND a = 9 AND 0)",
+        2,
+    ),
+    (
+        "SELECT COUNT(*) FROM (SELECT * FROM t ORDER BY name LIMIT 7) d HAVING COUNT(*) = 7",
+        1,
+    ),
     ("SELECT g, MAX(b) FROM t WHERE b % 100 = 5 GROUP BY g", 4),
     ("SELECT id FROM t WHERE id = 1 OR a NOT IN (SELECT a FROM few)", 1),
     (
@@ -163,6 +298,24 @@ async fn few_rows_are_read_for_few() {
             "{plan}"
         );
     }
+    let grouped = super::plan(ctx, "SELECT a, SUM(b) FROM t GROUP BY a LIMIT 3")
+        .await
+        .unwrap();
+    assert!(grouped.contains("LimitGroups"), "{grouped}");
+    let counted = super::plan(ctx, "SELECT COUNT(*) FROM (SELECT * FROM t ORDER BY a + b) d")
+        .await
+        .unwrap();
+    assert!(!counted.contains("Sort"), "{counted}");
+    for (sql, first) in IN_ORDER {
+        let plan = super::plan(ctx, sql).await.unwrap();
+        assert!(
+            !["TopN", "HashJoin", "LimitWithTies"]
+                .iter()
+                .any(|slow| plan.contains(slow)),
+            "{sql}: {plan}"
+        );
+        assert_eq!(rows(ctx, sql).await[0], *first, "{sql}");
+    }
     assert_reads_few(ctx, "UPDATE t SET b = b + 1 WHERE a IN (SELECT a FROM few)").await;
     assert_reads_few(ctx, "DELETE FROM t WHERE a = 1 OR b = 0").await;
     assert_reads_few(ctx, "DELETE FROM t ORDER BY id DESC LIMIT 5").await;
@@ -189,6 +342,9 @@ async fn no_optimisation_changes_an_answer() {
         answers.iter_mut().for_each(|rows| rows.sort());
         assert_eq!(answers[0], answers[1], "{sql}");
         assert_eq!(answers[0].len(), *count, "{sql}");
+    }
+    for (sql, _) in IN_ORDER {
+        assert_eq!(rows(on, sql).await, rows(off, sql).await, "{sql}");
     }
     let within = "WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT id FROM few WHERE id IN (SELECT n FROM r)) SELECT * FROM r";
     assert_eq!(fails(on, within).await, 3577);
@@ -252,5 +408,25 @@ async fn explain_tells_what_was_weighed() {
     assert_eq!(shown[..2], ["IndexJoin of x with y", "HashJoin of y with x yes"]);
     let shown = weighed(&format!("SELECT {}", join.replace("JOIN", "LEFT JOIN"))).await;
     assert_eq!(shown[..2], ["IndexJoin of x with y yes", "HashJoin of x with y"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_begins_where_the_last_one_ended() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    // An entry from before that is read gives a warning.
+    for (after, is_found) in [
+        ("(g, b) > (1, 990)", true),
+        ("g > 1 OR (g = 1 AND b > 990)", true),
+        ("(g, b + 0) > (1, 990)", false),
+    ] {
+        let read = format!("FROM t FORCE INDEX (gb) WHERE 1 / (g * 1000 + b - 1005) AND ({after})");
+        assert_eq!(
+            rows(s, &format!("SELECT g, b {read} ORDER BY g, b LIMIT 2")).await,
+            ["1|991", "1|991"]
+        );
+        assert_eq!(s.warnings.count() == 0, is_found, "{after}");
+    }
     node.stop().await;
 }

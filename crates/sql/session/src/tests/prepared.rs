@@ -206,6 +206,15 @@ async fn a_kept_plan_that_would_read_much_gives_way_to_one_for_the_values() {
         assert_eq!(keys_read(s), [key], "{values:?}");
     }
 
+    let (statement, mut kept) = (
+        parsed("SELECT SUM(c) FROM t WHERE (? IS NULL OR a = ?) AND (? IS NULL OR b = ?)"),
+        None,
+    );
+    let (none, one) = (Datum::Null, Datum::Int(-1));
+    let values = [none.clone(), none, one.clone(), one];
+    assert_eq!(again(s, &statement, &mut kept, &values).await, ["1"]);
+    assert_eq!(keys_read(s), ["b"], "a filter that is left out");
+
     // How few rows a range of the integer key has is known without planning, and a LIMIT tells it, too.
     for (text, is_kept_for_many) in [
         ("SELECT c FROM t WHERE id >= -5 AND id <= ? + ?", false),

@@ -1,0 +1,243 @@
+//! Joins that look the right side up for each left row: a table by a key, by several keys, or one table after another.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_error::{Error, Result};
+use ilmenite_planner::{Join, Node, NodeKind};
+
+use super::Matching;
+use crate::profile::{Operator, operator_of};
+use crate::result::Row;
+use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
+use crate::scan::{Position, TableAccess};
+
+/// Left rows that it begins with under a small LIMIT.
+const FIRST_ROWS: usize = 32;
+
+pub(super) struct IndexJoin<'p> {
+    left: Box<dyn Executor + 'p>,
+    /// The tables of the right side: each is looked up for the rows of the one before.
+    steps: Vec<Step<'p>>,
+    matching: Matching<'p>,
+    /// Left rows to come, and how many to take next: few at first where few may be wanted.
+    rows: std::vec::IntoIter<Row>,
+    at_once: usize,
+    /// Those that were taken, and are looked up one by one; the one at work, and whether a row has fitted it.
+    taken: std::vec::IntoIter<Row>,
+    current: Option<(Row, bool)>,
+    /// So many rows are handed on together.
+    enough: usize,
+}
+
+/// One table of the right side.
+struct Step<'p> {
+    /// Several where it is read by a key for each branch of an OR.
+    ways: Vec<TableAccess<'p>>,
+    /// What it did is counted here: it has no executor of its own.
+    counted: Option<Arc<Operator>>,
+    /// Rows that it is yet to be looked up for, and by which way the last of them is next.
+    inputs: Vec<Row>,
+    next_way: usize,
+    reading: Option<(usize, Position)>,
+}
+
+fn steps<'p>(right: &'p Node, into: &mut Vec<Step<'p>>) -> Result<()> {
+    let tables = match &right.kind {
+        NodeKind::Join(join) => return steps(&join.left, into).and_then(|()| steps(&join.right, into)),
+        NodeKind::IndexMerge(merge) => &merge.inputs[..],
+        _ => std::slice::from_ref(right),
+    };
+    let ways = tables.iter().map(|table| match &table.kind {
+        NodeKind::Table(scan) => Ok(TableAccess::new(scan)),
+        _ => Err(Error::bug("an index join of what is no table")),
+    });
+    into.push(Step {
+        ways: ways.collect::<Result<_>>()?,
+        counted: operator_of(right),
+        inputs: Vec::new(),
+        next_way: 0,
+        reading: None,
+    });
+    Ok(())
+}
+
+impl Step<'_> {
+    fn has_work(&self) -> bool {
+        self.reading.is_some() || !self.inputs.is_empty()
+    }
+
+    fn begin(&mut self, mut inputs: Vec<Row>) {
+        self.counted
+            .iter()
+            .for_each(|counted| counted.begin(inputs.len()));
+        // They are taken from the end.
+        inputs.reverse();
+        self.inputs = inputs;
+    }
+
+    fn give_up(&mut self) {
+        self.inputs.clear();
+        (self.next_way, self.reading) = (0, None);
+    }
+
+    /// Some of its rows, joined to those that they were looked up for; or none for now.
+    async fn read(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
+        let began = self.counted.is_some().then(Instant::now);
+        if self.reading.is_none() {
+            let way = self.next_way;
+            self.next_way = (way + 1) % self.ways.len();
+            let row = match self.next_way {
+                0 => self.inputs.pop(),
+                _ => self.inputs.last().cloned(),
+            };
+            let row = row.ok_or_else(|| Error::bug("a lookup for no row"))?;
+            let ranges = self.ways[way].ranges_for(&row, rt).await?;
+            self.reading = Some((way, Position::new(&self.ways[way], ranges, Some(row))));
+        }
+        if let Some((way, position)) = &mut self.reading
+            && !position.next(&mut self.ways[*way], rt, out).await?
+        {
+            self.reading = None;
+        }
+        if let (Some(counted), Some(began)) = (&self.counted, began) {
+            counted.add(out.len(), began);
+        }
+        Ok(())
+    }
+}
+
+impl<'p> IndexJoin<'p> {
+    pub(super) fn new(join: &'p Join) -> Result<Self> {
+        let mut of_right = Vec::new();
+        steps(&join.right, &mut of_right)?;
+        Ok(IndexJoin {
+            left: build(&join.left)?,
+            steps: of_right,
+            matching: Matching::new(join),
+            rows: Vec::new().into_iter(),
+            at_once: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
+            taken: Vec::new().into_iter(),
+            current: None,
+            enough: if join.few_wanted { 1 } else { BATCH_ROWS },
+        })
+    }
+
+    /// All lookups of the rows in one request, when each is for one key; otherwise they are left to be made one by one.
+    async fn join_points(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
+        let [Step { ways, counted, .. }] = &mut self.steps[..] else {
+            return Ok(());
+        };
+        let access = match &mut ways[..] {
+            [access] if access.is_point() => access,
+            _ => return Ok(()),
+        };
+        let (began, batch) = (counted.is_some().then(Instant::now), self.taken.as_slice());
+        let mut keys: Vec<Bytes> = Vec::with_capacity(batch.len());
+        let mut whose: Vec<usize> = Vec::with_capacity(batch.len());
+        for (at, row) in batch.iter().enumerate() {
+            for range in access.ranges_for(row, rt).await? {
+                if !range.point {
+                    return Ok(());
+                }
+                keys.push(access.point_key(range));
+                whose.push(at);
+            }
+        }
+        let lefts: Vec<_> = whose.iter().map(|at| &batch[*at][..]).collect();
+        let (mut rows, mut origins) = (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
+        access
+            .get_rows(&keys, Some(&lefts), rt, &mut rows, Some(&mut origins))
+            .await?;
+        if let (Some(counted), Some(began)) = (counted, began) {
+            counted.begin(batch.len());
+            counted.add(rows.len(), began);
+        }
+        let mut found = rows
+            .into_iter()
+            .zip(origins.into_iter().map(|at| whose[at]))
+            .peekable();
+        let pairs = self.matching.kind.gives_pairs();
+        for (at, left) in self.taken.by_ref().enumerate() {
+            rt.env.statement.turn_at(at).await?;
+            let mut matched = false;
+            while let Some((row, _)) = found.next_if(|(_, origin)| *origin == at) {
+                if (matched && !pairs) || !self.matching.fits(&row, rt).await? {
+                    continue;
+                }
+                matched = true;
+                if pairs {
+                    out.push(row);
+                }
+            }
+            if self.matching.kind.gives_left(matched) {
+                out.push(left);
+            }
+        }
+        Ok(())
+    }
+
+    /// One batch further for the left row at work: it may have more rows than memory holds, or than are wanted.
+    async fn go_on(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
+        let Some(step) = self.steps.iter().rposition(Step::has_work) else {
+            let ended = self.current.take();
+            let kind = self.matching.kind;
+            out.extend(
+                ended
+                    .filter(|(_, matched)| kind.gives_left(*matched))
+                    .map(|(left, _)| left),
+            );
+            return Ok(());
+        };
+        let mut rows = Vec::new();
+        self.steps[step].read(rt, &mut rows).await?;
+        if let Some(next) = self.steps.get_mut(step + 1) {
+            next.begin(rows);
+            return Ok(());
+        }
+        for (at, row) in rows.into_iter().enumerate() {
+            rt.env.statement.turn_at(at + 1).await?;
+            if !self.matching.fits(&row, rt).await? {
+                continue;
+            }
+            self.current.iter_mut().for_each(|(_, matched)| *matched = true);
+            if !self.matching.kind.gives_pairs() {
+                self.steps.iter_mut().for_each(Step::give_up);
+                break;
+            }
+            out.push(row);
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Executor for IndexJoin<'_> {
+    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        out.clear();
+        while out.len() < self.enough {
+            if self.current.is_some() {
+                self.go_on(rt, out).await?;
+            } else if let Some(left) = self.taken.next() {
+                self.steps[0].begin(vec![left.clone()]);
+                self.current = Some((left, false));
+            } else if !out.is_empty() {
+                break;
+            } else if self.rows.len() == 0 {
+                let mut rows = Vec::new();
+                if !self.left.next(rt, &mut rows).await? {
+                    return Ok(false);
+                }
+                self.rows = rows.into_iter();
+            } else {
+                rt.env.statement.turn().await?;
+                self.taken = Vec::from_iter(self.rows.by_ref().take(self.at_once)).into_iter();
+                self.at_once = (4 * self.at_once).min(BATCH_ROWS);
+                self.join_points(rt, out).await?;
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,101 @@
+//! A semi join that begins with its subquery: where that has few rows, its distinct values are joined like a table, and the rows
+//! around are looked up by them.
+
+use ilmenite_error::Result;
+use ilmenite_expr::{Comparer, Expr, Op};
+
+use super::unit::{Joined, Unit, flatten};
+use crate::binder::Binder;
+use crate::condition::{equality, is_compared_as_itself};
+use crate::from::FromTree;
+use crate::guard::work;
+use crate::ops::project;
+use crate::{Node, NodeKind, cost};
+
+impl Binder<'_> {
+    /// The right side as a unit of inner joins, where that costs less than reading the table of `left` that it is tied to.
+    /// `below`: what is asked of the left side. `limit`: so many of the joined rows are enough.
+    pub(super) fn as_leading(
+        &mut self,
+        level: usize,
+        (left, below): (&FromTree, &[Expr]),
+        (right, on): (&Unit, &[Expr]),
+        limit: Option<u64>,
+    ) -> Result<Option<Unit>> {
+        let (mut distinct, mut tied) = (Vec::new(), 0);
+        for condition in on
+            .iter()
+            .filter(|on| self.sources_of(level, on) & right.sources != 0)
+        {
+            let sides = equality(condition, !right.sources, right.sources, |side| {
+                self.sources_of(level, side)
+            });
+            // Two values that are distinct must not both equal a third.
+            match sides.filter(|(_, own)| {
+                matches!(own.op, Op::Column { .. }) && is_compared_as_itself(condition, own)
+            }) {
+                Some((other, own)) => {
+                    tied |= self.sources_of(level, other);
+                    distinct.push(own.clone());
+                }
+                None => return Ok(None),
+            }
+        }
+        let (mut units, mut conditions) = (Vec::new(), below.to_vec());
+        let is_fixed = flatten(left.clone(), &mut units, &mut conditions);
+        let is_table = |unit: &Unit| !unit.is_outer_join() && unit.sources == tied;
+        let Some(mut table) = units
+            .into_iter()
+            .find(is_table)
+            .filter(|_| !is_fixed && !self.is_lateral(level, left))
+        else {
+            return Ok(None);
+        };
+        conditions.retain(|condition| self.sources_of(level, condition) == tied);
+        table.conditions = conditions;
+        let ties = on
+            .iter()
+            .filter(|on| self.sources_of(level, on) & right.sources != 0);
+        let ties: Vec<Expr> = ties.cloned().collect();
+        let (Some(alone), Some(lookup)) = (
+            self.input(level, &table)?,
+            self.lookup(level, right.sources, &table, &ties, None)?,
+        ) else {
+            return Ok(None);
+        };
+        let subquery = self
+            .plan_tree(level, right.tree.clone(), right.conditions.clone(), &[], None)?
+            .node;
+        let leading = work(&subquery) + cost::looked_up(subquery.rows, lookup.cost);
+        // Under a LIMIT the table is read until so many of its rows have passed.
+        let passing = (subquery.rows * lookup.rows / alone.rows).clamp(f64::MIN_POSITIVE, 1.0);
+        let following = limit.map_or(alone.cost, |limit| {
+            alone.cost.min(limit as f64 / passing * cost::RUN)
+        });
+        // A subquery's rows are often many more than is thought.
+        Ok((2.0 * leading < following).then(|| Unit {
+            distinct,
+            ..right.clone()
+        }))
+    }
+
+    /// Of such a unit one row for each combination of values, with nothing else in it.
+    pub(super) fn plan_distinct(&mut self, level: usize, unit: Unit) -> Result<Joined> {
+        let input = self.plan_tree(level, unit.tree, unit.conditions, &[], None)?.node;
+        let mut row = vec![Expr::null(); self.blocks[level].width];
+        for column in unit.distinct {
+            if let Op::Column { slot, .. } = column.op {
+                row[slot] = column;
+            }
+        }
+        let keys = row
+            .iter()
+            .map(|value| Comparer::for_type(value.field_type()))
+            .collect();
+        let input = Box::new(project(input, row));
+        Ok(Joined {
+            node: Node::new(input.rows, NodeKind::Distinct { input, keys }),
+            ordered: false,
+        })
+    }
+}
