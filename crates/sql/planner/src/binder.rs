@@ -101,7 +101,9 @@ pub(crate) struct Binder<'a> {
     /// Subqueries that may be joins, by number; and the one that was bound last.
     pub joinable: BTreeMap<usize, Joinable>,
     pub last_joinable: Option<Joinable>,
-    /// Queries in FROM that were planned again.
+    /// Of subqueries that read much and nothing of the rows around, by number: see `join::by_row`.
+    pub origins: BTreeMap<usize, Origin>,
+    /// Queries that were planned again.
     pub planned_again: usize,
 }
 
@@ -122,6 +124,7 @@ impl<'a> Binder<'a> {
             views: Vec::new(),
             joinable: BTreeMap::new(),
             last_joinable: None,
+            origins: BTreeMap::new(),
             planned_again: 0,
         }
     }

@@ -36,17 +36,22 @@ impl Binder<'_> {
             .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
         // What has an effect has it for all rows.
         let is_pure = self.volatile_calls == volatile_before && plan.lock.is_none();
-        let is_kept = is_pure && !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
-        let origin = is_kept.then(|| Origin {
+        let origin = self.origin(query, around).filter(|_| is_pure);
+        Ok((plan, origin.map(|origin| Box::new(Origin { joinable, ..origin }))))
+    }
+
+    /// What it takes to plan the query again.
+    pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<Origin> {
+        let is_kept = !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
+        is_kept.then(|| Origin {
             query: copied(query),
             around,
             ctes: self.ctes.clone(),
             views: self.views.clone(),
             acting: self.env.acting.borrow().clone(),
-            joinable,
+            joinable: None,
             is_changed: false,
-        });
-        Ok((plan, origin.map(Box::new)))
+        })
     }
 
     /// Of the source only the first `rows` in that order are wanted. If it is one SELECT, and the order one of its columns, it is
@@ -105,29 +110,40 @@ impl Binder<'_> {
         let conditions: Vec<Expr> = steady
             .filter_map(|condition| over_columns(condition, &in_result))
             .collect();
-        let may_be = self.planned_again < MAX_PLANNED_AGAIN && self.env.may(Optimization::DerivedPushdown);
         let SourceKind::Derived { origin, .. } = &mut source.kind else {
             return Ok(None);
         };
-        let Some(mut origin) = origin
+        match origin
             .take()
-            .filter(|origin| may_be && (origin.is_changed || !conditions.is_empty()))
-        else {
+            .filter(|origin| origin.is_changed || !conditions.is_empty())
+        {
+            Some(mut origin) => self.plan_again(&mut origin, &conditions),
+            None => Ok(None),
+        }
+    }
+
+    /// A plan that may leave out rows which do not fulfil `conditions`, over the columns of its result. `None`: that is not done.
+    pub(crate) fn plan_again(
+        &mut self,
+        origin: &mut Origin,
+        conditions: &[Expr],
+    ) -> Result<Option<QueryPlan>> {
+        if self.planned_again >= MAX_PLANNED_AGAIN || !self.env.may(Optimization::DerivedPushdown) {
             return Ok(None);
-        };
+        }
         self.planned_again += 1;
         let warnings = self.env.eval.warnings.mark();
         self.enter()?;
-        self.change_places(&mut origin);
+        self.change_places(origin);
         let plan = self.query_for(
             &origin.query,
             origin.around,
             Asked {
-                conditions: &conditions,
+                conditions,
                 enough: None,
             },
         );
-        self.change_places(&mut origin);
+        self.change_places(origin);
         self.leave();
         self.env.eval.warnings.back_to(&warnings);
         plan.map(Some)

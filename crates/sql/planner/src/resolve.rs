@@ -15,6 +15,7 @@ use sqlparser::ast::{Expr as Ast, Query};
 
 use super::binder::{Binder, Block, Clause, same_name};
 use super::condition::same_expr;
+use crate::guard::work;
 use crate::names::BlockScope;
 use crate::ops::few_wanted;
 use crate::query::Asked;
@@ -23,6 +24,9 @@ use crate::{SubqueryPlan, Wanted};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
 use ilmenite_types::FieldType;
+
+/// In rows. A subquery of less is not worth keeping to be planned again.
+const MUCH_WORK: f64 = 500.0;
 
 /// An expression that is a name and nothing else.
 fn is_name(ast: &Ast) -> bool {
@@ -247,6 +251,12 @@ impl Binder<'_> {
             false => self.keyed(level, query, &plan, &carrier.outer),
         };
         let fixed = !volatile && carrier.outer.is_empty();
+        // A try that fails gives its numbers out again.
+        self.origins.remove(&id);
+        if fixed && enough.is_none() && plan.lock.is_none() && work(&plan.root) > MUCH_WORK {
+            let origin = self.origin(query, None);
+            self.origins.extend(origin.map(|origin| (id, origin)));
+        }
         let subquery = SubqueryPlan {
             plan,
             outer: carrier.outer,

@@ -416,7 +416,13 @@ impl Binder<'_> {
             let values = inputs.map(|input| self.values_of(level, input, side).unwrap_or(input.whole));
             values.fold(1.0, f64::max)
         });
-        (Some(sides), 1.0 / values.fold(f64::INFINITY, f64::min).max(1.0))
+        // By a key each row finds one.
+        let of_both = if self.is_key_by_subquery(level, condition) {
+            f64::max
+        } else {
+            f64::min
+        };
+        (Some(sides), 1.0 / values.reduce(of_both).unwrap_or(1.0).max(1.0))
     }
 }
 

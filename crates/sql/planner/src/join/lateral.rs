@@ -108,15 +108,15 @@ impl Binder<'_> {
             conditions,
             ..Unit::of(FromTree::Source(source))
         };
-        self.by_run(level, sides, unit)
+        let subquery = self
+            .query_of(level, &unit)
+            .ok_or_else(|| Error::bug("a run of what is no query"))?;
+        Ok(self.by_run(level, sides, unit, subquery))
     }
 
-    /// Joins such a table: its query runs for each row of the left side.
-    pub(super) fn by_run(&self, level: usize, sides: Sides, right: Unit) -> Result<Node> {
-        let block = &self.blocks[level];
-        let (FromTree::Source(source), Some(subquery)) = (&right.tree, self.query_of(level, &right)) else {
-            return Err(Error::bug("a lateral table joined to others before"));
-        };
+    /// Joins one source, whose rows the subquery gives for each row of the left side.
+    pub(super) fn by_run(&self, level: usize, sides: Sides, right: Unit, subquery: usize) -> Node {
+        let (block, source) = (&self.blocks[level], right.sources.trailing_zeros() as usize);
         let of_run = self.rows_of_run(subquery);
         let rows = sides.left.rows * of_run.max(0.01);
         let join = Join {
@@ -124,14 +124,14 @@ impl Binder<'_> {
             left: sides.left,
             right: Node::new(of_run, NodeKind::Empty),
             few_wanted: false,
-            right_slots: block.slots_of(*source),
+            right_slots: block.slots_of(source),
             method: JoinMethod::Apply {
                 subquery,
-                columns: block.used_columns(*source),
+                columns: block.used_columns(source),
             },
             conditions: sides.on.into_iter().chain(right.conditions).collect(),
         };
-        Ok(Node::new(rows, NodeKind::Join(Box::new(join))))
+        Node::new(rows, NodeKind::Join(Box::new(join)))
     }
 
     /// Of such a table by itself.

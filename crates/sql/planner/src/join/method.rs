@@ -41,8 +41,11 @@ impl Binder<'_> {
             left,
             on,
         };
-        if self.query_of(level, &right).is_some() {
-            return self.by_run(level, sides, right);
+        if let Some(subquery) = self.query_of(level, &right) {
+            return Ok(self.by_run(level, sides, right, subquery));
+        }
+        if let Some(subquery) = self.derived_by_row(level, &sides, &right)? {
+            return Ok(self.by_run(level, sides, right, subquery));
         }
         self.check_is_whole(level, &right)?;
         let left = self.input_of(left_set, &sides.left);

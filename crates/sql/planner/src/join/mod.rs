@@ -1,10 +1,11 @@
 //! FROM and WHERE as a plan: outer joins made inner where that is the same, and conditions pushed to where they can be decided.
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
-//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `semi`: from a subquery's rows); `late` are conditions with subqueries,
+//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
 //! `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
+mod by_row;
 mod graph;
 mod late;
 mod lateral;
@@ -48,6 +49,17 @@ impl Binder<'_> {
     ) -> Result<Joined> {
         let mut conditions = self.settled(conditions);
         let mut tree = self.join_subqueries(level, tree, &mut conditions)?;
+        if !self.origins.is_empty() {
+            let plain = Vec::from_iter(
+                conditions
+                    .iter()
+                    .filter(|condition| !has_subquery(condition))
+                    .cloned(),
+            );
+            for condition in &mut conditions {
+                self.members_by_row(level, condition, &plain)?;
+            }
+        }
         self.read_indexed(level, &mut conditions)?;
         let implied = conditions
             .iter()

@@ -225,13 +225,13 @@ impl Binder<'_> {
                 first.iter().for_each(|_| few_wanted(&mut node));
                 node
             }
-            Some(Side::Unit(unit)) if self.query_of(level, &unit).is_some() => {
-                self.by_run(level, sides_of_join(left), unit)?
-            }
-            Some(Side::Unit(unit)) => {
-                let right = self.plan_unit(level, unit, &[], None)?.node;
-                self.by_rows(level, sides_of_join(left), right)
-            }
+            Some(Side::Unit(unit)) => match self.query_of(level, &unit) {
+                Some(subquery) => self.by_run(level, sides_of_join(left), unit, subquery),
+                None => {
+                    let right = self.plan_unit(level, unit, &[], None)?.node;
+                    self.by_rows(level, sides_of_join(left), right)
+                }
+            },
             Some(Side::Rows(right)) => self.by_rows(level, sides_of_join(left), *right),
             None => {
                 let right = self.joined(level, (right, None), found, graph, sides)?;

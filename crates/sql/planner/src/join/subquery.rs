@@ -198,17 +198,30 @@ impl Binder<'_> {
 
     /// Do `conditions` leave so few rows of the column's table that a search for each costs less than the whole subquery?
     fn is_asked_seldom(&self, level: usize, x: &Expr, conditions: &[Expr], subquery: usize) -> Result<bool> {
-        let source = self.sources_of(level, x);
+        let (rows, whole) = (
+            self.rows_that_ask(level, x, conditions)?,
+            self.subqueries[subquery].as_ref(),
+        );
+        Ok(rows
+            .zip(whole)
+            .is_some_and(|(rows, whole)| rows * cost::RUN < work(&whole.plan.root)))
+    }
+
+    /// Rows of the table of `x` that `conditions` leave, if that is a column of one.
+    pub(super) fn rows_that_ask(&self, level: usize, x: &Expr, conditions: &[Expr]) -> Result<Option<f64>> {
+        let block = &self.blocks[level];
+        let source = match x.op {
+            Op::Column { slot, .. } => block.owner(slot).map(|(source, _)| source),
+            _ => None,
+        };
+        let Some(source) = source.filter(|source| block.sources[*source].table().is_some()) else {
+            return Ok(None);
+        };
         let own = conditions
             .iter()
-            .filter(|condition| self.sources_of(level, condition) == source);
+            .filter(|condition| self.sources_of(level, condition) == 1 << source);
         let own: Vec<Expr> = own.cloned().collect();
-        let rows = self
-            .choose_path(&Request::alone(level, source.trailing_zeros() as usize, &own))?
-            .rows;
-        Ok(self.subqueries[subquery]
-            .as_ref()
-            .is_some_and(|whole| rows * cost::RUN < work(&whole.plan.root)))
+        Ok(Some(self.choose_path(&Request::alone(level, source, &own))?.rows))
     }
 }
 
