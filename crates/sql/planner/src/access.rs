@@ -286,7 +286,7 @@ impl<'a> Access<'a> {
             self.request.conditions,
             self.binder.env.may(Optimization::SubqueryRanges),
         );
-        let (ordered, reverse) = order_given(key, &mut bounds, self.request.order);
+        let (ordered, reverse) = order_given(&self.table.info, key, &mut bounds, self.request.order);
         let held = self.slots_held(key);
         let covering = key.index.is_some() && self.covered_by(&held);
         let useful = key.index.is_none()

@@ -75,11 +75,19 @@ impl ColumnBound {
         self.all.iter().filter_map(|union| pinned(union)).min()
     }
 
-    /// All rows within it have the same value, or all NULL.
-    pub(crate) fn is_single(&self) -> bool {
-        self.all
-            .iter()
-            .any(|union| matches!(union[..], [Interval::Point { .. } | Interval::Null]))
+    /// All rows within it have the same value, or all NULL. `ty` is the column's.
+    pub(crate) fn is_single(&self, ty: &FieldType) -> bool {
+        let is_one = |comparer: &Comparer| match ty.tp {
+            // A local time may be two moments, a double many large numbers, and the empty name two members.
+            TypeCode::Timestamp => false,
+            TypeCode::LongLong | TypeCode::Bit => *comparer != Comparer::Real,
+            TypeCode::Enum => is_exact(comparer, ty),
+            _ => true,
+        };
+        self.all.iter().any(|union| match &union[..] {
+            [Interval::Point { comparer, .. }] => is_one(comparer),
+            other => matches!(other, [Interval::Null]),
+        })
     }
 
     /// It leaves one value that is not NULL, whatever it is compared with.

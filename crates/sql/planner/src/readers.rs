@@ -95,10 +95,18 @@ impl Readers {
             end,
             point: false,
         };
-        let mut allowed = Vec::new();
-        for branch in &self.branches {
-            allowed.extend(self.keys.ranges(branch, row, eval)?.into_iter().map(span));
-        }
+        // What is wrong with a branch's values is told by the filter, if a row comes that far.
+        let warnings = eval.warnings.mark();
+        let of_branches = self
+            .branches
+            .iter()
+            .map(|branch| self.keys.ranges(branch, row, eval));
+        let of_branches: Result<Vec<_>> = of_branches.collect();
+        eval.warnings.back_to(&warnings);
+        let Ok(of_branches) = of_branches else {
+            return Ok(ranges);
+        };
+        let mut allowed = Vec::from_iter(of_branches.into_iter().flatten().map(span));
         allowed.sort_unstable_by(|a, b| a.start.cmp(&b.start));
         let both = intersect(&Vec::from_iter(ranges.into_iter().map(span)), &merge(allowed));
         let range = |Span { start, end, .. }| BytesRange {

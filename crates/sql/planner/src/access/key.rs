@@ -85,6 +85,7 @@ pub(super) fn parts(index: &IndexInfo) -> Vec<KeyColumn> {
 
 /// Do the key's rows come in the order wanted, and read backwards? Where that takes one more of `bounds`, it is added.
 pub(super) fn order_given(
+    table: &TableInfo,
     key: &Key<'_>,
     bounds: &mut Vec<ColumnBound>,
     wanted: &[(usize, bool)],
@@ -93,7 +94,7 @@ pub(super) fn order_given(
     let single = |column: usize| {
         bounds
             .iter()
-            .any(|bound| bound.column == column && bound.is_single())
+            .any(|bound| bound.column == column && bound.is_single(&table.columns[column].field_type))
     };
     let mut halved = None;
     let mut at = 0;

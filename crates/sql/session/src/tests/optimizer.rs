@@ -239,6 +239,10 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
     ),
     ("SELECT * FROM (SELECT DISTINCT a FROM few) d", 3),
     (
+        "SELECT id FROM t FORCE INDEX (gb) WHERE g > 7 OR (g = 7 AND b > EXP(CONNECTION_ID() + 1000))",
+        0,
+    ),
+    (
         "SELECT id FROM few WHERE id = 1 OR (a IN (SELECT a FROM t GROUP BY a)) IS NULL",
         2,
     ),
@@ -456,6 +460,27 @@ async fn a_page_begins_where_the_last_one_ended() {
             ["1|991", "1|991"]
         );
         assert_eq!(s.warnings.count() == 0, is_found, "{after}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_that_equals_several_gives_no_order() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let script = "CREATE TABLE t (id INT PRIMARY KEY, a BIGINT, at TIMESTAMP NULL, KEY (a), KEY (at))
+        SET time_zone = '+00:00'
+        INSERT INTO t VALUES (1, 9007199254740993, '2020-10-25 01:30:00'), (2, 9007199254740992, '2020-10-25 00:30:00')
+        SET time_zone = 'Europe/Berlin'";
+    for sql in script.lines() {
+        ok(s, sql).await;
+    }
+    for read in [
+        "(a) WHERE a = 9007199254740992e0",
+        "(at) WHERE at = '2020-10-25 02:30:00'",
+    ] {
+        let sql = format!("SELECT id FROM t FORCE INDEX {read} ORDER BY id");
+        assert_eq!(rows(s, &sql).await, ["1", "2"], "{read}");
     }
     node.stop().await;
 }
