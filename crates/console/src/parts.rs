@@ -101,6 +101,16 @@ pub(crate) fn state(state: &str) -> Markup {
     html! { span.state.(kind) { (state) } }
 }
 
+/// It is built, and its publish is postponed. As people read it, too.
+pub(crate) fn awaits_word(job: Row<'_>) -> bool {
+    job.text("COMMENTS").contains("ADMIN COMPLETE DDL JOBS")
+}
+
+/// What such a job has for a state.
+pub(crate) fn awaiting() -> Markup {
+    html! { span.state.held { "built, waits for you" } }
+}
+
 /// Rows, or why there are none to be seen.
 pub(crate) fn list(
     answer: Option<&Result<Answer>>,

@@ -98,6 +98,14 @@ pub(crate) fn indexes(database: &str) -> String {
     )
 }
 
+pub(crate) fn columns(database: &str, table: &str) -> String {
+    let (database, table) = (quoted(database), quoted(table));
+    format!(
+        "SELECT COLUMN_NAME, COLUMN_TYPE FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {database} AND \
+         TABLE_NAME = {table} ORDER BY ORDINAL_POSITION"
+    )
+}
+
 /// Of all nodes together.
 pub(crate) fn index_usage(database: &str) -> String {
     let database = quoted(database);

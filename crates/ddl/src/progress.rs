@@ -5,7 +5,7 @@ use ilmenite_task::{Progress, TaskState, TaskStatus};
 
 use crate::backfill::meta::RESOLVING_STEPS;
 use crate::import::ImportInto;
-use crate::job::{BUILD_STEPS, Job, Stage};
+use crate::job::{BUILD_STEPS, Job, JobState, Stage};
 
 /// How far a build is.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,7 +19,7 @@ pub struct JobProgress {
     pub rows_per_second: f64,
     pub bytes: u64,
     pub object_requests: u64,
-    /// Seconds; `None` while nobody knows.
+    /// Seconds; `None` while nobody knows, and in a pause.
     pub eta_seconds: Option<f64>,
     pub subtasks: u32,
     pub subtasks_done: u32,
@@ -80,8 +80,12 @@ impl JobProgress {
         let mut sum = Progress::default();
         steps().for_each(|step| sum += step.progress);
         let reading = steps().filter(|step| matches!(step.name, "read-keys" | "read-index" | "validate"));
-        let since = |ms: u64| now.millis().saturating_sub(ms) as f64 / 1000.0;
-        let step_seconds = step.start_time_ms.map(since).filter(|seconds| *seconds > 0.0);
+        let since = |ms: u64| job.pauses.worked_seconds(ms..now.millis());
+        let is_at_work = job.state != JobState::Paused && job.stage != Stage::Postponed;
+        let step_seconds = step
+            .start_time_ms
+            .map(since)
+            .filter(|seconds| is_at_work && *seconds > 0.0);
         let seconds = since(first.task.create_time_ms);
         Some(JobProgress {
             phase,
@@ -91,8 +95,7 @@ impl JobProgress {
             rows_handled: sum.rows + sum.rows_written,
             bytes: sum.bytes + sum.bytes_written,
             object_requests: sum.object_requests,
-            eta_seconds: (1.0..100.0)
-                .contains(&percent)
+            eta_seconds: (is_at_work && (1.0..100.0).contains(&percent))
                 .then(|| seconds * (100.0 - percent) / percent),
             subtasks: steps().map(|step| step.subtasks).sum(),
             subtasks_done: steps().map(|step| step.succeeded).sum(),

@@ -45,7 +45,7 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
         .await
         .parse()
         .expect("an id");
-    let phase = format!("SELECT COUNT(*) FROM information_schema.ddl_subtasks WHERE JOB_ID = {id}");
+    let phase = format!("SELECT COUNT(START_TIME) FROM information_schema.ddl_subtasks WHERE JOB_ID = {id}");
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     while value(conn, &phase).await == "0" {
         assert!(std::time::Instant::now() < deadline, "the build does not begin");
@@ -134,7 +134,15 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
         job::wait_for(&mut conn, new, 60, "its end", |job| job.state == "synced").await;
         assert!(root.get(&location).await.body.contains("synced"));
         let tables = root.get("/tables?database=test").await.body;
-        assert!(tables.contains("i_new"), "{tables}");
+        assert!(
+            tables.contains("i_new") && !tables.contains("varchar"),
+            "{tables}"
+        );
+        let columns = root.get("/tables?database=test&table=w").await.body;
+        assert!(
+            columns.contains("varchar") && columns.contains("Add an index"),
+            "{columns}"
+        );
         assert!(root.get(&location).await.body.contains("Undo"));
         assert_eq!(root.post(&location, &[("act", "undo")]).await.status, 303);
         let tables = root.get("/tables?database=test").await.body;

@@ -21,6 +21,9 @@ pub(super) struct Change {
     database: String,
     #[serde(default)]
     statement: String,
+    /// How its box is at first.
+    #[serde(default)]
+    postpone: bool,
     /// It was asked what it would do.
     #[serde(skip)]
     explain: Option<Question>,
@@ -50,6 +53,7 @@ pub(super) async fn order(Order { visit, fields }: Order) -> Result<Response, Re
         let change = Change {
             database: database.into(),
             statement: statement.into(),
+            postpone: fields.get("postponed") == "true",
             explain: Some(explain),
         };
         return Ok(visit.show(change).await);
@@ -83,16 +87,18 @@ impl Page for Change {
 
     fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
         let databases = answers.answers.first().and_then(|answer| answer.as_ref().ok());
+        let is_only = self.statement.is_empty() && databases.is_some_and(|all| all.rows().len() == 1);
         html! {
             h1 { "Change a schema" }
             (parts::order(visitor, "/change", html! {
+                input type="hidden" name="postponed" value=(self.postpone);
                 div.editor {
                     label for="database" { "Database" }
                     select id="database" name="database" {
                         option value="" { "named in the statement" }
                         @for row in databases.iter().flat_map(|databases| databases.rows()) {
                             @let name = row.text("SCHEMA_NAME");
-                            option value=(name) selected[name == self.database] { (name) }
+                            option value=(name) selected[is_only || name == self.database] { (name) }
                         }
                     }
                     label for="statement" { "Statement" }
@@ -132,9 +138,9 @@ impl Change {
                 input type="hidden" name="database" value=(self.database);
                 input type="hidden" name="statement" value=(self.statement);
                 div.editor {
-                    label for="window" { "Go through rows only within " span.dim { "(in UTC unless a zone is named; empty: as the server is set)" } }
+                    label for="window" { "Build only during " span.dim { "(in UTC unless a zone is named; empty: as the server is set)" } }
                     input id="window" name="window" size="32" autocomplete="off" placeholder="Mon-Fri 22:00-05:00 Europe/Berlin";
-                    label.check { input id="postpone" name="postpone" type="checkbox"; "Build new indexes, and wait with making them visible" }
+                    label.check { input id="postpone" name="postpone" type="checkbox" checked[self.postpone]; "Build new indexes, and wait with making them visible" }
                     button name="act" value="run" { (word) }
                 }
             },

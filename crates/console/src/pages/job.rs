@@ -60,10 +60,9 @@ impl Page for Job {
                 return html! {};
             };
             let is_live = job.get("END_TIME").is_none();
-            let is_undoable = job.text("COMMENTS").contains("can be undone for");
             html! {
                 (heading(job))
-                @if answers.may_steer && (is_live || is_undoable) { (controls(self.0, job, visitor)) }
+                @if answers.may_steer && (is_live || is_undoable(job)) { (controls(self.0, job, visitor)) }
                 @for part in jobs.rows().skip(1) {
                     p.part { (part.text("JOB_TYPE").trim_end_matches(" /* subjob */")) ": " (part.text("SCHEMA_STATE")) }
                 }
@@ -108,6 +107,11 @@ fn job_of(answers: &Answers) -> Option<Row<'_>> {
     answers.answers.first()?.as_ref().ok()?.first()
 }
 
+/// As people read it, too.
+fn is_undoable(job: Row<'_>) -> bool {
+    job.text("COMMENTS").contains("can be undone for")
+}
+
 fn heading(job: Row<'_>) -> Markup {
     let phase = job.text("PHASE");
     let at = PHASES.iter().position(|known| *known == phase);
@@ -118,8 +122,10 @@ fn heading(job: Row<'_>) -> Markup {
         }
         pre.statement { (job.text("QUERY")) }
         p.now {
-            (parts::state(job.text("STATE")))
-            @if let Some(percent) = job.number("PROGRESS") { (parts::bar(percent, "The whole build")) }
+            @if parts::awaits_word(job) { (parts::awaiting()) } @else {
+                (parts::state(job.text("STATE")))
+                @if let Some(percent) = job.number("PROGRESS") { (parts::bar(percent, "The whole build")) }
+            }
             @if let Some(seconds) = job.number("ETA_SECONDS") { span { "about " (parts::span(seconds)) " to go" } }
         }
         @if let Some(at) = at {
@@ -152,7 +158,7 @@ fn facts(job: Row<'_>) -> Markup {
     let facts = [
         ("Rows", number("ROW_COUNT", parts::count)),
         ("Rows a second", number("ROWS_PER_SECOND", parts::count)),
-        ("Not faster for", job.get("BOTTLENECK").map(|by| html! { (by) })),
+        ("Limited by", job.get("BOTTLENECK").map(|by| html! { (by) })),
         ("Read and written", number("BYTES", parts::size)),
         ("Took", number("ELAPSED_SECONDS", parts::span)),
         ("Schema state", Some(html! { (job.text("SCHEMA_STATE")) })),
@@ -299,13 +305,15 @@ fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
         parts::order(visitor, &path, html! { button name="act" value=(act) { (word) } })
     };
     let state = job.text("STATE");
-    // As people read it, too.
-    let says = |what: &str| job.text("COMMENTS").contains(what);
     html! {
         div.controls {
-            @if says("ADMIN COMPLETE DDL JOBS") { (button("complete", "Make it visible")) }
-            @if says("can be undone for") { (button("undo", "Undo")) }
-            @if matches!(state, "running" | "queueing") { (button("pause", "Pause")) }
+            @if parts::awaits_word(job) {
+                (parts::order(visitor, &path, html! { button.main name="act" value="complete" { "Make it visible" } }))
+            }
+            @if is_undoable(job) {
+                (parts::confirmed("undo", "Undo", "Another job takes this change back, at once.", button("undo", &format!("Undo job {id}"))))
+            }
+            @if matches!(state, "running" | "queueing") && !parts::awaits_word(job) { (button("pause", "Pause")) }
             @if state == "paused" { (button("resume", "Resume")) }
             @if matches!(state, "running" | "queueing" | "paused" | "pausing") {
                 @let undone = "The change ends, and what it has done so far is undone. The table stays as it was.";
@@ -331,5 +339,10 @@ fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
 pub(super) async fn order(Path(id): Path<i64>, order: Order) -> Result<Redirect, Response> {
     let path = format!("/jobs/{id}");
     order.visit.run(orders::steer(id, &order.fields), &path).await?;
-    Ok(Redirect::to(&path))
+    // Nothing happens to a job that is undone: the list has the one that did it.
+    Ok(Redirect::to(if order.fields.get("act") == "undo" {
+        "/"
+    } else {
+        &path
+    }))
 }

@@ -13,7 +13,7 @@ use crate::queries::{self, JOB_KINDS, JobKind};
 use crate::visit::Visit;
 use crate::visitors::Visitor;
 
-const SHOWN: usize = 200;
+const SHOWN: usize = 100;
 
 #[derive(Deserialize)]
 pub(super) struct Jobs {
@@ -126,8 +126,9 @@ fn row(job: Row<'_>) -> Markup {
         tr {
             td.number { a href=(format!("/jobs/{id}")) { (id) } }
             td {
-                strong { (parts::subject(job)) } " "
+                a href=(format!("/jobs/{id}")) { strong { (parts::subject(job)) } } " "
                 span.kind { (parts::kind(job)) }
+                div.dim { (parts::excerpt(job.text("QUERY"))) }
                 @if let Some(waits) = job.get("BLOCKED_BY") {
                     div.note { "Waits for " (waits) }
                 } @else if let Some(error) = job.get("ERROR") {
@@ -136,6 +137,7 @@ fn row(job: Row<'_>) -> Markup {
             }
             td {
                 @match job.number("PROGRESS") {
+                    _ if parts::awaits_word(job) => (parts::awaiting()),
                     Some(percent) if job.text("STATE") == "running" => (parts::bar(percent, job.text("PHASE"))),
                     _ => (parts::state(job.text("STATE"))),
                 }

@@ -24,6 +24,9 @@ const SHOWN: usize = 500;
 pub(super) struct Tables {
     #[serde(default)]
     database: String,
+    /// The one whose columns are shown.
+    #[serde(default)]
+    table: String,
 }
 
 /// An index, by its columns as they are written in its definition.
@@ -53,6 +56,7 @@ impl Page for Tables {
                 queries::indexes(database),
                 queries::index_usage(database),
                 queries::hot_ranges(database),
+                queries::columns(database, &self.table),
             ]),
         }
     }
@@ -81,7 +85,7 @@ impl Page for Tables {
             }
             (parts::list(answers.answers.get(1), "This database has no tables.", |tables| {
                 let answer = |at: usize| answers.answers.get(at).and_then(|answer| answer.as_ref().ok());
-                self.table(tables, answer(2), answer(3))
+                self.table(tables, answer(2), answer(3), answer(5))
             }))
             @for error in answers.answers.iter().skip(2).take(2).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
             @if let Some(cells) = answers.answers.get(4) {
@@ -97,7 +101,13 @@ impl Page for Tables {
 }
 
 impl Tables {
-    fn table(&self, tables: &Answer, indexes: Option<&Answer>, usage: Option<&Answer>) -> Markup {
+    fn table(
+        &self,
+        tables: &Answer,
+        indexes: Option<&Answer>,
+        usage: Option<&Answer>,
+        columns: Option<&Answer>,
+    ) -> Markup {
         let usage: BTreeMap<_, _> = usage
             .into_iter()
             .flat_map(Answer::rows)
@@ -120,8 +130,9 @@ impl Tables {
                             @let indexes = by_table.get(name).map_or(&[][..], Vec::as_slice);
                             tr {
                                 td {
-                                    strong { (name) }
+                                    a href=(format!("/tables?database={}&table={}#columns", parts::encoded(&self.database), parts::encoded(name))) { strong { (name) } }
                                     @if table.text("TABLE_TYPE") != "BASE TABLE" { " " span.kind { (table.text("TABLE_TYPE").to_lowercase()) } }
+                                    @if let Some(columns) = columns.filter(|_| name == self.table) { (self.columns(table, columns)) }
                                 }
                                 td.number { (number(table, "TABLE_ROWS", parts::count)) }
                                 td.number.least { (number(table, "DATA_LENGTH", parts::size)) }
@@ -135,6 +146,18 @@ impl Tables {
             p.dim { "Rows and sizes are the store's estimates." }
             @if tables.rows().len() > SHOWN {
                 p.dim { "There are more tables; these are the " (SHOWN) " largest." }
+            }
+        }
+    }
+
+    fn columns(&self, table: Row<'_>, columns: &Answer) -> Markup {
+        let add = format!("ALTER TABLE {} ADD INDEX (", identifier(&self.table));
+        html! {
+            div id="columns" {
+                @for column in columns.rows() {
+                    div { code { (column.text("COLUMN_NAME")) } " " span.dim { (column.text("COLUMN_TYPE")) } }
+                }
+                @if table.text("TABLE_TYPE") == "BASE TABLE" { a href=(address(&self.database, &add)) { "Add an index…" } }
             }
         }
     }

@@ -71,7 +71,11 @@ fn band(node: &str, bars: &mut [Bar<'_>], first: f64, seconds: f64) -> Markup {
         .iter()
         .filter_map(|bar| bar.subtask.number("ROW_COUNT"))
         .sum();
-    let running = || bars.iter().filter(|bar| bar.subtask.get("END_TIME").is_none());
+    let running = || bars.iter().filter(|bar| bar.subtask.text("STATE") == "running");
+    let done = bars
+        .iter()
+        .filter(|bar| bar.subtask.get("END_TIME").is_some())
+        .count();
     let speed =
         |bar: &Bar<'_>| bar.subtask.number("ROW_COUNT").unwrap_or(0.0) / (bar.ended - bar.began).max(0.1);
     let (rows_per_second, running) = (running().map(speed).sum::<f64>(), running().count());
@@ -84,9 +88,9 @@ fn band(node: &str, bars: &mut [Bar<'_>], first: f64, seconds: f64) -> Markup {
             figcaption {
                 strong { (node) } " "
                 span.dim {
-                    (running) " at work, " (bars.len() - running) " done; " (parts::count(rows)) " rows"
+                    (running) " at work, " (done) " done; " (parts::count(rows)) " rows"
                     @if running > 0 { ", " (parts::count(rows_per_second)) " a second" }
-                    @if let Some((held, budget)) = memory { "; builds have reserved " (parts::part_of(held, budget)) }
+                    @if let Some((held, budget)) = memory { "; builds may take " (parts::part_of(held, budget)) }
                 }
             }
             svg viewBox=(format!("0 0 {WIDTH} {height}")) height=(height) preserveAspectRatio="none" role="img" aria-label=(format!("Subtasks of {node} over time")) {

@@ -3,6 +3,7 @@
 mod cost;
 mod event;
 mod kind;
+mod pauses;
 mod rows;
 mod turn;
 
@@ -11,6 +12,7 @@ pub use cost::BuildCost;
 pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
+use pauses::Pauses;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
     DroppedTable, Rows, SAMPLES_PREFIX, Sweep, delete_range_job, delete_range_key, dropped_key, history_key,
@@ -269,6 +271,9 @@ pub struct Job {
     pub pause_reason: String,
     #[serde(default)]
     pub paused_ts: Timestamp,
+    /// The last that are over: its speed is of the time between them.
+    #[serde(default, skip_serializing_if = "Pauses::is_empty")]
+    pub(crate) pauses: Pauses,
     /// It goes on then by itself, in milliseconds since 1970 of the store's time; 0: when somebody says so.
     #[serde(default)]
     pub goes_on_at_ms: u64,
@@ -425,6 +430,7 @@ impl Job {
             told: false,
             pause_reason: String::new(),
             paused_ts: Timestamp::ZERO,
+            pauses: Pauses::default(),
             goes_on_at_ms: 0,
             postpones,
             announces,
@@ -501,6 +507,10 @@ impl Job {
     pub(crate) fn go_on(&mut self) {
         self.state = JobState::Queueing;
         self.pause_reason.clear();
+        if self.paused_ts != Timestamp::ZERO {
+            self.pauses
+                .add(self.paused_ts.millis()..ilmenite_base::clock::wall_ms());
+        }
         self.paused_ts = Timestamp::ZERO;
         self.goes_on_at_ms = 0;
     }

@@ -7,6 +7,7 @@ mod data;
 mod load;
 mod report;
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -36,6 +37,11 @@ const INDEXES: [&str; 3] = [
     "ALTER TABLE lineitem ADD UNIQUE INDEX u_line_order (l_linenumber, l_orderkey)",
     "ALTER TABLE lineitem ADD INDEX i_comment (l_comment(12))",
 ];
+
+/// What one is invited to build afterwards; about the size of its entries, and how long that is to take.
+const OWN_INDEX: &str = "ALTER TABLE lineitem ADD INDEX i_shipmode (l_shipmode)";
+const OWN_ENTRY_BYTES: u64 = 64;
+const OWN_SECONDS: u64 = 30;
 
 /// Exit code 0 means: every index was built, checked equal to its table, no acknowledged write lost, no object left.
 #[derive(Debug, Clone, Args)]
@@ -98,15 +104,21 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
     if args.open {
         show_in_browser(&format!("http://{}/", node.server.status_address()));
     }
-    let result = Demo::new(&node, args.rows).run(&uri, args.target_p99).await;
-    if args.open && result.is_ok() {
-        let interrupted = crate::serve::told_to_stop()?;
-        println!(
-            "\nThe server stays, for changes of your own at http://{}/change: Ctrl-C ends it.",
-            node.server.status_address()
-        );
-        interrupted.await;
-    }
+    let interrupted = crate::serve::told_to_stop()?;
+    let demo = Demo::new(&node, args.rows);
+    let shown = async {
+        demo.run(&uri, args.target_p99).await?;
+        if args.open {
+            demo.invite().await?;
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    };
+    let result = tokio::select! {
+        result = shown => result,
+        // Here, so that its directory goes.
+        () = interrupted => if demo.is_over.get() { Ok(()) } else { Err("interrupted".into()) },
+    };
     node.stop().await;
     result
 }
@@ -135,6 +147,8 @@ struct Demo<'a> {
     node: &'a Node,
     opts: Opts,
     rows: u64,
+    /// All is shown; the server stays.
+    is_over: Cell<bool>,
 }
 
 impl<'a> Demo<'a> {
@@ -149,6 +163,7 @@ impl<'a> Demo<'a> {
             node,
             opts: opts.into(),
             rows,
+            is_over: Cell::new(false),
         }
     }
 
@@ -226,6 +241,25 @@ impl<'a> Demo<'a> {
         }
     }
 
+    /// To a change of one's own, which is slow enough to be paused.
+    async fn invite(&self) -> Result<(), String> {
+        let speed = self.rows * OWN_ENTRY_BYTES / OWN_SECONDS;
+        let set = format!("SET GLOBAL tidb_ddl_reorg_max_write_speed = {speed}");
+        execute(&mut self.connect().await?, &set).await?;
+        self.is_over.set(true);
+        println!(
+            "\nThe server stays until Ctrl-C. Build an index of your own; pause it, resume it, make it visible, and undo it:\n  \
+             http://{}/change?database=test&postpone=true&statement={}\n\
+             So that there is time for that, builds are slow now: {set}",
+            self.node.server.status_address(),
+            OWN_INDEX
+                .replace(' ', "+")
+                .replace('(', "%28")
+                .replace(')', "%29")
+        );
+        Ok(())
+    }
+
     async fn load(&self) -> Result<(), String> {
         let loaded = Arc::new(AtomicU64::new(0));
         let bar = report::bar(self.rows, "loading lineitem");
@@ -268,7 +302,7 @@ impl<'a> Demo<'a> {
                     let rate = (now - statements) as f64 / looked.elapsed().as_secs_f64();
                     (statements, looked) = (now, Instant::now());
                     let jobs = self.node.engine.ddl.jobs(0).await.map_err(|e| e.to_string())?;
-                    if let Some(job) = jobs.iter().find(|j| j.progress.is_some()) {
+                    if let Some(job) = jobs.iter().find(|job| job.query == ddl) {
                         let (percent, line) = report::progress_line(job);
                         bar.at(percent as u64, format!("{line}  |  application {rate:.0} statements/s"));
                     }

@@ -62,7 +62,7 @@ impl Bar {
 /// Percent done, and phase, rows, bytes and time to go in words.
 pub(super) fn progress_line(job: &JobRow) -> (f64, String) {
     let Some(p) = &job.progress else {
-        return (0.0, job.state.clone());
+        return (0.0, format!("{}: {}", job.state, job.comments));
     };
     let eta = match p.eta_seconds {
         Some(seconds) => format!("{seconds:.0} s to go"),

@@ -249,16 +249,20 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     browser.open(job.as_str().expect("an address")).await;
     browser.press("Pause").await;
     state_is(browser, "paused").await;
+    browser
+        .until("!/to go|a second,|[1-9] at work/.test(document.querySelector('main').innerText)")
+        .await;
     browser.press("Resume").await;
     state_is(browser, "running").await;
     set_speed(browser, "100KiB").await;
     browser
         .until("document.querySelectorAll('.node rect').length >= 6")
         .await;
-    browser.sees("builds have reserved").await;
+    browser.sees("builds may take").await;
     inspect(browser, "job").await;
     drop(application);
     browser.sees("thread=2").await;
+    state_is(browser, "built, waits for you").await;
     browser.press("Make it visible").await;
     state_is(browser, "synced").await;
     browser
@@ -267,7 +271,9 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     browser.sees("by_reference: 40000 entries").await;
     admin_check(&mut conn, "orders").await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 3);
-    browser.press("Undo").await;
+    browser.press("Undo…").await;
+    browser.press("Undo job").await;
+    browser.sees("ADMIN UNDO DDL JOBS").await;
     follow_advice(browser).await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
     browser.press("Log out").await;

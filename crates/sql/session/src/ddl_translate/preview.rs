@@ -169,9 +169,12 @@ fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
         0 => "not known yet: the first build here will tell".into(),
         n => {
             let (threads, span, load) = (build.threads, span(cost.seconds), cost.load * 100.0);
-            format!(
-                "about {span} with {threads} threads at a load of {load:.0} %, by the last builds here ({n})"
-            )
+            let threads = if threads == 1 {
+                "one thread".into()
+            } else {
+                format!("{threads} threads")
+            };
+            format!("about {span} with {threads} at a load of {load:.0} %, by the last builds here ({n})")
         }
     };
     let mut rows = vec![
