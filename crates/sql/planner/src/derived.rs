@@ -8,8 +8,8 @@ use sqlparser::ast::{
 };
 
 use crate::QueryPlan;
-use crate::binder::{Binder, Origin, SourceKind};
-use crate::condition::over_columns;
+use crate::binder::{Binder, Joinable, Origin, SourceKind};
+use crate::condition::{Needs, over_columns};
 use crate::copy::{copied, parts_up_to};
 use crate::query::Asked;
 use crate::select::is_one_select;
@@ -52,6 +52,17 @@ impl Binder<'_> {
             joinable: None,
             is_changed: false,
         })
+    }
+
+    /// Whether a CTE that is named several times is bound for each of them, and read as that needs it: so is one that is tables and
+    /// conditions, and has no query within it, which might name others twice.
+    pub(crate) fn binds_again(&mut self, cte: &Origin) -> bool {
+        let is_plain = |joinable: &Joinable| Needs::of(&joinable.selected).nothing();
+        let binds = cte.joinable.as_ref().is_some_and(is_plain)
+            && self.planned_again < MAX_PLANNED_AGAIN
+            && self.env.may(Optimization::DerivedMerge);
+        self.planned_again += usize::from(binds);
+        binds
     }
 
     /// Of the source only the first `rows` in that order are wanted. If it is one SELECT, and the order one of its columns, it is

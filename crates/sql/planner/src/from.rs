@@ -316,9 +316,7 @@ impl Binder<'_> {
                 let plan = self.query_in_from(&cte.query, None);
                 self.ctes.extend(later);
                 let (plan, origin) = plan?;
-                // Tables and conditions and nothing more are read by each who names them, as that needs them.
-                let is_plain = origin.as_ref().is_some_and(|origin| origin.joinable.is_some());
-                if !cte.shared || (is_plain && self.env.may(crate::switches::Optimization::DerivedMerge)) {
+                if !cte.shared || origin.as_ref().is_some_and(|origin| self.binds_again(origin)) {
                     return Ok((plan, origin));
                 }
                 // Whatever is in it, who names it finds the same rows each time.

@@ -58,7 +58,8 @@ impl Binder<'_> {
             return Ok(None);
         };
         let whole = work(&plan.root);
-        let Some(mut taken) = origin.take() else {
+        // One that may read rows around it has other values under the numbers that these would get.
+        let Some(mut taken) = origin.take_if(|origin| origin.around.is_none()) else {
             return Ok(None);
         };
         let subquery = self.for_each(&mut taken, ties, Wanted::All, (sides.left.rows, whole));
@@ -122,13 +123,18 @@ impl Binder<'_> {
         let Some(mut origin) = self.origins.remove(&id.0) else {
             return Ok(());
         };
-        // Under another number: copies of the condition may stand elsewhere.
-        if let Some(by_row) = self.for_each(
+        // As a subquery, which it was, with nothing around it.
+        let carrier = self.open_block(None);
+        (self.blocks[carrier].carrier, origin.around) = (true, Some(carrier));
+        let by_row = self.for_each(
             &mut origin,
             vec![tie],
             Wanted::Members(comparers.to_vec()),
             (rows, whole),
-        )? {
+        )?;
+        self.close_block()?;
+        // Under another number: copies of the condition may stand elsewhere.
+        if let Some(by_row) = by_row {
             (*id, *fixed) = (SubqueryId(by_row), false);
         }
         Ok(())
@@ -143,8 +149,7 @@ impl Binder<'_> {
         (runs, whole): (f64, f64),
     ) -> Result<Option<usize>> {
         let is_cheaper = |of_run: f64| MARGIN * runs * (cost::RUN + of_run) < whole;
-        // One that reads rows around it has other values under the numbers that these would get.
-        if ties.is_empty() || !is_cheaper(0.0) || origin.around.is_some() || self.keying.is_some() {
+        if ties.is_empty() || !is_cheaper(0.0) || self.keying.is_some() {
             return Ok(None);
         }
         let conditions = Vec::from_iter(ties.iter().enumerate().map(|(at, tie)| tie.condition(at)));

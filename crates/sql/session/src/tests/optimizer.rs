@@ -239,6 +239,10 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
     ),
     ("SELECT * FROM (SELECT DISTINCT a FROM few) d", 3),
     (
+        "SELECT id FROM few WHERE a IN (SELECT a FROM t FOR UPDATE OF few)",
+        3,
+    ),
+    (
         "SELECT id FROM t FORCE INDEX (gb) WHERE g > 7 OR (g = 7 AND b > EXP(CONNECTION_ID() + 1000))",
         0,
     ),
@@ -482,5 +486,26 @@ async fn a_value_that_equals_several_gives_no_order() {
         let sql = format!("SELECT id FROM t FORCE INDEX {read} ORDER BY id");
         assert_eq!(rows(s, &sql).await, ["1", "2"], "{read}");
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ctes_that_name_each_other_twice_are_planned_once() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE c0 (id INT, x INT)").await;
+    let cte = |n: u32| {
+        format!(
+            "c{} AS (SELECT id, (SELECT MAX(x) FROM c{n}) + (SELECT MIN(x) FROM c{n}) x FROM c0)",
+            n + 1
+        )
+    };
+    let sql = format!(
+        "WITH {} SELECT * FROM c10",
+        Vec::from_iter((0..10).map(cte)).join(", ")
+    );
+    ok(s, &sql).await;
+    let subqueries = s.plan.as_ref().unwrap().planned.subqueries().len();
+    assert!(subqueries <= 30, "{subqueries}");
     node.stop().await;
 }
