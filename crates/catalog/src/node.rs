@@ -21,6 +21,7 @@ use ilmenite_store::{
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
+use crate::meta::MetaReader;
 use crate::metrics::METRICS;
 use crate::wake::Topic;
 use crate::{Catalog, SchemaVersion, keys};
@@ -286,7 +287,7 @@ impl Catalog {
     }
 
     /// Writes the node's row anew, and begins to take part. Transactions begun before are doomed, unless this node has
-    /// been the owner all the time: then no schema changed but through it, and it waits for its own in any case.
+    /// been the owner all the time, which waits for its own in any case, and no schema has changed since its lease ended.
     pub(crate) async fn join(&self) -> Result<()> {
         self.failpoint("catalog::renew::before")?;
         if self.is_behind.load(Ordering::Relaxed) {
@@ -331,8 +332,15 @@ impl Catalog {
             Err(e) => return Err(e.into()),
         }
         // Whoever changes schemas from here on sees the row and waits for us; what changed before is loaded now.
-        self.refresh().await?;
-        if term.is_none() {
+        let version = self.refreshed().await?.version();
+        // Another program on the same store may change schemas without being our owner. What cannot be read any more may have changed.
+        let at_its_end = MetaReader::at(&self.store, self.lease_end().min(now));
+        if term.is_none()
+            || !at_its_end
+                .schema_version()
+                .await
+                .is_ok_and(|then| then == version)
+        {
             self.local.lease.next_incarnation();
         }
         self.local.lease.renewed(asked, self.config.lease, end);

@@ -129,6 +129,18 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
     let again = becomes_owner(&node).await;
     assert_eq!(again, term);
     assert!(pins.commit_options().is_ok());
+
+    // Unless a program that is no owner has taken it for dead meanwhile, and gone on without it.
+    let cut = CutOff::new("pause");
+    eventually("its lease has ended", async || {
+        node.owner_term().is_none() && t.store.timestamp().await.unwrap() > node.lease_end()
+    })
+    .await;
+    change_table(&node, id, "by another").await;
+    node.refresh().await.unwrap();
+    drop(cut);
+    assert_eq!(becomes_owner(&node).await, term);
+    assert!(pins.lease_was_lost());
 }
 
 /// Against F09, F45 of docs/faults.md.
