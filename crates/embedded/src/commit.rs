@@ -70,7 +70,8 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         status_of: None,
         sync: durability == Durability::Sync,
         urgent: false,
-        applied: Box::new(move |transactions| {
+        applied: Box::new(move |transactions, commit_ts| {
+            transactions.locks.stamp(start_ts, commit_ts);
             transactions.end(start_ts);
             // These were held until now.
             drop::<CommitLocks>(locks);

@@ -7,6 +7,7 @@
 //! so only lock requests can be in a cycle.
 
 mod guards;
+mod stamps;
 mod waits;
 
 use std::collections::{HashMap, VecDeque};
@@ -22,6 +23,7 @@ use crate::metrics::METRICS;
 use ilmenite_store::{Error, Result, Timestamp};
 
 use guards::Reserved;
+use stamps::Stamps;
 use waits::WaitGraph;
 
 pub(crate) use guards::{CommitLocks, HeldKeys, Taken};
@@ -122,6 +124,7 @@ pub(crate) struct LockTable {
     shards: Vec<Mutex<Map<Bytes, Lock>>>,
     held: Vec<Mutex<Map<Timestamp, Held>>>,
     waits: WaitGraph,
+    stamps: Stamps,
     next_id: AtomicU64,
     bytes: AtomicUsize,
     bytes_per_txn: usize,
@@ -135,6 +138,7 @@ impl LockTable {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             held: (0..SHARDS).map(|_| Mutex::default()).collect(),
             waits: WaitGraph::default(),
+            stamps: Stamps::new(),
             next_id: AtomicU64::new(1),
             bytes: AtomicUsize::new(0),
             bytes_per_txn,

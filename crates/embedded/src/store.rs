@@ -242,6 +242,16 @@ impl Store for EmbeddedStore {
             existed.push((key.clone(), newest.is_some()));
             values.push(newest.and_then(|v| v.value().map(Bytes::copy_from_slice)));
         }
+        if keep_on_conflict && !shared && conflict.is_none() {
+            conflict = taken.keys.iter().find_map(|key| {
+                Some(Error::WriteConflict {
+                    conflict_ts: transactions.locks.stamped_after(key, for_update_ts)?,
+                    key: key.to_vec(),
+                    start_ts: for_update_ts,
+                })
+            });
+            conflict.iter().for_each(count_conflict);
+        }
         transactions.locks.set_existence(start_ts, existed.into_iter());
         taken.keep();
         conflict.map_or(Ok(values), Err)

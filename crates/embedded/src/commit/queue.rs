@@ -42,7 +42,7 @@ impl QueuedRequest {
     /// It is applied.
     pub(crate) fn finish(self, transactions: &Transactions, commit_ts: Timestamp) {
         let QueuedRequest { request, done, .. } = self;
-        (request.applied)(transactions);
+        (request.applied)(transactions, commit_ts);
         // The sender may have gone; the commit stands.
         let _ = done.send(Ok(commit_ts));
     }

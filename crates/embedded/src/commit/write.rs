@@ -90,7 +90,7 @@ pub(crate) enum CommitAt {
 }
 
 /// Called by the committer when the request is applied, before its sender is told.
-pub(crate) type Applied = Box<dyn FnOnce(&Transactions) + Send>;
+pub(crate) type Applied = Box<dyn FnOnce(&Transactions, Timestamp) + Send>;
 
 /// What the committer is to write, all of it or nothing.
 pub(crate) struct WriteRequest {

@@ -77,7 +77,7 @@ pub(super) async fn add(
         value: Some(value),
     });
     // The tables that hold its versions are durable by themselves, so this has to be first.
-    let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_| ()));
+    let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_, _| ()));
     commit::submit(core, request).await?;
     Ok(())
 }

@@ -139,7 +139,7 @@ impl TwoPhase {
             holds: HeldKeys::new(self.lock_table(), start_ts),
             _latch: latch,
         };
-        let applied = Box::new(move |transactions: &Transactions| {
+        let applied = Box::new(move |transactions: &Transactions, _| {
             for key in &gone {
                 transactions.index.remove(key, start_ts);
             }
@@ -259,7 +259,7 @@ impl TwoPhase {
             value: Some(lock.encode(&value)),
         };
         let primary = primary.clone();
-        let applied = Box::new(move |transactions: &Transactions| {
+        let applied = Box::new(move |transactions: &Transactions, _| {
             transactions.index.put(primary, lock);
             drop(latch);
         });

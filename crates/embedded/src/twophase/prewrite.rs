@@ -210,7 +210,7 @@ impl TwoPhase {
             status_of: Some(start_ts),
             sync: true,
             urgent: false,
-            applied: Box::new(move |transactions| {
+            applied: Box::new(move |transactions, _| {
                 // Its pessimistic locks go with it.
                 for key in transactions.locks.keys_of(start_ts) {
                     transactions.index.remove(&key, start_ts);
@@ -234,7 +234,7 @@ impl TwoPhase {
         });
         let rows = rows.collect();
         let new: Vec<_> = accepted.into_iter().map(|a| (a.key.clone(), a.lock)).collect();
-        let applied = Box::new(move |transactions: &Transactions| {
+        let applied = Box::new(move |transactions: &Transactions, _| {
             let kept: HashSet<Bytes, RandomState> = new.iter().map(|(key, _)| key.clone()).collect();
             for (key, lock) in new {
                 debug_assert!(
