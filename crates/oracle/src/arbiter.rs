@@ -35,7 +35,7 @@ impl Arbiter {
     async fn opinion(&mut self, case: &Case, found: &Difference) -> Opinion {
         let own = self.stand.judge(case).await;
         let refusal = self.stand.peers_error;
-        if refusal.is_some_and(|code| NOT_UNDERSTOOD.contains(&code)) {
+        if self.stand.is_peer_gone || refusal.is_some_and(|code| NOT_UNDERSTOOD.contains(&code)) {
             return Opinion::None;
         }
         let is_refused_here = matches!(found.seen.first(), Some((_, Outcome::Error { .. })));

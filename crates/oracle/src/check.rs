@@ -77,6 +77,8 @@ pub(crate) struct Stand {
     pub(crate) refused: BTreeMap<u16, usize>,
     /// With which the peer ended the last case's statement.
     pub(crate) peers_error: Option<u16>,
+    /// It has not answered that at all.
+    pub(crate) is_peer_gone: bool,
     /// How the peers are given a case's statement.
     pub(crate) style: Style,
     database: String,
@@ -88,9 +90,9 @@ const NO_SUCH_KEY: u16 = 1176;
 const OUT_OF_QUOTA: u16 = 8175;
 /// Stands for the statement before it, as the peer was given it.
 const OTHER: &str = "-- the other server";
-/// Without views.
+/// Without views, and without the table whose numbers are not given (`make/counter.rs`).
 const TABLES: &str = "SELECT table_name FROM information_schema.tables \
-                      WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE'";
+                      WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE' AND table_name <> 'counted'";
 pub(crate) const DATABASE: &str = "oracle";
 
 impl Stand {
@@ -101,6 +103,7 @@ impl Stand {
             peers: peers.iter().map(client).collect(),
             refused: BTreeMap::new(),
             peers_error: None,
+            is_peer_gone: false,
             database: database.to_owned(),
             made: None,
             style: Style::Plain,
@@ -204,6 +207,11 @@ impl Stand {
             Some((sql, Outcome::Error { code, .. })) if sql == OTHER => Some(*code),
             _ => None,
         };
+        self.is_peer_gone = matches!(look.seen.get(1), Some((sql, Outcome::Broken(_))) if sql == OTHER);
+        if self.is_peer_gone {
+            self.made = None;
+            return None;
+        }
         kind.map(|kind| Difference {
             kind,
             seen: look.seen,

@@ -27,7 +27,8 @@ impl Given {
 
 /// Errors of values: whether one is met depends on which rows and conditions are looked at first.
 const OF_VALUES: &[u16] = &[
-    1139, 1210, 1242, 1292, 1365, 1411, 1525, 1690, 3064, 3140, 3141, 3143, 3144, 3146, 3147, 3156, 3685,
+    1210, 1242, 1292, 1365, 1411, 1525, 1690, 3064, 3140, 3141, 3143, 3144, 3146, 3147, 3156, 3685, 3688,
+    3691, 3696, 3887,
 ];
 /// An error without a number of its own: nobody has thought of it.
 const UNKNOWN: u16 = 1105;
@@ -97,7 +98,7 @@ fn fold(text: &str) -> String {
     let letters = text.nfkd().filter(|c| !is_combining_mark(*c));
     let folded: String = letters.collect::<String>().to_lowercase();
     // JSON's 1 and 1.0 are equal.
-    folded.trim_end().replace(".0", "")
+    folded.trim_end_matches([' ', '\t', '\n', '\0']).replace(".0", "")
 }
 
 #[cfg(test)]

@@ -11,11 +11,20 @@ use crate::tree::{Style, Tree};
 /// Statements of a round.
 const STATEMENTS: usize = 80;
 
+/// What a round's tables and statements are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Theme {
+    Any,
+    /// One table with all types, and functions of its columns.
+    Matrix,
+    /// One table with AUTO_INCREMENT, and its rows after each change.
+    Counter,
+}
+
 pub(crate) struct Round {
     maker: Maker,
     dialect: Dialect,
-    /// One table with all types, and functions of its columns.
-    is_matrix: bool,
+    theme: Theme,
     /// Of all connections.
     settings: Vec<String>,
     setup: Vec<Tree>,
@@ -30,18 +39,22 @@ pub(crate) struct Round {
 impl Round {
     pub(crate) fn new(seed: u64, dialect: Dialect, without: &[String]) -> Round {
         let mut maker = Maker::new(seed, dialect, without);
-        let is_matrix = dialect != Dialect::Ilmenite && seed.is_multiple_of(3);
-        maker.has_large = dialect == Dialect::Ilmenite && seed.is_multiple_of(4);
-        let tables_left = if is_matrix {
-            1
-        } else {
-            maker.chance.between(1 + usize::from(maker.has_large), 3)
+        let theme = match dialect {
+            Dialect::Ilmenite => Theme::Any,
+            _ if seed.is_multiple_of(3) => Theme::Matrix,
+            _ if seed % 30 == 1 => Theme::Counter,
+            _ => Theme::Any,
         };
-        let views_left = usize::from(!is_matrix && maker.chance.percent(30));
+        maker.has_large = dialect == Dialect::Ilmenite && seed.is_multiple_of(4);
+        let tables_left = match theme {
+            Theme::Any => maker.chance.between(1 + usize::from(maker.has_large), 3),
+            Theme::Matrix | Theme::Counter => 1,
+        };
+        let views_left = usize::from(theme == Theme::Any && maker.chance.percent(30));
         Round {
             settings: settings(&mut maker),
             maker,
-            is_matrix,
+            theme,
             dialect,
             setup: Vec::new(),
             tables_left,
@@ -86,9 +99,13 @@ impl Round {
         }
         if self.tables_left > 0 {
             self.tables_left -= 1;
-            let (table, create) = match self.is_matrix {
-                true => self.maker.wide_table(),
-                false => self.maker.table(self.maker.tables.len()),
+            let (table, create) = match self.theme {
+                Theme::Any => self.maker.table(self.maker.tables.len()),
+                Theme::Matrix => self.maker.wide_table(),
+                Theme::Counter => {
+                    let create = self.maker.counted_table();
+                    return Some(self.case(change, exact, vec![create]));
+                }
             };
             self.rows = Some(self.maker.fill(&table));
             self.maker.tables.push(table);
@@ -100,9 +117,19 @@ impl Round {
             return Some(self.case(change, exact, vec![view]));
         }
         self.statements_left = self.statements_left.checked_sub(1)?;
-        if self.is_matrix {
-            let made = self.maker.call_of_columns();
-            return Some(self.query(Way::Peer, made, None));
+        match self.theme {
+            Theme::Any => {}
+            Theme::Matrix => {
+                let made = self.maker.call_of_columns();
+                return Some(self.query(Way::Peer, made, None));
+            }
+            Theme::Counter if self.statements_left.is_multiple_of(2) => {
+                return Some(self.query(Way::Peer, Made::counted_rows(), None));
+            }
+            Theme::Counter => {
+                let tree = self.maker.counted_change();
+                return Some(self.case(change, exact, vec![tree]));
+            }
         }
         if self.maker.chance.percent(15) {
             let tree = self.maker.change();
@@ -159,9 +186,13 @@ impl Round {
         // CASE and IF give a number with the digits of its branch in MySQL, until a temporary table brings them to those of the type.
         let text = made.tree.sql(Style::Plain);
         let picks = ["CASE ", "IF("].iter().any(|word| text.contains(word));
+        // What was made as a number may be a text after all: CASE and its kin take their type from their branches.
+        let merges = ["SELECT DISTINCT", " UNION ", " INTERSECT ", " EXCEPT "]
+            .iter()
+            .any(|word| text.contains(word));
         let given = Given {
             order: made.is_ordered,
-            strings: !made.is_loose(),
+            strings: !made.is_loose() && !merges,
             zeros: way != Way::Peer || !picks,
         };
         self.case(way, given, std::iter::once(made.tree).chain(then).collect())

@@ -119,6 +119,14 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
             .round(&mut stand, &mut ilmenite, settings.seed + rounds)
             .await?;
         rounds += 1;
+        for server in &mut servers {
+            if server.revive().await? {
+                println!(
+                    "another server has crashed at seed {}; it is started again",
+                    settings.seed + rounds - 1
+                );
+            }
+        }
         let is_gone = !stand.ours.answers().await;
         if is_gone {
             println!("the server is gone; it is started again\n{}", ilmenite.log());
@@ -185,6 +193,9 @@ impl Findings {
             }
             let began = Instant::now();
             let found = stand.differs(&case).await;
+            if stand.is_peer_gone {
+                return Ok(());
+            }
             let refused = stand.refused.clone();
             if self.settings.verbose {
                 println!("-- {:?}, {:.0?}", case.way, began.elapsed());

@@ -165,18 +165,33 @@ impl Server {
             process,
             place: Place::Socket(socket),
         };
+        server.answers().await?;
+        Ok((server, dialect))
+    }
+
+    async fn answers(&self) -> Result<(), String> {
         let deadline = Instant::now() + START;
-        while !Client::new(server.place.clone()).answers().await {
+        while !Client::new(self.place.clone()).answers().await {
             if Instant::now() > deadline {
                 return Err(format!(
                     "{} does not answer:\n{}",
-                    program.display(),
-                    server.log()
+                    self.program.display(),
+                    self.log()
                 ));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        Ok((server, dialect))
+        Ok(())
+    }
+
+    /// Starts another server again that has crashed, and says whether it had: random statements find their faults too.
+    pub(crate) async fn revive(&mut self) -> Result<bool, String> {
+        if matches!(self.place, Place::Port(_)) || Client::new(self.place.clone()).answers().await {
+            return Ok(false);
+        }
+        self.kill().await?;
+        self.process = spawn(&self.program, &self.arguments, &self.dir.path().join("log"))?;
+        self.answers().await.map(|()| true)
     }
 
     pub(crate) fn log(&self) -> String {

@@ -227,6 +227,9 @@ pub(super) const NOT_MARIADBS: &[Function] = &[
     ("JSON_PRETTY({})", "j", 't'),
     ("REGEXP_SUBSTR({}, '[a-b]+')", "t", 't'),
     ("REGEXP_LIKE({}, {}, 'i')", "tt", 'i'),
+    ("REGEXP_SUBSTR({}, '[[:alpha:]](?!b)', 1, {})", "ts", 't'),
+    ("REGEXP_INSTR({}, '(\\\\w)\\\\1|[\\\\d-.]$', 1, 1, 1)", "t", 'i'),
+    ("REGEXP_REPLACE({}, '(a)|b*', '$1_', 1, {})", "ts", 't'),
 ];
 
 /// Those that stand by themselves.

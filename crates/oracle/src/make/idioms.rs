@@ -19,8 +19,67 @@ const IDIOMS: &[&str] = &[
     "SELECT $a FROM $t WHERE $a = (SELECT MAX($a) FROM $t WHERE {})",
 ];
 
+/// What may follow an operand, up to where the next one stands.
+const OPERATORS: &[&str] = &[
+    "+",
+    "-",
+    "*",
+    "DIV",
+    "%",
+    "MOD",
+    "^",
+    "&",
+    "|",
+    "<<",
+    ">>",
+    "=",
+    "<",
+    "<=>",
+    "<>",
+    "AND",
+    "OR",
+    "XOR",
+    "AND NOT",
+    "+ -",
+    "* !",
+    "& ~",
+    "IS NULL OR",
+    "IS NOT NULL =",
+    "IN (0, 2) =",
+    "NOT IN (1) AND",
+    "LIKE 1 =",
+    "BETWEEN 1 AND 2 AND",
+    "+ @v0 *",
+];
+
 impl Maker {
+    /// Operators without parentheses, which random trees always have.
+    fn chain(&mut self) -> Tree {
+        let links = (0..self.chance.between(2, 4)).map(|_| {
+            let operand = self.chance.below(4);
+            Tree::text(format!("{operand} {} ", self.chance.pick(OPERATORS)))
+        });
+        let links = Tree::list(links.collect(), "", 1);
+        Tree::form(Kind::Query, "SELECT {}2", vec![links])
+    }
+
     pub(super) fn idiom(&mut self) -> Made {
+        let tree = match self.may("operator chain", 30) {
+            true => self.chain(),
+            false => self.form_over_columns(),
+        };
+        Made {
+            tree,
+            outputs: vec![Output {
+                name: "x0".into(),
+                class: Class::Text,
+                is_loose: true,
+            }],
+            is_ordered: false,
+        }
+    }
+
+    fn form_over_columns(&mut self) -> Tree {
         let table = self.any_table();
         let (a, b) = (self.chance.pick(&table.columns), self.chance.pick(&table.columns));
         let value = a.ty.any_value(&mut self.chance);
@@ -39,14 +98,6 @@ impl Maker {
         self.see(&table);
         let condition = self.condition(0);
         self.scopes.pop();
-        Made {
-            tree: Tree::form(Kind::Query, &form, vec![condition]),
-            outputs: vec![Output {
-                name: "x0".into(),
-                class: Class::Text,
-                is_loose: true,
-            }],
-            is_ordered: false,
-        }
+        Tree::form(Kind::Query, &form, vec![condition])
     }
 }

@@ -4,6 +4,7 @@
 //! takes, or which of several equal strings stands for a group. A string of that kind is *loose*: it is compared, never measured.
 
 mod change;
+mod counter;
 mod expression;
 mod from;
 mod functions;
