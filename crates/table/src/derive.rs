@@ -17,7 +17,7 @@ use jiff::tz::TimeZone;
 use crate::error::{Error, Result};
 
 use define::Reader;
-pub use define::{Owner, TableExpr, newest_column};
+pub use define::{AS_IT_WAS, Owner, TableExpr, newest_column};
 pub use elements::Elements;
 pub(crate) use elements::{array_of, array_text, cell_type};
 pub use extend::Extension;
@@ -67,6 +67,12 @@ impl DerivedColumn {
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());
         }
+        let value = match self.converts && goes_by_text(from, to) {
+            true => value
+                .to_text(from)
+                .map_or(Datum::Null, |text| Datum::Bytes(text.into())),
+            false => value,
+        };
         let value = convert_for_column(value, from, to, &self.name, context)?;
         if value == Datum::Null && to.is_not_null() {
             context.lossy(ilmenite_error::Error::column_cannot_be_null(&self.name))?;
@@ -81,6 +87,14 @@ impl DerivedColumn {
         }
         crate::new_types::in_words_of_alter(error, self.value.field_type(), &self.field_type, &self.name, row)
     }
+}
+
+/// Whether a column that gets another type keeps what its values look like, where an assignment would not: 1 becomes the member '1'
+/// rather than the first one, and a FLOAT gets no digits that nobody has seen.
+fn goes_by_text(from: &FieldType, to: &FieldType) -> bool {
+    let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
+    is_member && (from.is_integer() || from.tp == TypeCode::NewDecimal)
+        || from.tp == TypeCode::Float && (is_member || to.is_string())
 }
 
 /// Is it computed whenever somebody wants it? Rows have it only where it is stored and no row is without it any more.

@@ -60,7 +60,7 @@ pub use check::{
     compare_table_at,
 };
 pub use copier::{Copier, ranges_only_in};
-pub use derive::{Elements, Extension, NewChecks, Owner, TableExpr, is_looked_at, newest_column};
+pub use derive::{AS_IT_WAS, Elements, Extension, NewChecks, Owner, TableExpr, is_looked_at, newest_column};
 pub use digest::RangeDigest;
 pub use duplicate::{decode_duplicate, duplicate_error, handle_text};
 pub use encoding::{

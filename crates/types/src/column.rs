@@ -164,7 +164,7 @@ impl Column {
                 unscaled.extend(value.to_unscaled());
             }
             (Values::Time { packed, kind, fsp }, Datum::Time(value))
-                if (value.kind(), value.fsp()) == (*kind, *fsp) =>
+                if (value.kind(), value.fsp()) == (*kind, *fsp) && !value.is_repeated() =>
             {
                 packed.push(value.to_packed());
             }
@@ -379,7 +379,7 @@ impl Values {
                 unscaled: Vec::with_capacity(capacity),
                 scale: decimal.scale(),
             },
-            Datum::Time(time) => Values::Time {
+            Datum::Time(time) if !time.is_repeated() => Values::Time {
                 packed: Vec::with_capacity(capacity),
                 kind: time.kind(),
                 fsp: time.fsp(),

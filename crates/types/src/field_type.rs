@@ -332,6 +332,10 @@ impl FieldType {
             _ => u64::try_from(ty.flen).unwrap_or(1) * u64::from(ty.charset().max_len),
         };
         match (self.is_blob(), other.is_blob()) {
+            // Characters of one byte may have several here.
+            (true, _) if other.charset().max_len == 1 => {
+                bytes(self) >= bytes(other) * u64::from(self.charset().max_len)
+            }
             (true, _) => bytes(self) >= bytes(other),
             (false, true) => false,
             // BINARY(n) is filled up to its length, and CHAR(n) has no blanks at its end.

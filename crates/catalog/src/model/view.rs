@@ -1,5 +1,7 @@
 //! What a view is besides the names and types of its columns: TiDB's JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use super::{Name, UnknownFields, null_as_empty};
@@ -79,6 +81,14 @@ pub struct ViewInfo {
     /// The bits of `sql_mode` that its text is to be read by.
     #[serde(rename = "ilmenite_sql_mode", default)]
     pub sql_mode: u64,
+    /// The columns that the tables it reads had when it was made, by `database.table`, all in lower case. Only these are meant by
+    /// names without a table, and by NATURAL: a column that is added later changes nothing.
+    #[serde(
+        rename = "ilmenite_known_columns",
+        default,
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub known_columns: BTreeMap<String, BTreeSet<String>>,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }

@@ -8,6 +8,7 @@
 //! delete-reorganization → none: nodes that only write and nodes that do not must not meet on a unique index.
 
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
+use ilmenite_types::FieldFlags;
 
 use super::column::{check_auto_increment, check_column_count, implicit_default};
 use super::derived::{
@@ -56,6 +57,7 @@ pub fn begin_alter(
         let subjob = match resolve(&preview, action) {
             Ok(about) => {
                 let mut subjob = SubJob::new(action.clone(), about, None);
+                check_not_added(table, &subjobs, &subjob)?;
                 add_objects(table, &mut preview, &mut subjob, job)?;
                 subjob
             }
@@ -74,6 +76,7 @@ pub fn begin_alter(
         remove_dropped(&mut preview, subjobs_so_far)?;
         subjobs.push(subjob);
     }
+    begin_as_they_end(table, &preview, &subjobs);
     check_readers(table, &preview)?;
     if preview.has_clustered_key() && changes_clustered_key(table, &preview)? {
         table.max_idx_id += 1;
@@ -100,6 +103,46 @@ pub fn begin_alter(
     check_column_count(preview.public_columns().count())?;
     ilmenite_table::check_partitions(&preview)?;
     Ok((subjobs, preview))
+}
+
+/// As in MySQL, MODIFY speaks of the table as it was.
+fn check_not_added(table: &TableInfo, earlier: &[SubJob], subjob: &SubJob) -> Result<()> {
+    let mut added = earlier.iter().filter_map(SubJob::added_column);
+    match &subjob.action {
+        AlterAction::ModifyColumn { name, .. } if added.any(|id| subjob.column_id == Some(id)) => {
+            Err(DdlError::UnknownColumn {
+                column: name.original.clone(),
+                place: table.name.original.clone(),
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// New columns are not converted as old ones are: they have from the start the type that later actions give them (CONVERT TO, ADD
+/// PRIMARY KEY), since their indexes are built by it.
+fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob]) {
+    for column in &mut table.columns {
+        let is_added = subjobs
+            .iter()
+            .any(|subjob| subjob.added_column() == Some(column.id));
+        let Some(new) = after.column_by_id(column.id).filter(|_| is_added) else {
+            continue;
+        };
+        let (ty, new) = (&mut column.field_type, &new.field_type);
+        (ty.tp, ty.flen, ty.collation) = (new.tp, new.flen, new.collation);
+        for flag in [FieldFlags::NOT_NULL, FieldFlags::BINARY] {
+            ty.flags.set(flag, new.flags.has(flag));
+        }
+        default_if_required(column);
+    }
+}
+
+/// What the rows that are there have in a new column that cannot be NULL.
+fn default_if_required(column: &mut ColumnInfo) {
+    if column.origin_default.is_none() && column.field_type.is_not_null() && !column.is_generated() {
+        column.origin_default = implicit_default(&column.field_type);
+    }
 }
 
 fn drops_key(action: &AlterAction) -> bool {
@@ -159,9 +202,7 @@ fn add_objects(
             let mut column = (**column).clone();
             column.id = table.max_col_id;
             column.state = SchemaState::WriteOnly;
-            if column.origin_default.is_none() && column.field_type.is_not_null() && !column.is_generated() {
-                column.origin_default = implicit_default(&column.field_type);
-            }
+            default_if_required(&mut column);
             subjob.column_id = Some(column.id);
             for table in [table, preview] {
                 column.offset = table.columns.len();

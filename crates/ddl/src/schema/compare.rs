@@ -36,7 +36,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
         .filter_map(|new| Some((known(before, new)?, new)))
         .collect();
     let differing = differing(&pairs);
-    let read = names_read(before)?;
+    let read = &names_read(before)? | &names_read(after)?;
     let leaves_key = leaves_clustered_key(before, after);
     let handle = handle_layout(before)?;
     let mut changes = Vec::with_capacity(pairs.len());

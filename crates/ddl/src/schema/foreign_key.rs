@@ -61,26 +61,35 @@ pub fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     }
 }
 
-/// The number in a name that was made for a foreign key of this table.
-fn made_number(table: &Name, name: &Name) -> Option<u64> {
-    let rest = name.lower.strip_prefix(&table.lower)?;
-    rest.strip_prefix("_ibfk_")?.parse().ok()
+/// The number in a name that was made for a constraint of this table; `kind`: `ibfk` or `chk`.
+fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
+    name.lower
+        .strip_prefix(&format!("{}_{kind}_", table.lower))?
+        .parse()
+        .ok()
 }
 
 /// The greatest number that a name was made with.
 pub(super) fn last_made_number(table: &TableInfo) -> u64 {
     let names = table.foreign_keys.own.iter().map(|key| &key.name);
     names
-        .filter_map(|name| made_number(&table.name, name))
+        .filter_map(|name| made_number(&table.name, "ibfk", name))
         .max()
         .unwrap_or_default()
 }
 
-/// What the foreign key is called once its table is: a name that was made follows the table's.
-pub fn renamed_with_table(name: &Name, from: &Name, to: &Name) -> Name {
-    match made_number(from, name) {
-        Some(number) => Name::new(format!("{to}_ibfk_{number}")),
-        None => name.clone(),
+/// Names of constraints that were made follow their table's, which was `from`.
+pub fn rename_constraints(table: &mut TableInfo, from: &Name) {
+    let keys = table
+        .foreign_keys
+        .own
+        .iter_mut()
+        .map(|key| ("ibfk", &mut key.name));
+    let checks = table.checks.list.iter_mut().map(|check| ("chk", &mut check.name));
+    for (kind, name) in keys.chain(checks) {
+        if let Some(number) = made_number(from, kind, name) {
+            *name = Name::new(format!("{}_{kind}_{number}", table.name));
+        }
     }
 }
 

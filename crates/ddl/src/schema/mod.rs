@@ -23,7 +23,7 @@ mod undo;
 pub use alter::{begin_alter, drop_step, rollback_alter, rollback_step};
 pub use build::{build_table, copy_table};
 pub(crate) use exchange::check_exchange;
-pub use foreign_key::{needed_key, own_path, renamed_with_table, tie};
+pub use foreign_key::{needed_key, own_path, rename_constraints, tie};
 use index::forbid_nulls;
 pub use index::{build_index, recompute_key_flags};
 pub(crate) use kept::keep_dropped;

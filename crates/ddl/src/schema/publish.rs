@@ -1,7 +1,7 @@
 //! The step of an ALTER TABLE in which it becomes visible.
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
-use ilmenite_types::{Collation, FieldFlags, FieldType};
+use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use super::column::{implicit_default, is_text, place_column};
 use super::derived::put_check;
@@ -81,6 +81,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
             if *columns {
                 let collation = Collation::stored(charset, collate);
                 for column in table.columns.iter_mut().filter(|c| is_text(c)) {
+                    make_room(&mut column.field_type, collation);
                     set_collation(&mut column.field_type, collation);
                 }
             }
@@ -194,6 +195,18 @@ fn modify_column(
     match position {
         Some(_) => place_column(table, id, position),
         None => reorder_columns(table, |_| {}),
+    }
+}
+
+/// A TEXT's room is in bytes: where characters get longer it becomes the next larger type, and holds as many as before.
+fn make_room(ty: &mut FieldType, collation: Collation) {
+    if collation.charset().max_len > ty.charset().max_len {
+        (ty.tp, ty.flen) = match ty.tp {
+            TypeCode::TinyBlob => (TypeCode::Blob, 65_535),
+            TypeCode::Blob => (TypeCode::MediumBlob, 16_777_215),
+            TypeCode::MediumBlob => (TypeCode::LongBlob, i32::MAX),
+            _ => return,
+        };
     }
 }
 

@@ -13,6 +13,7 @@ use ilmenite_catalog::{
     CheckInfo, Checks, ColumnId, ColumnInfo, Generated, IndexColumn, IndexInfo, Present, SchemaState,
     TableInfo,
 };
+use ilmenite_table::AS_IT_WAS;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::compare::{Comparison, compare};
@@ -159,7 +160,7 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
 
 /// The column's value for a column of the type, as an expression.
 fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> {
-    let name = format!("`{}`", column.name.original.replace('`', "``"));
+    let name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
     let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
     // Expressions of tables have TIMESTAMPs in UTC.
     match (is_instant(&column.field_type), is_instant(ty)) {
@@ -253,13 +254,14 @@ fn parts_in(
 ) -> Result<Vec<IndexColumn>> {
     let mut parts = index.columns.clone();
     for part in &mut parts {
-        let id = after.columns[part.offset].id;
+        let ColumnInfo {
+            id, ref field_type, ..
+        } = after.columns[part.offset];
         let own = before.columns.iter().position(|column| column.id == id);
         let own = own.ok_or_else(|| DdlError::bug(format!("column {id} of an index is gone")))?;
         part.offset = copied.get(&own).copied().unwrap_or(own);
-        let column = &before.columns[part.offset];
-        part.name = column.name.clone();
-        part.length = length_in(part.length, &column.field_type);
+        part.name = before.columns[part.offset].name.clone();
+        part.length = length_in(part.length, field_type);
     }
     Ok(parts)
 }

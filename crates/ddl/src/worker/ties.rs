@@ -5,7 +5,7 @@ use ilmenite_catalog::{ForeignKey, IndexInfo, Name, Referral, SchemaInfo, Schema
 
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::schema::{own_path, renamed_with_table, tie};
+use crate::schema::{own_path, rename_constraints, tie};
 use crate::statement::TableName;
 
 /// A table beside the one that the step is about.
@@ -174,9 +174,7 @@ impl Step<'_> {
         schema: &SchemaInfo,
         table: &mut TableInfo,
     ) -> Result<()> {
-        for key in &mut table.foreign_keys.own {
-            key.name = renamed_with_table(&key.name, from, &table.name);
-        }
+        rename_constraints(table, from);
         let (id_of_table, name) = (table.id, table.name.clone());
         let follow = |child: &mut TableInfo| {
             for key in &mut child.foreign_keys.own {

@@ -101,3 +101,41 @@ async fn what_is_accepted_is_done_or_warned_of() {
     run(&mut root, "START TRANSACTION READ ONLY").await;
     assert_eq!(refused(&mut root, "DROP TABLE t").await, 1792);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_session_has_said_holds_for_what_it_was_said_of() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE DATABASE other",
+        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, price DECIMAL(20,2))",
+        "CREATE TABLE other.t LIKE t",
+        "SET insert_id = 500",
+        "INSERT INTO t (id) VALUES (NULL), (200), (NULL)",
+        "INSERT INTO other.t (id) VALUES (NULL)",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    assert_eq!(number(&mut conn, "SELECT SUM(id) FROM t").await, 500 + 200 + 501);
+    assert_eq!(number(&mut conn, "SELECT id FROM other.t").await, 1);
+    // A prepared statement stays with its database, and takes a decimal that is sent as a text for one.
+    let update = "UPDATE t SET price = 123456789012345678.91 + ? WHERE GREATEST(?, 10) = 10";
+    let update = conn.prep(update).await.expect("prepared");
+    run(
+        &mut conn,
+        "PREPARE counts FROM 'SELECT COUNT(*) FROM t WHERE price = 123456789012345679.01'",
+    )
+    .await;
+    run(&mut conn, "USE other").await;
+    conn.exec_drop(&update, ("0.10", "7.5")).await.expect("executed");
+    assert_eq!(number(&mut conn, "EXECUTE counts").await, 3);
+    assert_eq!(
+        number(&mut conn, "SELECT COUNT(*) FROM t WHERE price IS NULL").await,
+        1
+    );
+    // ANALYZE commits.
+    for sql in ["BEGIN", "DELETE FROM t", "ANALYZE TABLE t", "ROLLBACK"] {
+        run(&mut conn, sql).await;
+    }
+    assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM t").await, 0);
+}

@@ -175,8 +175,6 @@ codes! {
         "Give as many values as columns.";
     invalid_use_of_null() = 1138 b"22004" User "Invalid use of NULL value",
         "Change the NULL values first.";
-    regexp(detail) = 1139 b"42000" User "Got error '{detail}' from regexp",
-        "Correct the pattern.";
     mix_of_group_func(number, clause, column) = 1140 b"42000" User "In aggregated query without GROUP BY, expression #{number} of {clause} contains nonaggregated column '{column}'; this is incompatible with sql_mode=only_full_group_by",
         "Add GROUP BY, or aggregate the column.";
     no_such_grant(user, host) = 1141 b"42000" User "There is no such grant defined for user '{user}' on host '{host}'",
@@ -717,6 +715,20 @@ codes! {
         "Write AS name behind it.";
     json_table_value_out_of_range(column) = 3669 b"22003" User "Value is out of range for JSON_TABLE's column '{column}'",
         "Give the column a larger type, or say what comes ON ERROR.";
+    regexp_illegal_argument() = 3685 b"HY000" User "Illegal argument to a regular expression.",
+        "A pattern is not empty.";
+    regexp_index_out_of_bounds() = 3686 b"HY000" User "Index out of bounds in regular expression search.",
+        "Give a position within the text, and groups that the pattern has.";
+    regexp_syntax(detail) = 3688 b"HY000" User "Syntax error in regular expression: {detail}.",
+        "Correct the pattern.";
+    regexp_mismatched_parenthesis() = 3691 b"HY000" User "Mismatched parenthesis in regular expression.",
+        "Correct the pattern.";
+    regexp_unclosed_bracket() = 3696 b"HY000" User "The regular expression contains an unclosed bracket expression.",
+        "Correct the pattern.";
+    regexp_time_out() = 3699 b"HY000" User "Timeout exceeded in regular expression match.",
+        "Patterns without look-around, atomic groups and references back have no limit.";
+    regexp_too_big() = 3700 b"HY000" User "The regular expression pattern exceeds limits on size or complexity.",
+        "Repeat less often by `{n,m}`.";
     table_referenced(table, name, child) = 3730 b"HY000" User "Cannot drop table '{table}' referenced by a foreign key constraint '{name}' on table '{child}'.",
         "Drop the foreign key, or the table that has it, first.";
     foreign_key_column_missing(column, name, table) = 3734 b"HY000" User "Failed to add the foreign key constraint. Missing column '{column}' for constraint '{name}' in the referenced table '{table}'",
@@ -773,6 +785,8 @@ codes! {
         "Give such a value.";
     column_of_partitions(name) = 3855 b"HY000" User "Column '{name}' has a partitioning function dependency and cannot be dropped or renamed.",
         "Divide the table by another column first.";
+    regexp_invalid_group_name() = 3887 b"HY000" User "A capture group has an invalid name.",
+        "A dollar sign of a replacement has a backslash before it.";
     invalid_json_for_index(index) = 3903 b"22018" User "Invalid JSON value for CAST for functional index '{index}'.",
         "Write what the index's type can hold, or drop the index.";
     json_out_of_range_for_index(index) = 3904 b"22003" User "Out of range JSON value for CAST for functional index '{index}'.",

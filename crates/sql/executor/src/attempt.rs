@@ -13,11 +13,14 @@ use ilmenite_planner::{
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_types::FieldType;
 
+use crate::cte::KeptRows;
 use crate::env::StatementEnv;
 use crate::insert::{Collision, Inserted, OnDuplicate, WRITE_ROWS, query_rows, value_rows, write_rows};
 use crate::query;
 use crate::result::{ResultSink, Row, StatementOutcome};
-use crate::runtime::{BATCH_ROWS, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect};
+use crate::runtime::{
+    BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect, row_bytes,
+};
 use crate::scan::TableAccess;
 use crate::tables::WritableTable;
 use crate::update::{ChangedRow, Updated, delete_rows, meets_rows_once, new_values, update_rows};
@@ -72,6 +75,12 @@ pub async fn attempt(
             },
         },
     };
+    for (id, subquery) in planned.subqueries().iter().enumerate() {
+        if subquery.plan.lock.is_some() {
+            // On the heap: few statements have any.
+            Box::pin(work.lock_within(id, &subquery.plan, transaction)).await?;
+        }
+    }
     match &planned.kind {
         PlannedKind::Query { plan, .. } => {
             let (rows, found) = query::read_and_lock(plan, &work, transaction).await?;
@@ -121,6 +130,14 @@ impl Work<'_> {
             eval: self.write.eval.clone(),
             subqueries: self.runner,
         }
+    }
+
+    /// Reads and locks the rows of a query within the statement, and keeps them for who reads it.
+    async fn lock_within(&self, id: usize, plan: &QueryPlan, transaction: &mut Transaction) -> Result<()> {
+        let (rows, _) = query::read_and_lock(plan, self, transaction).await?;
+        let mut memory = MemoryGuard::new(&self.reading(transaction));
+        memory.grow(rows.iter().map(|row| row_bytes(row)).sum())?;
+        self.runner.keep(id, KeptRows::Memory(rows, memory))
     }
 
     async fn update(&self, plan: &UpdatePlan, transaction: &mut Transaction) -> Result<Done> {

@@ -15,7 +15,7 @@ use crate::attempt::Work;
 use crate::env::StatementEnv;
 use crate::result::{ResultSink, Row};
 use crate::write::WriteContext;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
 
@@ -115,7 +115,7 @@ pub(crate) async fn read_and_lock(
     work: &Work<'_>,
     transaction: &mut Transaction,
 ) -> Result<(Vec<Row>, u64)> {
-    let lock = plan.lock.ok_or_else(|| Error::bug("nothing to lock"))?;
+    let wait = plan.lock.map(|lock| lock.wait);
     let WriteContext {
         env,
         eval,
@@ -123,11 +123,11 @@ pub(crate) async fn read_and_lock(
         ..
     } = work.write;
     let locks = !plan.lock_keys.is_empty() && transaction.mode() == TxnMode::Pessimistic;
-    if locks && lock.wait == LockWait::SkipLocked {
+    if locks && wait == Some(LockWait::SkipLocked) {
         return lock_free_rows(plan, work, transaction).await;
     }
-    let time = match lock.wait {
-        LockWait::Nowait => Duration::ZERO,
+    let time = match wait {
+        Some(LockWait::Nowait) => Duration::ZERO,
         _ => env.settings.lock_wait_timeout,
     };
     if locks {

@@ -395,6 +395,13 @@ impl<'a> SubqueryRunner<'a> {
             .await
     }
 
+    /// The rows of one that was run before the statement.
+    pub(crate) fn keep(&self, id: usize, rows: KeptRows) -> Result<()> {
+        self.kept[id]
+            .set(rows)
+            .map_err(|_| Error::bug("rows were read before they were locked"))
+    }
+
     pub(crate) fn plan(&self, id: usize) -> Result<&'a SubqueryPlan> {
         self.plans
             .get(id)

@@ -14,7 +14,7 @@ use super::tables::WritableTable;
 use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow_change, to_utc};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::EvalContext;
+use ilmenite_expr::{EvalContext, Op};
 use ilmenite_planner::{AssignmentPlan, DeletePlan, Node, NodeKind, TargetTable, UpdatePlan};
 
 #[derive(Debug, Default)]
@@ -66,7 +66,9 @@ fn assign(
     new: &mut [Datum],
     eval: &EvalContext,
 ) -> Result<()> {
-    if table.info().columns[assignment.column].is_generated() {
+    // `c = c` keeps what is there, be it a date of zeros that would be refused today.
+    let is_itself = matches!(assignment.value.op, Op::Column { slot, .. } if Some(slot) == assignment.slot);
+    if is_itself || table.info().columns[assignment.column].is_generated() {
         return Ok(());
     }
     let value = assignment.value.eval_exact(working, eval)?;

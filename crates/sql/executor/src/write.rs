@@ -287,30 +287,43 @@ pub(crate) async fn number_rows(
             Datum::Double(f) => *f == 0.0 && !zero_is_a_value,
             _ => false,
         };
-        let missing = rows.iter().filter(|row| is_missing(&row[at])).count();
-        // A number of the client's own choice moves the counter, first: what is made comes after it.
-        if let Some(greatest) = rows.iter().filter_map(|row| positive(&row[at])).max() {
-            catalog.rebase_auto_id(id, greatest).await?;
-        }
-        if missing > 0 {
-            let increment = settings.auto_increment_increment.max(1);
+        let from = FieldType::new(TypeCode::LongLong);
+        let name = &table.info().columns[at].name.original;
+        let increment = settings.auto_increment_increment.max(1);
+        let mut place = 0;
+        while place < rows.len() {
+            let are_missing = is_missing(&rows[place][at]);
+            let alike = rows[place..]
+                .iter()
+                .take_while(|row| is_missing(&row[at]) == are_missing);
+            let run = place..place + alike.count();
+            place = run.end;
+            if !are_missing {
+                // A number of the client's own choice moves the counter for the rows behind it.
+                if let Some(greatest) = rows[run].iter().filter_map(|row| positive(&row[at])).max() {
+                    catalog.rebase_auto_id(id, greatest).await?;
+                }
+                continue;
+            }
             let offset = settings.auto_increment_offset;
             let mut next = match settings.insert_id.filter(|_| !inserted.numbered) {
-                Some(fixed) => fixed,
+                Some(fixed) => {
+                    catalog
+                        .rebase_auto_id(id, fixed.saturating_add(increment * (run.len() as u64 - 1)))
+                        .await?;
+                    fixed
+                }
                 None => {
-                    let missing = missing as u64;
-                    catalog.alloc_auto_ids(id, missing, increment, offset).await?
+                    catalog
+                        .alloc_auto_ids(id, run.len() as u64, increment, offset)
+                        .await?
                 }
             };
             inserted.numbered = true;
-            let from = FieldType::new(TypeCode::LongLong);
-            let name = &table.info().columns[at].name.original;
-            for (row, numbers) in rows.iter_mut().zip(&mut numbers) {
-                if is_missing(&row[at]) {
-                    numbers.auto_id = Some(next);
-                    row[at] = convert_for_column(Datum::UInt(next), &from, ty, name, write.eval)?;
-                    next = next.saturating_add(increment);
-                }
+            for (row, numbers) in rows[run.clone()].iter_mut().zip(&mut numbers[run]) {
+                numbers.auto_id = Some(next);
+                row[at] = convert_for_column(Datum::UInt(next), &from, ty, name, write.eval)?;
+                next = next.saturating_add(increment);
             }
         }
     }

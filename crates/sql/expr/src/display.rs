@@ -57,9 +57,6 @@ impl fmt::Display for Expr {
             Op::Like { negated, .. } => {
                 write!(f, "({}{} like {})", args[0], not(*negated), args[1])
             }
-            Op::Regexp { negated, .. } => {
-                write!(f, "({}{} regexp {})", args[0], not(*negated), args[1])
-            }
             Op::Case => {
                 f.write_str("case")?;
                 let mut pairs = args.chunks_exact(2);

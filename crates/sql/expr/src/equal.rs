@@ -42,7 +42,6 @@ impl PartialEq for Op {
                     ..
                 },
             ) => a == b && x == y,
-            (Regexp { negated: a, .. }, Regexp { negated: b, .. }) => a == b,
             (Case, Case) | (Coalesce, Coalesce) | (BitNot, BitNot) | (Collate, Collate) | (Row, Row) => true,
             (NullIf(a), NullIf(b)) => a == b,
             (Cast { target: a, .. }, Cast { target: b, .. }) => a == b,

@@ -263,7 +263,7 @@ pub(crate) fn typed(
         JsonKind::Bool(truth) if !ty.is_string() => Datum::Int(truth.into()),
         JsonKind::Int(n) => Datum::Int(n),
         JsonKind::UInt(n) => Datum::UInt(n),
-        JsonKind::Double(n) => Datum::Double(n),
+        JsonKind::Double(n) if !ty.is_string() => Datum::Double(n),
         JsonKind::Time(time) => Datum::Time(time),
         JsonKind::Duration(time) => Datum::Duration(time),
         // Digits and nothing else.

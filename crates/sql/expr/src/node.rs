@@ -11,7 +11,7 @@ use crate::json_value::JsonValue;
 use crate::kernel::arith::{ArithOp, BitOp, NumberKind};
 use crate::kernel::cast::CastTarget;
 use crate::kernel::compare::{CmpOp, Comparer, InSet};
-use crate::kernel::like::{LikePattern, RegexCell};
+use crate::kernel::like::LikePattern;
 use crate::kernel::time_unit::Unit;
 use crate::options::BuildOptions;
 use crate::{types, value};
@@ -139,11 +139,6 @@ pub enum Op {
         /// The pattern, when it is constant.
         pattern: Option<Arc<LikePattern>>,
     },
-    Regexp {
-        negated: bool,
-        case_insensitive: bool,
-        cache: RegexCell,
-    },
     /// Conditions and results in turns, and the ELSE last when the number is odd.
     Case,
     Coalesce,
@@ -186,6 +181,8 @@ pub enum Op {
 pub(crate) enum Purity {
     /// The same arguments, the same result: constants are computed once.
     Pure,
+    /// The same where the time zone, the date and the first day of the week are: for tables they are fixed.
+    Calendar,
     /// The same throughout a statement.
     Statement,
     /// Another with every call, or with an effect.
@@ -430,7 +427,6 @@ impl Expr {
                     | Op::Between { .. }
                     | Op::In { .. }
                     | Op::Like { .. }
-                    | Op::Regexp { .. }
             ),
         }
     }
@@ -453,8 +449,16 @@ impl Expr {
     pub fn depends_on_session(&self, but: &[&str]) -> Option<&'static str> {
         match &self.op {
             Op::UserVariable { .. } | Op::SystemVariable { .. } | Op::Assign(_) => Some(""),
-            Op::Func(def) if def.purity > Purity::Pure && !but.contains(&def.name) => Some(def.name),
+            Op::Func(def) if def.purity > Purity::Calendar && !but.contains(&def.name) => Some(def.name),
             _ => self.args.iter().find_map(|arg| arg.depends_on_session(but)),
+        }
+    }
+
+    /// Whether the session's zone or its weeks have a say in this operator: what a table keeps of it may be something else.
+    pub fn goes_by_settings(&self) -> bool {
+        match &self.op {
+            Op::Func(def) => def.name == "FROM_UNIXTIME" || def.name == "WEEK" && self.args.len() == 1,
+            op => matches!(op, Op::Extract(Unit::Week)),
         }
     }
 

@@ -29,11 +29,7 @@ impl BuildOptions {
     /// The collation that text has which is said to be of a character set; 1115 for a name that is none.
     pub(crate) fn collation_of_charset(&self, name: &str) -> Result<Collation> {
         let charset = Charset::by_name(name).ok_or_else(|| Error::unknown_charset(name))?;
-        Ok(if charset == self.utf8mb4_collation.charset() {
-            self.utf8mb4_collation
-        } else {
-            charset.default_collation()
-        })
+        Ok(charset.collation_beside(self.utf8mb4_collation))
     }
 }
 

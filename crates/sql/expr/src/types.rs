@@ -280,23 +280,37 @@ fn common_int(types: &[&FieldType]) -> FieldType {
     }
     let unsigned = |ty: &&FieldType| ty.is_unsigned() || ty.tp == TypeCode::Bit || ty.tp == TypeCode::Year;
     let flen = types.iter().map(|ty| text_length(ty)).max().unwrap_or(20);
-    if types.iter().all(unsigned) {
-        return uint(flen);
-    }
+    let all_unsigned = types.iter().all(unsigned);
     // A signed type cannot hold the upper half of an unsigned BIGINT.
-    if types
-        .iter()
-        .any(|ty| unsigned(ty) && matches!(ty.tp, TypeCode::LongLong | TypeCode::Bit))
+    if !all_unsigned
+        && types
+            .iter()
+            .any(|ty| unsigned(ty) && matches!(ty.tp, TypeCode::LongLong | TypeCode::Bit))
     {
         return decimal(20, 0);
     }
-    int(flen)
+    // Drivers choose their language's type by it: the narrowest that holds all.
+    const WIDTHS: [TypeCode; 4] = [TypeCode::Tiny, TypeCode::Short, TypeCode::Int24, TypeCode::Long];
+    let width = |ty: &&FieldType| {
+        let own = WIDTHS.iter().position(|tp| *tp == ty.tp).unwrap_or(WIDTHS.len());
+        own + usize::from(unsigned(ty) && !all_unsigned)
+    };
+    let widest = types.iter().map(width).max().and_then(|at| WIDTHS.get(at));
+    FieldType {
+        tp: widest.copied().unwrap_or(TypeCode::LongLong),
+        ..int_signed_or_not(flen, all_unsigned)
+    }
 }
 
 /// The same type as a value rather than as a column: what says something about the table is dropped.
 pub(crate) fn without_key_flags(ty: &FieldType) -> FieldType {
     let mut ty = ty.clone();
+    // To drivers, a TINYINT(1) is a truth value: its greatest and its like are numbers.
+    if ty.tp == TypeCode::Tiny {
+        ty.flen = text_length(&ty);
+    }
     for flag in [
+        FieldFlags::ZEROFILL,
         FieldFlags::NOT_NULL,
         FieldFlags::PRI_KEY,
         FieldFlags::UNIQUE_KEY,

@@ -12,7 +12,9 @@ use super::forms;
 use super::reserved::is_reserved;
 
 /// Signs and BINARY bind tighter than any operator of two sides.
-pub(crate) const SIGN: u8 = 46;
+pub(crate) const SIGN: u8 = 47;
+/// `column->'path'` is one operand.
+const ARROW: u8 = 60;
 
 /// MySQL's dialect: everything as `MySqlDialect` has it, except where that is not what MySQL does.
 #[derive(Debug, Default, Clone, Copy)]
@@ -133,18 +135,33 @@ impl Dialect for Mysql {
                 Keyword::MOD => BinaryOperator::Modulo,
                 _ => return None,
             },
+            Token::Arrow => BinaryOperator::Arrow,
+            Token::LongArrow => BinaryOperator::LongArrow,
             _ => return None,
         };
         parser.advance_token();
-        Some(parser.parse_subexpr(precedence).map(|right| Expr::BinaryOp {
-            left: Box::new(expr.clone()),
-            op,
-            right: Box::new(right),
+        let left = Box::new(expr.clone());
+        Some(parser.parse_subexpr(precedence).map(|right| match right {
+            // It is that of what is found, not of the path.
+            Expr::Collate {
+                expr: right,
+                collation,
+            } if precedence == ARROW => {
+                let expr = Box::new(Expr::BinaryOp { left, op, right });
+                Expr::Collate { expr, collation }
+            }
+            right => Expr::BinaryOp {
+                left,
+                op,
+                right: Box::new(right),
+            },
         }))
     }
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         match &parser.peek_token_ref().token {
+            Token::Arrow | Token::LongArrow => Some(Ok(ARROW)),
+            Token::StringConcat => Some(Ok(46)),
             Token::Caret => Some(Ok(45)),
             Token::ShiftLeft | Token::ShiftRight => Some(Ok(26)),
             // Only a variable is assigned to, and that is read as a whole.
@@ -157,13 +174,14 @@ impl Dialect for Mysql {
         }
     }
 
-    /// From tight to loose: ^, * / DIV % MOD, + -, << >>, &, |, comparisons, BETWEEN, NOT, AND, XOR, OR.
+    /// From tight to loose: ||, ^, * / DIV % MOD, + -, << >>, &, |, IN BETWEEN LIKE, comparisons, NOT, AND, XOR, OR. That is MySQL's
+    /// grammar; its manual puts IN and LIKE with the comparisons.
     fn prec_value(&self, precedence: Precedence) -> u8 {
         match precedence {
             Precedence::Ampersand => 23,
             Precedence::Pipe => 22,
-            Precedence::Like | Precedence::Is | Precedence::Eq => 20,
-            Precedence::Between => 20,
+            Precedence::Like | Precedence::Between => 21,
+            Precedence::Is | Precedence::Eq => 20,
             Precedence::Xor => 7,
             other => self.base.prec_value(other),
         }

@@ -2,11 +2,12 @@
 
 use sqlparser::ast as sql;
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo, Expr, TimezoneInfo};
+use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-use super::dialect::SIGN;
+use super::dialect::{Mysql, SIGN};
 
 type Parsed<T> = Result<T, ParserError>;
 
@@ -26,11 +27,47 @@ pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<Parsed<Expr>> 
             _ => by_name(parser),
         },
         Token::Assignment => assignment(parser),
+        Token::Word(second) if word == Keyword::NOT && second.keyword == Keyword::EXISTS => {
+            Some(not_exists(parser))
+        }
         Token::Word(second) if word == Keyword::NEXT && second.keyword == Keyword::VALUE => {
             next_value(parser)
         }
-        _ => None,
+        // Without parentheses it is a column's name.
+        _ if word == Keyword::TRIM => Some(parser.parse_identifier().map(Expr::Identifier)),
+        _ => without_parentheses(parser),
     }
+}
+
+/// `UTC_DATE` and its kin, which are no names of columns unless a table's stands before them.
+fn without_parentheses(parser: &mut Parser) -> Option<Parsed<Expr>> {
+    let Token::Word(word) = &parser.peek_token_ref().token else {
+        return None;
+    };
+    let mut names = ["UTC_DATE", "UTC_TIME", "UTC_TIMESTAMP"].into_iter();
+    let name = names.find(|name| word.value.eq_ignore_ascii_case(name))?;
+    if parser.get_current_token().token == Token::Period {
+        return None;
+    }
+    parser.advance_token();
+    Some(Ok(function(name, Vec::new())))
+}
+
+/// `NOT EXISTS (…) IS NULL`: NOT takes what it always takes.
+fn not_exists(parser: &mut Parser) -> Parsed<Expr> {
+    parser.advance_token();
+    Ok(
+        match parser.parse_subexpr(Mysql::default().prec_value(Precedence::UnaryNot))? {
+            Expr::Exists { subquery, negated } => Expr::Exists {
+                subquery,
+                negated: !negated,
+            },
+            other => Expr::UnaryOp {
+                op: sql::UnaryOperator::Not,
+                expr: Box::new(other),
+            },
+        },
+    )
 }
 
 /// `NEXT VALUE FOR sequence`

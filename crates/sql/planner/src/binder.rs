@@ -25,6 +25,8 @@ pub(crate) struct CteDef {
     pub query: Arc<sqlparser::ast::Query>,
     /// How many CTEs were in reach where it was defined.
     pub visible: usize,
+    /// The block around the query that defines it.
+    pub parent: Option<usize>,
     /// It is named more than once: a plan of its own, whose rows are made once for all.
     pub shared: bool,
     /// It reads itself.
@@ -46,7 +48,7 @@ pub(crate) enum ViewColumn {
 /// A view being bound.
 #[derive(Clone)]
 pub(crate) struct OpenView {
-    pub id: i64,
+    pub info: TableRef,
     pub database: Arc<str>,
     pub name: String,
     /// CASCADED, of it or of one around it.
@@ -105,6 +107,8 @@ pub(crate) struct Binder<'a> {
     pub origins: BTreeMap<usize, Origin>,
     /// Queries that were planned again.
     pub planned_again: usize,
+    /// The first block that has read something of its parent, since somebody began to look.
+    pub outermost_read: usize,
 }
 
 /// Queries nested deeper are refused: binding and running them recurses.
@@ -126,6 +130,7 @@ impl<'a> Binder<'a> {
             last_joinable: None,
             origins: BTreeMap::new(),
             planned_again: 0,
+            outermost_read: usize::MAX,
         }
     }
 

@@ -169,6 +169,7 @@ pub struct PlanEnv<'a> {
     pub(crate) acting: RefCell<Vec<Arc<dyn Rights + Send + Sync>>>,
     /// What each `*` stands for, by its place in the text.
     pub(crate) stars: RefCell<Vec<Star>>,
+    pub(crate) warnings: RefCell<Vec<Error>>,
 }
 
 /// A `*` or `t.*` of a select list.
@@ -197,7 +198,18 @@ impl<'a> PlanEnv<'a> {
             variables: RefCell::default(),
             assigned: RefCell::default(),
             acting: RefCell::default(),
+            warnings: RefCell::default(),
             stars: RefCell::default(),
+        }
+    }
+
+    /// See `Planned::warnings`. Once each, though parts of a statement are bound more often, and not without end.
+    pub(crate) fn warn(&self, warning: Error) {
+        const MAX_WARNINGS: usize = 64;
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < MAX_WARNINGS && warnings.iter().all(|known| known.message != warning.message) {
+            self.eval.warn(warning.clone());
+            warnings.push(warning);
         }
     }
 

@@ -8,13 +8,13 @@ use sqlparser::ast::{Expr, Query, TableFactor, Visit, Visitor};
 const MAX_LEVELS: usize = 2000;
 const LEVEL_BYTES: usize = 16 << 10;
 
-pub(crate) fn copied(query: &Query) -> Query {
+pub(crate) fn copied<Q: Visit + Clone>(query: &Q) -> Q {
     let bytes = (parts_up_to(MAX_LEVELS, query) + 1) * LEVEL_BYTES;
     stacker::maybe_grow(bytes, bytes, || query.clone())
 }
 
 /// How many expressions, tables and queries it has, in a time that depends on `most` alone.
-pub(crate) fn parts_up_to(most: usize, query: &Query) -> usize {
+pub(crate) fn parts_up_to(most: usize, query: &impl Visit) -> usize {
     let mut count = Count { parts: 0, most };
     let _ = query.visit(&mut count);
     count.parts

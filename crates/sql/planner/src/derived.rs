@@ -16,7 +16,7 @@ use crate::select::is_one_select;
 use crate::switches::Optimization;
 
 /// In one statement: planning one again plans all within it again, twice.
-const MAX_PLANNED_AGAIN: usize = 64;
+pub(crate) const MAX_PLANNED_AGAIN: usize = 64;
 /// A longer query is planned once, as it stands: it would be copied for each level that it is nested in.
 const MAX_PARTS: usize = 5000;
 
@@ -35,7 +35,7 @@ impl Binder<'_> {
             .take()
             .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
         // What has an effect has it for all rows.
-        let is_pure = self.volatile_calls == volatile_before && plan.lock.is_none();
+        let is_pure = self.volatile_calls == volatile_before && query.locks.is_empty();
         let origin = self.origin(query, around).filter(|_| is_pure);
         Ok((plan, origin.map(|origin| Box::new(Origin { joinable, ..origin }))))
     }

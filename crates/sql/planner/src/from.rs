@@ -241,9 +241,7 @@ impl Binder<'_> {
                 if *lateral && let Some(source) = self.lateral(level, subquery, &alias.name.value, &names)? {
                     return self.add_source(level, source);
                 }
-                // In a subquery it may read what that may: the rows around, unless these are all to be read at once.
-                let around = self.blocks[level].parent;
-                let around = around.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none());
+                let around = self.around(level);
                 let (plan, origin) = self.query_in_from(subquery, around)?;
                 let source = derived(plan, origin, alias.name.value.clone(), &names)?;
                 self.add_source(level, source)
@@ -292,8 +290,14 @@ impl Binder<'_> {
         Ok((FromTree::Source(at), visible))
     }
 
-    /// The rows of the CTE in that place of those in reach.
-    fn cte(&mut self, at: usize) -> Result<(QueryPlan, Option<Box<Origin>>)> {
+    /// In a subquery, a query in FROM may read what that may: the rows around, unless these are all to be read at once.
+    fn around(&self, level: usize) -> Option<usize> {
+        let parent = self.blocks[level].parent;
+        parent.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none())
+    }
+
+    /// The rows of the CTE in that place of those in reach, for the block at `level`.
+    fn cte(&mut self, at: usize, level: usize) -> Result<(QueryPlan, Option<Box<Origin>>)> {
         let cte = self.ctes[at].clone();
         if let Some((id, columns)) = cte.working {
             let rows = Node::new(1.0, NodeKind::Working { subquery: id.0 });
@@ -313,7 +317,11 @@ impl Binder<'_> {
                 // It sees only the CTEs before it.
                 let later = self.ctes.split_off(cte.visible);
                 let volatile_before = self.volatile_calls;
-                let plan = self.query_in_from(&cte.query, None);
+                // One that is shared has the same rows for all.
+                let around = self
+                    .around(level)
+                    .filter(|around| !cte.shared && cte.parent == Some(*around));
+                let plan = self.query_in_from(&cte.query, around);
                 self.ctes.extend(later);
                 let (plan, origin) = plan?;
                 if !cte.shared || origin.as_ref().is_some_and(|origin| self.binds_again(origin)) {
@@ -356,7 +364,7 @@ impl Binder<'_> {
         if database.is_none()
             && let Some(at) = self.ctes.iter().rposition(|cte| same_name(&cte.name, table))
         {
-            let (plan, origin) = self.cte(at)?;
+            let (plan, origin) = self.cte(at, level)?;
             let cte = &self.ctes[at];
             let source = derived(plan, origin, shown(&cte.name), &cte.columns)?;
             return self.add_source(level, source);
@@ -400,11 +408,15 @@ impl Binder<'_> {
                 if let Some(key) = hints.iter().flat_map(|hint| &hint.index_names).next() {
                     return Err(Error::key_does_not_exist(&key.value, alias));
                 }
-                return self.view(level, found.clone(), alias, readable);
+                let (tree, mut visible) = self.view(level, found.clone(), alias, readable)?;
+                self.hide_later_columns((database, table), &mut visible)?;
+                return Ok((tree, visible));
             }
         }
         let source = self.table_source(database, table, alias, hints)?;
-        self.add_source(level, Source { readable, ..source })
+        let (tree, mut visible) = self.add_source(level, Source { readable, ..source })?;
+        self.hide_later_columns((database, table), &mut visible)?;
+        Ok((tree, visible))
     }
 
     /// A table or virtual table as a source; what it may be used for is checked by the caller.
@@ -452,7 +464,12 @@ impl Binder<'_> {
     }
 
     /// Defines the CTEs of a statement's or query's WITH; returns how many there were before.
-    pub(crate) fn with(&mut self, whole: &impl Visit, with: &ast::With) -> Result<usize> {
+    pub(crate) fn with(
+        &mut self,
+        whole: &impl Visit,
+        with: &ast::With,
+        parent: Option<usize>,
+    ) -> Result<usize> {
         let before = self.ctes.len();
         let named = names_in(whole);
         for cte in &with.cte_tables {
@@ -466,8 +483,9 @@ impl Binder<'_> {
             self.ctes.push(CteDef {
                 name: name.clone(),
                 columns: cte.alias.columns.iter().map(|c| c.name.value.clone()).collect(),
-                query: Arc::new(crate::copy::copied(&cte.query)),
+                query: Arc::new(crate::copy::copied(&*cte.query)),
                 visible,
+                parent,
                 shared: times.is_some_and(|times| *times > 1),
                 recursive: with.recursive && refers_to(&*cte.query, name),
                 working: None,

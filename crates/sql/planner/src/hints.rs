@@ -111,6 +111,6 @@ impl Binder<'_> {
 
     fn warn_of(&self, hint: &Hint<'_>) {
         let hint = format!("{}({})", hint.name, hint.arguments);
-        self.env.eval.warn(Error::hint_ignored(&hint));
+        self.env.warn(Error::hint_ignored(&hint));
     }
 }

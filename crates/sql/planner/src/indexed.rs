@@ -171,6 +171,7 @@ pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr)
             block.owner(*slot) == Some((source, *column))
         }
         (Op::Const { value: a, .. }, Op::Const { value: b, .. }) => a == b,
+        _ if expr.goes_by_settings() => false,
         (a, b) => {
             let args = indexed.args.iter().zip(&expr.args);
             a == b

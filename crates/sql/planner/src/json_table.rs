@@ -33,7 +33,12 @@ impl Binder<'_> {
         let (table, columns) = JsonTable::build(&json_path.value, columns)?;
         let columns: Vec<ResultColumn> = columns
             .into_iter()
-            .map(|(name, ty)| ResultColumn::computed(name, ty))
+            .map(|(name, mut ty)| {
+                if ty.is_string() && !ty.collation.is_binary() {
+                    ty.collation = self.env.options.collation;
+                }
+                ResultColumn::computed(name, ty)
+            })
             .collect();
         // What the document reads of the tables before it comes from outside, as in a subquery.
         let around = self.open_block(Some(level));

@@ -453,8 +453,12 @@ impl KeyBuilder {
             });
         }
         let mut out = Vec::with_capacity(16);
+        let first = match value {
+            Datum::Time(time) => &Datum::Time(time.first()),
+            other => other,
+        };
         // A time that has no place in the column (a TIMESTAMP before 1970) bounds nothing.
-        match column.codec.encode_key(value, Some(&ctx.time_zone), &mut out) {
+        match column.codec.encode_key(first, Some(&ctx.time_zone), &mut out) {
             Ok(()) => Ok(Some(out)),
             Err(_) if column.ty.is_time() => Ok(None),
             Err(e) => Err(e.into()),

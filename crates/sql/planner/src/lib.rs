@@ -49,6 +49,7 @@ mod join;
 mod json_table;
 mod kept;
 mod keys;
+mod locks;
 mod names;
 mod node;
 mod ops;

@@ -30,8 +30,6 @@ pub(crate) struct Tail<'q> {
     pub lock: Option<LockMode>,
     /// FOR UPDATE OF: only these tables.
     pub lock_of: Vec<&'q ObjectName>,
-    /// Whoever reads the rows can lock them, for the sake of a query in FROM if not of this one.
-    pub may_lock: bool,
     pub asked: Asked<'q>,
 }
 
@@ -55,7 +53,8 @@ impl Binder<'_> {
         parent: Option<usize>,
         asked: Asked<'_>,
     ) -> Result<QueryPlan> {
-        self.whole_query(query, parent, asked).map(settled)
+        let plan = self.whole_query(query, parent, asked)?;
+        Ok(self.as_part(plan))
     }
 
     /// Binds a query that may be the statement.
@@ -69,12 +68,12 @@ impl Binder<'_> {
             return Err(Error::not_supported_yet("FETCH and FOR XML"));
         }
         let ctes = match &query.with {
-            Some(with) => Some(self.with(query, with)?),
+            Some(with) => Some(self.with(query, with, parent)?),
             None => None,
         };
         // Queries in queries go as deep as `enter` allows, whatever the thread's stack is.
         let plan = stacker::maybe_grow(STACK_LEFT_BYTES, STACK_BYTES, || {
-            let mut tail = self.tail_of(query, parent)?;
+            let mut tail = self.tail_of(query)?;
             // A LIMIT counts the other rows too.
             if tail.limit.is_none() {
                 tail.asked = asked;
@@ -87,7 +86,7 @@ impl Binder<'_> {
         plan
     }
 
-    pub(crate) fn tail_of<'q>(&mut self, query: &'q Query, parent: Option<usize>) -> Result<Tail<'q>> {
+    pub(crate) fn tail_of<'q>(&mut self, query: &'q Query) -> Result<Tail<'q>> {
         let order_by = match &query.order_by {
             None => Vec::new(),
             Some(order_by) => match &order_by.kind {
@@ -119,14 +118,13 @@ impl Binder<'_> {
                     "locking clauses that wait in different ways",
                 ));
             }
-            [first, ..] if parent.is_none() => Some(LockMode {
+            [first, ..] => Some(LockMode {
                 wait: match first.nonblock {
                     Some(NonBlock::Nowait) => LockWait::Nowait,
                     Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
                     None => LockWait::Wait,
                 },
             }),
-            _ => None,
         };
         let all = query.locks.iter().any(|lock| lock.of.is_none());
         let named = query.locks.iter().filter_map(|lock| lock.of.as_ref());
@@ -135,7 +133,6 @@ impl Binder<'_> {
             limit,
             lock,
             lock_of: if all { Vec::new() } else { named.collect() },
-            may_lock: parent.is_none(),
             asked: Asked::default(),
         })
     }
@@ -196,7 +193,12 @@ impl Binder<'_> {
         tail: Tail<'_>,
     ) -> Result<QueryPlan> {
         match body {
+            SetExpr::Select(select) if tail.lock.is_some() => self.locking_select(select, parent, tail),
             SetExpr::Select(select) => self.select(select, parent, tail),
+            // `(SELECT …) ORDER BY t.a`: the parentheses say nothing.
+            SetExpr::Query(query) if is_bare(query) && matches!(*query.body, SetExpr::Select(_)) => {
+                self.body(&query.body, parent, tail)
+            }
             SetExpr::Query(query) => {
                 // `(SELECT … LIMIT 1) ORDER BY …`: the inner query is done before what stands outside of it.
                 self.enter()?;
@@ -209,10 +211,14 @@ impl Binder<'_> {
                     },
                 )?;
                 self.leave();
+                if tail.lock.is_some() {
+                    let what = "locks behind a query's parentheses: none are taken";
+                    self.env.warn(Error::not_supported_yet(what));
+                }
                 self.finish_rows(inner, tail)
             }
             SetExpr::SetOperation { .. } => {
-                let plan = self.set_operation(body, parent, tail.asked.conditions)?;
+                let plan = self.set_operation(body, parent, &tail)?;
                 self.finish_rows(plan, tail)
             }
             SetExpr::Values(values) => {
@@ -302,6 +308,15 @@ impl Binder<'_> {
     }
 }
 
+/// Nothing stands before its body, or behind it.
+pub(crate) fn is_bare(query: &Query) -> bool {
+    let has_tail = query.order_by.is_some()
+        || query.limit_clause.is_some()
+        || query.fetch.is_some()
+        || !query.locks.is_empty();
+    query.with.is_none() && !has_tail
+}
+
 pub(crate) fn descending(item: &sqlparser::ast::OrderByExpr) -> bool {
     matches!(item.options.sort, Some(sqlparser::ast::OrderBySort::Desc))
 }
@@ -323,7 +338,11 @@ pub fn limit_number(value: &ilmenite_types::Datum) -> Result<u64> {
 
 /// `ORDER BY 2`: the position, from 0.
 pub(crate) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
-    let Ast::Value(value) = ast else { return Ok(None) };
+    let value = match ast {
+        Ast::Value(value) => value,
+        Ast::Nested(inner) => return ordinal(inner, columns),
+        _ => return Ok(None),
+    };
     let sqlparser::ast::Value::Number(number, _) = &value.value else {
         return Ok(None);
     };

@@ -31,7 +31,7 @@ impl Binder<'_> {
         let query = &*cte.query;
         self.enter()?;
         let before = match &query.with {
-            Some(with) => self.with(query, with)?,
+            Some(with) => self.with(query, with, None)?,
             None => self.ctes.len(),
         };
         let plan = self.recursive_query(cte, id, query)?;
@@ -48,7 +48,7 @@ impl Binder<'_> {
     }
 
     fn recursive_query(&mut self, cte: &CteDef, id: SubqueryId, query: &Query) -> Result<QueryPlan> {
-        let tail = self.tail_of(query, None)?;
+        let tail = self.tail_of(query)?;
         if !tail.order_by.is_empty() {
             let what = "ORDER BY over UNION in recursive Common Table Expression";
             return Err(Error::not_supported_yet(what));
@@ -61,7 +61,12 @@ impl Binder<'_> {
         let seeds = self.body(seeds, None, Tail::default())?;
         let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
         for (at, column) in columns.iter_mut().enumerate() {
-            column.field_type.flags.set(FieldFlags::NOT_NULL, false);
+            let ty = &mut column.field_type;
+            ty.flags.set(FieldFlags::NOT_NULL, false);
+            if ty.is_integer() {
+                // Steps may count beyond what the first rows' type holds.
+                ty.tp = ilmenite_types::TypeCode::LongLong;
+            }
             if let Some(name) = cte.columns.get(at) {
                 column.name.clone_from(name);
             }
@@ -112,6 +117,11 @@ impl Binder<'_> {
 }
 
 fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<Parts<'q>> {
+    if let SetExpr::Query(inner) = query
+        && crate::query::is_bare(inner)
+    {
+        return parts(&inner.body, cte);
+    }
     let mut body = query;
     let mut steps = Vec::new();
     let mut distinct = false;

@@ -41,7 +41,8 @@ impl Binder<'_> {
     /// Compiles an expression of block `level`.
     pub(crate) fn expr(&mut self, level: usize, clause: Clause, ast: &Ast) -> Result<Expr> {
         self.env.eval.check_cancelled()?;
-        let options = &self.env.options;
+        let of_view = self.options_of_view();
+        let options = of_view.as_ref().unwrap_or(&self.env.options);
         let around = std::mem::replace(&mut self.blocks[level].clause, clause);
         let mut scope = BlockScope {
             binder: &mut *self,
@@ -197,6 +198,7 @@ impl Binder<'_> {
 
     /// What stands in block `level` for an expression of its parent.
     pub(crate) fn outer(&mut self, level: usize, expr: Expr) -> Expr {
+        self.outermost_read = self.outermost_read.min(level);
         let outer = &mut self.blocks[level].outer;
         let (ty, coercibility) = (expr.field_type().clone(), expr.coercibility());
         let at = match outer
@@ -253,7 +255,7 @@ impl Binder<'_> {
         let fixed = !volatile && carrier.outer.is_empty();
         // A try that fails gives its numbers out again.
         self.origins.remove(&id);
-        if fixed && enough.is_none() && plan.lock.is_none() && work(&plan.root) > MUCH_WORK {
+        if fixed && enough.is_none() && query.locks.is_empty() && work(&plan.root) > MUCH_WORK {
             let origin = self.origin(query, None);
             self.origins.extend(origin.map(|origin| (id, origin)));
         }

@@ -139,9 +139,11 @@ impl Binder<'_> {
         &mut self,
         body: &SetExpr,
         parent: Option<usize>,
-        asked: &[Expr],
+        tail: &Tail<'_>,
     ) -> Result<QueryPlan> {
-        let conditions: Vec<Expr> = asked
+        let conditions: Vec<Expr> = tail
+            .asked
+            .conditions
             .iter()
             .filter(|asked| keeps_groups(asked))
             .cloned()
@@ -153,17 +155,22 @@ impl Binder<'_> {
         let parts = parts(body)?;
         let mut branches = Vec::with_capacity(parts.len() / 2 + 1);
         self.enter()?;
-        for part in &parts {
+        let last = parts.iter().rposition(|part| matches!(part, Part::Branch(_)));
+        for (at, part) in parts.iter().enumerate() {
             if let Part::Branch(branch) = part {
-                let plan = self.body(
-                    branch,
-                    parent,
-                    Tail {
-                        asked,
-                        ..Tail::default()
-                    },
-                )?;
-                branches.push(plan);
+                // A lock at the end is the last branch's.
+                let own = Tail {
+                    asked,
+                    lock: tail.lock.filter(|_| Some(at) == last),
+                    lock_of: tail.lock_of.clone(),
+                    ..Tail::default()
+                };
+                let plan = self.body(branch, parent, own)?;
+                branches.push(if plan.lock.is_some() {
+                    self.as_part(plan)
+                } else {
+                    plan
+                });
             }
         }
         self.leave();

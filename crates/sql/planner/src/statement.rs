@@ -21,6 +21,8 @@ pub struct Planned {
     pub variables: UsedVariables,
     /// Of a statement that is only described: what each `*` stands for.
     pub stars: Vec<Star>,
+    /// What the statement asks for and the plan does not do. Each run says so.
+    pub warnings: Vec<Error>,
 }
 
 #[derive(Debug)]
@@ -42,6 +44,13 @@ impl Planned {
             PlannedKind::Update(plan) => &plan.subqueries,
             PlannedKind::Delete(plan) => &plan.subqueries,
         }
+    }
+
+    /// Whether a query within it locks rows.
+    pub fn locks_within(&self) -> bool {
+        self.subqueries()
+            .iter()
+            .any(|subquery| subquery.plan.lock.is_some())
     }
 
     /// At most one key is read for it, once.
@@ -137,6 +146,7 @@ pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<Planned> {
         kind,
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
+        warnings: env.warnings.into_inner(),
     })
 }
 
@@ -176,6 +186,7 @@ pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<Planned> {
         },
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
+        warnings: env.warnings.into_inner(),
     })
 }
 

@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 
 use ilmenite_catalog::{ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_expr::{AggregateKind, ColumnName, Expr};
-use ilmenite_types::FieldType;
+use ilmenite_expr::{AggregateKind, BuildOptions, ColumnName, Expr};
+use ilmenite_types::{Collation, FieldType};
 
 use crate::binder::{
     Binder, Block, Clause, IndexHints, OpenView, Origin, Source, SourceKind, ViewColumn, VisibleColumn,
@@ -34,14 +34,14 @@ impl Binder<'_> {
         let (Some(definition), Some(use_)) = (view.info.view.clone(), view.view.clone()) else {
             return Err(Error::bug("a view without a query"));
         };
-        if self.views.iter().any(|open| open.id == view.info.id) {
+        if self.views.iter().any(|open| open.info.id == view.info.id) {
             return Err(Error::view_recursive(name));
         }
         self.enter()?;
         let checks_all = definition.check == ViewCheck::Cascaded
             || self.views.last().is_some_and(|around| around.checks_all);
         self.views.push(OpenView {
-            id: view.info.id,
+            info: view.info.clone(),
             database: view.database.clone(),
             name: name.clone(),
             checks_all,
@@ -119,6 +119,35 @@ impl Binder<'_> {
             }
             Expanded::Tables(..) => Err(Error::view_invalid(&name)),
         }
+    }
+
+    /// Within a view strings have the collation that they had for who made it. `None`: the session's options hold.
+    pub(crate) fn options_of_view(&self) -> Option<BuildOptions> {
+        let collation = Collation::by_name(&self.views.last()?.info.collate)?;
+        (collation != self.env.options.collation).then(|| BuildOptions {
+            collation,
+            ..self.env.options.clone()
+        })
+    }
+
+    /// Within a view, takes out of `visible` the columns that the table has got since the view was made.
+    pub(crate) fn hide_later_columns(
+        &self,
+        (database, table): (&str, &str),
+        visible: &mut Vec<VisibleColumn>,
+    ) -> Result<()> {
+        let view = self.views.last().and_then(|open| open.info.view.as_ref());
+        let name = || format!("{database}.{table}").to_lowercase();
+        if let Some(known) = view.and_then(|view| view.known_columns.get(&name())) {
+            let found = self.env.context.table(database, table, true)?;
+            let columns: Vec<_> = found.info.public_columns().collect();
+            visible.retain(|at| {
+                columns
+                    .get(at.column)
+                    .is_none_or(|column| known.contains(&column.name.lower))
+            });
+        }
+        Ok(())
     }
 
     /// May the view's tables stand where it does? Where an outer join may find no row for it, whatever is computed of that

@@ -329,6 +329,7 @@ pub(crate) async fn maintain(
     if kind == Maintenance::Checksum {
         return checksum_like_mysql(ctx, tables).await?.send(sink).await;
     }
+    ctx.txn.commit().await?;
     let mut rows = RowSet::new(vec![
         text_column("Table", 128),
         text_column("Op", 10),

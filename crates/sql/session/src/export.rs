@@ -184,7 +184,7 @@ fn definitions(
             };
             let text = format!(
                 "SET NAMES utf8mb4;\nSET foreign_key_checks = 0;\n{};\n",
-                create_text(table, name)
+                create_text(table, name, &ctx.vars.time_zone)
             );
             files.push((
                 format!("{stem}.{}-schema{kind}.sql", file_stem(&table.name.original)),

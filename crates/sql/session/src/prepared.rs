@@ -38,6 +38,8 @@ pub(crate) fn plan_bytes(text: &[u8]) -> u64 {
 struct Prepared {
     _counted: Counted,
     statements: Arc<Statements>,
+    /// The current one when it was prepared: its names mean tables of that, whatever USE says later.
+    database: Option<String>,
     /// Its plan and its small text's tree: there may be many.
     _held: Held,
     /// The plan of a query or DML, kept from one execution to the next.
@@ -103,12 +105,14 @@ impl Session {
             Statement::Prepare { .. }
             | Statement::Execute { .. }
             | Statement::Deallocate { .. }
+            | Statement::Use(_)
             | Statement::LoadData(_)
             | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
             _ => Ok(Prepared {
                 _counted: counted,
                 _held: self.ctx.memory.hold(plan_bytes(text))?,
                 statements,
+                database: self.ctx.database.clone(),
                 plan: None,
             }),
         }
@@ -142,7 +146,9 @@ impl Session {
         let Some(mut prepared) = self.prepared.by_id.remove(&id) else {
             return Err(Error::unknown_statement_handler(id, "mysqld_stmt_execute"));
         };
+        self.swap_database(&mut prepared);
         let result = self.run_prepared(&mut prepared, params, sink).await;
+        self.swap_database(&mut prepared);
         self.prepared.by_id.insert(id, prepared);
         result
     }
@@ -200,6 +206,7 @@ impl Session {
         let parsed = &statements[0];
         self.ctx.warnings.warn_all(&parsed.warnings);
         self.ctx.digest = parsed.digest.hash;
+        self.swap_database(&mut prepared);
         let result = match &parsed.statement {
             _ if params.len() != parsed.params => Err(Error::wrong_arguments("EXECUTE")),
             Statement::Query(query) => {
@@ -213,8 +220,14 @@ impl Session {
             }
             _ => Box::pin(self.dispatch(parsed, &params, sink)).await,
         };
+        self.swap_database(&mut prepared);
         self.prepared.by_name.insert(name.to_string(), prepared);
         result
+    }
+
+    /// From the session's database to the statement's, and back.
+    fn swap_database(&mut self, prepared: &mut Prepared) {
+        std::mem::swap(&mut self.ctx.database, &mut prepared.database);
     }
 
     pub(crate) fn deallocate(&mut self, name: &str) -> Result<StatementOutcome> {

@@ -448,6 +448,10 @@ impl SessionTxn {
         if access != Access::Read && open.read_only {
             return Err(Error::read_only_transaction());
         }
+        if access == Access::Read && !self.uses_tables() && open.txn.lock().is_none() {
+            // The snapshot is that of the first statement that reads a table, not of a pool's `SELECT 1` long before.
+            return self.own_statement(vars, next, access).await;
+        }
         let mut txn = open.take(store).await?;
         txn.count_memory(&self.memory);
         txn.set_has_savepoints(!open.savepoints.is_empty());

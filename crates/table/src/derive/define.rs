@@ -82,6 +82,9 @@ impl Reader {
     }
 }
 
+/// Before a column's name: the one that has this name until a change is made, not one that is to have it. No table is called so.
+pub const AS_IT_WAS: &str = "as it was ";
+
 /// The column of this name as it will be: what is being changed is there twice, the new one last. `reader`: the position of the one
 /// that asks, which is never meant.
 pub fn newest_column<'c>(
@@ -96,9 +99,9 @@ pub fn newest_column<'c>(
 impl Scope for Columns<'_> {
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         let lower = name.column.to_lowercase();
-        let found = match self.reader.state {
-            SchemaState::Public => self.columns.iter().find(|column| column.name.lower == lower),
-            _ => newest_column(self.columns, &lower, self.reader.column),
+        let found = match self.reader.state == SchemaState::Public || name.table == Some(AS_IT_WAS) {
+            true => self.columns.iter().find(|column| column.name.lower == lower),
+            false => newest_column(self.columns, &lower, self.reader.column),
         };
         let Some(column) = found else {
             return Err(match self.owner {

@@ -111,7 +111,7 @@ fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> 
     let tree = ilmenite_parser::parse_expression(&partition.expression)?;
     check_calls(&tree)?;
     let made = TableExpr::new(&table.columns, &partition.expression, Owner::Partitions)?;
-    if made.reads.is_empty() || made.expr.depends_on_session(&FUNCTIONS).is_some() {
+    if made.reads.is_empty() || made.expr.depends_on_session(&["UNIX_TIMESTAMP"]).is_some() {
         return Err(SqlError::partition_function_varies().into());
     }
     let ty = made.expr.field_type();

@@ -98,6 +98,26 @@ impl Charset {
         own.unwrap_or(Collation::BINARY)
     }
 
+    /// What MySQL takes for it, where that is here.
+    pub fn mysqls_collation(&self) -> Option<Collation> {
+        match self.name {
+            "binary" => Some(Collation::BINARY),
+            "utf8mb4" => Collation::by_name("utf8mb4_0900_ai_ci"),
+            "latin1" => Collation::by_name("latin1_swedish_ci"),
+            name => Collation::by_name(&format!("{name}_general_ci")),
+        }
+    }
+
+    /// What is meant where it alone is said. Whoever has made `utf8mb4`, the collation for that set, one of MySQL's gets MySQL's for the
+    /// others too.
+    pub fn collation_beside(&self, utf8mb4: Collation) -> Collation {
+        if self == utf8mb4.charset() {
+            return utf8mb4;
+        }
+        let mysqls = self.mysqls_collation().filter(|_| !utf8mb4.is_bin());
+        mysqls.unwrap_or_else(|| self.default_collation())
+    }
+
     /// Is it one of its characters? `binary` has none.
     pub fn holds(&self, c: char) -> bool {
         match self.form {

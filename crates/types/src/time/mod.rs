@@ -76,6 +76,8 @@ pub struct Time {
     kind: TimeKind,
     /// Fractional digits, 0 to 6.
     fsp: u8,
+    /// It was made of an instant at which clocks showed these fields for the second time, having been put back.
+    is_repeated: bool,
 }
 
 impl Time {
@@ -85,6 +87,7 @@ impl Time {
             packed: 0,
             kind,
             fsp: fsp.min(MAX_FSP),
+            is_repeated: false,
         }
     }
 
@@ -133,6 +136,7 @@ impl Time {
             packed,
             kind,
             fsp: fsp.min(MAX_FSP),
+            is_repeated: false,
         };
         time.check(flags).map_err(|_| invalid())?;
         Ok(time)
@@ -145,6 +149,7 @@ impl Time {
             packed,
             kind,
             fsp: fsp.min(MAX_FSP),
+            is_repeated: false,
         };
         let sane = time.packed >> 46 <= 9999 * 13 + 12
             && time.hour() < 24
@@ -167,7 +172,12 @@ impl Time {
 
     /// From what `to_packed` gave.
     pub(crate) fn of_packed(packed: u64, kind: TimeKind, fsp: u8) -> Time {
-        Time { packed, kind, fsp }
+        Time {
+            packed,
+            kind,
+            fsp,
+            is_repeated: false,
+        }
     }
 
     /// Is the date one that `flags` let through?

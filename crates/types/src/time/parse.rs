@@ -55,7 +55,18 @@ impl Time {
             micros = reader.fraction();
         }
         let offset_seconds = if had_time { reader.offset() } else { None };
-        let mut truncated = reader.bytes[reader.at..].iter().any(|b| !b.is_ascii_whitespace());
+        let rest = &reader.bytes[reader.at..];
+        let mut truncated = rest.iter().any(|b| !b.is_ascii_whitespace());
+        // What would be another time if it were understood: '01/02/2024', '10:00 PM', '10:00:00+0200'.
+        let is_misread = match rest {
+            [b'0'..=b'9', ..] => !compact && count < 6,
+            [b' ', ..] => had_time && count < 6,
+            [b'+' | b'-', ..] => count == 6,
+            _ => false,
+        };
+        if truncated && is_misread {
+            return Err(invalid());
+        }
         // Validate as a DATETIME first, so that a bad time of day is an error for a DATE as well.
         let wide =
             Time::from_fields(TimeKind::DateTime, fields.values, 0, MAX_FSP, flags).map_err(|_| invalid())?;
@@ -72,6 +83,17 @@ impl Time {
             truncated,
             offset_seconds,
         })
+    }
+
+    /// Whether a text begins as a date does, be there such a day or not.
+    pub fn has_fields_of_date(text: &[u8]) -> bool {
+        let mut reader = Reader {
+            bytes: text.trim_ascii_start(),
+            at: 0,
+        };
+        reader
+            .delimited()
+            .is_some_and(|(fields, count, _)| count >= 3 && fields.values[1] <= 12 && fields.values[2] <= 31)
     }
 
     /// Reads the number 20240102, 240102, 20240102030405 or 240102030405; 0 is the zero date.

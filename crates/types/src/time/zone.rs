@@ -46,9 +46,23 @@ pub fn offset_seconds(text: &str) -> Option<i32> {
 
 impl Time {
     /// Microseconds since 1970 of these fields as clocks in `zone` show them. `Invalid` for irregular dates and for
-    /// times that a change of clocks skips; of a time that comes twice, the first.
+    /// times that a change of clocks skips; of a time that comes twice the first, unless it was made of the second.
     pub fn to_unix_micros(&self, zone: &TimeZone) -> Result<i64> {
-        Ok(self.unix_micros(zone)?.0)
+        let (first, last) = self.unix_micros(zone)?;
+        Ok(if self.is_repeated { last } else { first })
+    }
+
+    /// The same fields, meaning the first time that clocks show them.
+    pub fn first(&self) -> Time {
+        Time {
+            is_repeated: false,
+            ..*self
+        }
+    }
+
+    /// Is there more to it than its packed form?
+    pub(crate) fn is_repeated(&self) -> bool {
+        self.is_repeated
     }
 
     /// The first and the last instant at which clocks in `zone` show these fields: two where clocks are put back.
@@ -121,7 +135,14 @@ impl Time {
             at.second() as u16,
         ];
         let micros = (at.subsec_nanosecond() / 1000) as u32;
-        Time::from_fields(kind, fields, micros, fsp, DateFlags::STRICT)
+        let is_repeated = matches!(
+            zone.to_ambiguous_timestamp(at).offset(),
+            AmbiguousOffset::Fold { after, .. } if after == zone.to_offset(instant)
+        );
+        Ok(Time {
+            is_repeated,
+            ..Time::from_fields(kind, fields, micros, fsp, DateFlags::STRICT)?
+        })
     }
 
     /// The same instant as clocks in another zone show it. The zero time is the zero time everywhere.

@@ -46,7 +46,7 @@ fn rows_of(node: &Node) -> Option<f64> {
         }
         NodeKind::Derived(derived) => {
             let query = &derived.query;
-            (query.lock.is_none() && query.calc_limit.is_none()).then(|| rows_of(&query.root))?
+            rows_of(&query.root)
         }
         NodeKind::SemiJoin(join) => rows_of(&join.input),
         NodeKind::Join(join) => {

@@ -87,7 +87,7 @@ impl<'a> TextRows<'a> {
         eval: &'a EvalContext,
     ) -> Self {
         let mut text_type = FieldType::new(TypeCode::VarString);
-        text_type.collation = plan.charset.default_collation();
+        text_type.collation = plan.collation;
         let mut named = vec![false; table.public];
         for item in &plan.items {
             if let LoadItem::Column(column) = item {

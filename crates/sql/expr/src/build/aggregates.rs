@@ -59,6 +59,10 @@ impl ExprBuilder<'_> {
                 FunctionArgumentClause::Separator(value) if kind == AggregateKind::GroupConcat => {
                     separator = match &value.value {
                         Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => text.clone(),
+                        Value::HexStringLiteral(_) => {
+                            let bytes = self.value(&value.value)?.const_value().map(crate::value::to_text);
+                            String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+                        }
                         other => return Err(Error::syntax(format!("'{other}'"))),
                     };
                 }
@@ -73,6 +77,7 @@ impl ExprBuilder<'_> {
 /// `ORDER BY 2`: the second argument.
 fn position(ast: &Ast) -> Option<usize> {
     match ast {
+        Ast::Nested(inner) => position(inner),
         Ast::Value(value) => match &value.value {
             Value::Number(number, _) => number.to_string().parse().ok(),
             _ => None,

@@ -7,7 +7,8 @@ use super::ExprBuilder;
 use crate::context::{EvalContext, StatementFacts};
 use crate::kernel::cast::CastTarget;
 use crate::kernel::compare::Comparer;
-use crate::node::{Expr, Op, Purity, Written};
+use crate::kernel::time_unit::Unit;
+use crate::node::{Coercibility, Expr, Op, Purity, Written};
 use crate::types::{self, EvalType};
 use crate::value::{TimeConstant, time_of_constant};
 
@@ -29,6 +30,11 @@ impl ExprBuilder<'_> {
             if matches!(arg.op, Op::Cast { implicit: true, .. }) {
                 *arg = self.fold(std::mem::replace(arg, Expr::null()));
             }
+        }
+        // A text that is made of numbers and times alone is the connection's.
+        if expr.ty.is_string() && !expr.ty.collation.is_binary() && expr.coercibility == Coercibility::Numeric
+        {
+            (expr.ty.collation, expr.coercibility) = (self.options.collation, Coercibility::Coercible);
         }
         Ok(self.fold(expr))
     }
@@ -74,7 +80,12 @@ impl ExprBuilder<'_> {
 
 /// Whether the operator, given constants, gives the same for ever: may be computed when compiling.
 fn is_pure(expr: &Expr) -> bool {
+    let says_zone = |arg: &Expr| match arg.const_value() {
+        Some(text @ Datum::Bytes(_)) => matches!(time_of_constant(text), TimeConstant::AtRunTime),
+        _ => false,
+    };
     match &expr.op {
+        _ if expr.args.iter().any(says_zone) => false,
         Op::Func(def) => def.purity == Purity::Pure,
         // The current date or the session's time zone may come in.
         Op::Cast { target, .. } => {
@@ -82,14 +93,11 @@ fn is_pure(expr: &Expr) -> bool {
             let to_time = matches!(**target, CastTarget::Time { .. });
             !(to_time && matches!(from, EvalType::Duration | EvalType::String))
         }
-        Op::DateArith { .. } | Op::Extract(_) | Op::TimestampDiff(_) => {
-            expr.args.iter().all(|arg| match types::eval_type(&arg.ty) {
-                EvalType::String => arg
-                    .const_value()
-                    .is_some_and(|text| !matches!(time_of_constant(text), TimeConstant::AtRunTime)),
-                kind => kind != EvalType::Duration,
-            })
-        }
+        Op::Extract(Unit::Week) => false,
+        Op::DateArith { .. } | Op::Extract(_) | Op::TimestampDiff(_) => expr
+            .args
+            .iter()
+            .all(|arg| types::eval_type(&arg.ty) != EvalType::Duration),
         Op::Param(_)
         | Op::Column { .. }
         | Op::Outer { .. }

@@ -48,7 +48,10 @@ impl ExprBuilder<'_> {
     /// What the connection's character set does not have is lost in it.
     pub(super) fn string(&self, text: &str) -> Expr {
         let collation = self.options.collation;
-        literal(&collation.charset().narrow(text.as_bytes()), collation)
+        match collation.charset().is_kept() {
+            true => literal(text.as_bytes(), collation),
+            false => literal(&collation.charset().narrow(text.as_bytes()), collation),
+        }
     }
 
     /// `_utf8mb4'…'`.

@@ -6,7 +6,6 @@ use sqlparser::ast::{BinaryOperator, Expr as Ast, UnaryOperator};
 use super::ExprBuilder;
 use crate::kernel::arith::{ArithOp, BitOp};
 use crate::kernel::compare::CmpOp;
-use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
 use crate::types;
 use crate::typing::{arith, compare};
@@ -95,11 +94,10 @@ impl ExprBuilder<'_> {
         op: &BinaryOperator,
         right: &Ast,
     ) -> Result<Expr> {
-        let pipes_concat = self.options.sql_mode.has(SqlMode::PIPES_AS_CONCAT);
-        if let Some(logic) = logic_op(op, pipes_concat) {
+        if let Some(logic) = logic_op(op) {
             // Long chains are one node, so that their length is not depth.
             let mut parts = Vec::new();
-            flatten(whole, logic, pipes_concat, &mut parts);
+            flatten(whole, logic, &mut parts);
             let args = parts
                 .into_iter()
                 .map(|part| self.operand(part))
@@ -176,26 +174,25 @@ enum Logic {
     Or,
 }
 
-fn logic_op(op: &BinaryOperator, pipes_concat: bool) -> Option<Logic> {
+fn logic_op(op: &BinaryOperator) -> Option<Logic> {
     match op {
         BinaryOperator::And => Some(Logic::And),
         BinaryOperator::PGOverlap => Some(Logic::And),
         BinaryOperator::Or => Some(Logic::Or),
-        BinaryOperator::StringConcat if !pipes_concat => Some(Logic::Or),
         _ => None,
     }
 }
 
 /// The operands of a chain of one logical operator, in order, without recursion along its spine.
-fn flatten<'t>(whole: &'t Ast, logic: Logic, pipes_concat: bool, parts: &mut Vec<&'t Ast>) {
+fn flatten<'t>(whole: &'t Ast, logic: Logic, parts: &mut Vec<&'t Ast>) {
     let mut pending = vec![whole];
     while let Some(ast) = pending.pop() {
         match ast {
-            Ast::BinaryOp { left, op, right } if logic_op(op, pipes_concat) == Some(logic) => {
+            Ast::BinaryOp { left, op, right } if logic_op(op) == Some(logic) => {
                 pending.push(right);
                 pending.push(left);
             }
-            Ast::Nested(inner) if matches!(&**inner, Ast::BinaryOp { op, .. } if logic_op(op, pipes_concat) == Some(logic)) =>
+            Ast::Nested(inner) if matches!(&**inner, Ast::BinaryOp { op, .. } if logic_op(op) == Some(logic)) =>
             {
                 pending.push(inner);
             }

@@ -101,8 +101,8 @@ impl ExprBuilder<'_> {
     }
 
     pub(super) fn regexp(&mut self, x: &Ast, pattern: &Ast, negated: bool) -> Result<Expr> {
-        let (x, pattern) = (self.operand(x)?, self.operand(pattern)?);
-        pattern::regexp(x, pattern, negated)
+        let found = self.call("REGEXP_LIKE", &[x, pattern])?;
+        Ok(if negated { self.not(found) } else { found })
     }
 }
 

@@ -5,7 +5,7 @@ use ilmenite_types::{Collation, Datum};
 
 use crate::context::EvalContext;
 use crate::kernel::compare::{self, CmpOp, Comparer, InSet};
-use crate::kernel::like::{LikePattern, RegexCell, escape_of};
+use crate::kernel::like::{LikePattern, escape_of};
 use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
 use crate::value;
@@ -64,14 +64,6 @@ impl Expr {
                 pattern,
             } => {
                 let found = self.like(*escape, *collation, pattern.as_deref(), row, ctx)?;
-                Ok(found.map(|b| b != *negated))
-            }
-            Op::Regexp {
-                negated,
-                case_insensitive,
-                cache,
-            } => {
-                let found = self.regexp(*case_insensitive, cache, row, ctx)?;
                 Ok(found.map(|b| b != *negated))
             }
             _ => match self.hex_number() {
@@ -176,25 +168,5 @@ impl Expr {
         let pattern = value::text_of(&pattern, &self.args[1].ty);
         let pattern = LikePattern::compile(&pattern, escape, collation);
         pattern.matches(&text, collation, ctx).map(Some)
-    }
-
-    fn regexp(
-        &self,
-        case_insensitive: bool,
-        cache: &RegexCell,
-        row: &[Datum],
-        ctx: &EvalContext,
-    ) -> Result<Option<bool>> {
-        let (text, pattern) = (self.args[0].eval_ref(row, ctx)?, self.args[1].eval_ref(row, ctx)?);
-        if *text == Datum::Null || *pattern == Datum::Null {
-            return Ok(None);
-        }
-        let characters = |value: &Datum, at: usize| {
-            let text = value::text_of(value, &self.args[at].ty);
-            value::by_characters(text, self.args[0].is_bytes())
-        };
-        let regex = cache.get(&characters(&pattern, 1), case_insensitive)?;
-        let text = characters(&text, 0);
-        Ok(Some(regex.is_match(&String::from_utf8_lossy(&text))))
     }
 }

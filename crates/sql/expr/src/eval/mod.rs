@@ -64,8 +64,7 @@ impl Expr {
             | Op::Compare(..)
             | Op::Between { .. }
             | Op::In { .. }
-            | Op::Like { .. }
-            | Op::Regexp { .. } => Ok(match self.eval_bool(row, ctx)? {
+            | Op::Like { .. } => Ok(match self.eval_bool(row, ctx)? {
                 None => Datum::Null,
                 Some(b) => Datum::Int(i64::from(b)),
             }),

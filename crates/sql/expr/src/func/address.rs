@@ -1,6 +1,8 @@
 //! Addresses of networks, and UUIDs.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ilmenite_base::rng;
 use ilmenite_error::{Error, Result};
@@ -15,16 +17,17 @@ use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("INET_ATON", 1, 1, t_uint, inet_aton),
-    pure("INET_NTOA", 1, 1, t_ascii, inet_ntoa),
+    pure("INET_NTOA", 1, 1, t_ascii::<31>, inet_ntoa),
     pure("INET6_ATON", 1, 1, t_bytes, inet6_aton),
-    pure("INET6_NTOA", 1, 1, t_ascii, inet6_ntoa),
+    pure("INET6_NTOA", 1, 1, t_ascii::<45>, inet6_ntoa),
     pure("IS_IPV4", 1, 1, t_bool, is_ipv4),
     pure("IS_IPV6", 1, 1, t_bool, is_ipv6),
     pure("IS_IPV4_COMPAT", 1, 1, t_bool, is_ipv4_compat),
     pure("IS_IPV4_MAPPED", 1, 1, t_bool, is_ipv4_mapped),
-    volatile("UUID", 0, 0, t_ascii, uuid),
+    volatile("UUID", 0, 0, t_ascii::<36>, uuid),
+    volatile("UUID_SHORT", 0, 0, t_uint, uuid_short),
     pure("UUID_TO_BIN", 1, 2, t_bytes, uuid_to_bin),
-    pure("BIN_TO_UUID", 1, 2, t_ascii, bin_to_uuid),
+    pure("BIN_TO_UUID", 1, 2, t_ascii::<36>, bin_to_uuid),
     pure("IS_UUID", 1, 1, t_bool, is_uuid),
 ];
 
@@ -41,32 +44,21 @@ fn inet_aton(a: &Args<'_>) -> Result<Datum> {
         .collect();
     let parts: Option<Vec<u64>> = parts.into_iter().collect();
     // Missing parts stand before the last: 127.1 is 127.0.0.1.
-    Ok(match parts.as_deref() {
-        Some([rest @ .., last]) if rest.len() <= 3 => {
-            let high = rest
-                .iter()
-                .enumerate()
-                .map(|(at, n)| n << (24 - 8 * at))
-                .sum::<u64>();
-            Datum::UInt(high + last)
-        }
-        _ => {
-            a.ctx
-                .warn(Error::wrong_value_for_function("string", s, "inet_aton"));
-            Datum::Null
-        }
-    })
+    let Some([rest @ .., last]) = parts.as_deref().filter(|parts| parts.len() <= 4) else {
+        return incorrect(a, s.as_bytes());
+    };
+    let high = rest.iter().enumerate().map(|(at, n)| n << (24 - 8 * at));
+    Ok(Datum::UInt(high.sum::<u64>() + last))
 }
 
 fn inet_ntoa(a: &Args<'_>) -> Result<Datum> {
     let n = arg!(a.int(0));
     match u32::try_from(n) {
         Ok(n) => text(std::net::Ipv4Addr::from(n).to_string()),
-        Err(_) => {
-            a.ctx
-                .warn(Error::wrong_value_for_function("integer", n, a.name()));
-            Ok(Datum::Null)
-        }
+        Err(_) => a
+            .ctx
+            .lossy(Error::wrong_value_for_function("integer", n, a.name()))
+            .map(|()| Datum::Null),
     }
 }
 
@@ -77,15 +69,14 @@ fn inet6_aton(a: &Args<'_>) -> Result<Datum> {
     }
     match s.parse::<Ipv6Addr>() {
         Ok(address) => text(address.octets().to_vec()),
-        Err(_) => Ok(incorrect(a, s.as_bytes())),
+        Err(_) => incorrect(a, s.as_bytes()),
     }
 }
 
 /// NULL, since what was given makes no sense.
-fn incorrect(a: &Args<'_>, given: &[u8]) -> Datum {
+fn incorrect(a: &Args<'_>, given: &[u8]) -> Result<Datum> {
     let error = Error::wrong_value_for_function("string", value::shown(given), a.name());
-    a.ctx.warn(error);
-    Datum::Null
+    a.ctx.lossy(error).map(|()| Datum::Null)
 }
 
 /// Four numbers, which may have zeros before them.
@@ -106,7 +97,7 @@ fn inet6_ntoa(a: &Args<'_>) -> Result<Datum> {
         return text(Ipv4Addr::from(octets).to_string());
     }
     let Some(address) = ipv6_of(a, &bytes) else {
-        return Ok(incorrect(a, &bytes));
+        return incorrect(a, &bytes);
     };
     let segments = address.segments();
     if segments[..6].iter().all(|segment| *segment == 0) && segments[6] != 0 {
@@ -150,6 +141,14 @@ fn is_ipv4_mapped(a: &Args<'_>) -> Result<Datum> {
 
 fn uuid(_: &Args<'_>) -> Result<Datum> {
     text(Builder::from_random_bytes(rng::bytes()).into_uuid().to_string())
+}
+
+/// MySQL counts on from the server's id and the second of its start. Nodes have no such ids, so chance stands for both: two processes
+/// meet only where the billions that they have given out overlap among 2^62.
+fn uuid_short(_: &Args<'_>) -> Result<Datum> {
+    static NEXT: LazyLock<AtomicU64> =
+        LazyLock::new(|| AtomicU64::new(u64::from_le_bytes(rng::bytes()) >> 2));
+    Ok(Datum::UInt(NEXT.fetch_add(1, Ordering::Relaxed)))
 }
 
 /// 32 digits, with dashes or without, and with dashes perhaps in braces.

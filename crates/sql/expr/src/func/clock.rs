@@ -6,7 +6,7 @@ use ilmenite_types::{Datum, Decimal, Time, TimeKind};
 use jiff::tz::TimeZone;
 
 use super::args::{arg, int};
-use super::define::{Typed, of_statement, t_ascii, t_date, volatile};
+use super::define::{Typed, of_calendar, of_statement, t_date, t_formatted, volatile};
 use super::fsp::{fsp_of, fsp_of_arg};
 use crate::kernel::cast::checked_fsp;
 use crate::kernel::time_format;
@@ -29,8 +29,8 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_statement("CURRENT_TIME", 0, 1, t_curtime, curtime),
     of_statement("UTC_TIME", 0, 1, t_curtime, utc_time),
     of_statement("UNIX_TIMESTAMP", 0, 1, t_unix, unix_timestamp),
-    of_statement("FROM_UNIXTIME", 1, 2, t_from_unix, from_unixtime),
-    of_statement("CONVERT_TZ", 3, 3, t_convert_tz, convert_tz),
+    of_calendar("FROM_UNIXTIME", 1, 2, t_from_unix, from_unixtime),
+    of_calendar("CONVERT_TZ", 3, 3, t_convert_tz, convert_tz),
 ];
 
 /// The fractional digits asked for as a constant argument.
@@ -64,7 +64,7 @@ fn t_unix(args: &mut [Expr], _: &BuildOptions) -> Typed {
 
 fn t_from_unix(args: &mut [Expr], options: &BuildOptions) -> Typed {
     if args.len() == 2 {
-        return t_ascii(args, options);
+        return t_formatted(args, options);
     }
     Ok((types::datetime(fsp_of(&args[0].ty)), Coercibility::Numeric))
 }
@@ -149,8 +149,7 @@ fn from_unixtime(a: &Args<'_>) -> Result<Datum> {
     if a.len() == 2 {
         let format = arg!(a.text(1));
         let time = clock(micros, &a.ctx.time_zone, 6)?;
-        return Ok(time_format::format(&time, &format, a.ctx.default_week_format)
-            .map_or(Datum::Null, value::of_text));
+        return Ok(time_format::format(&time, &format).map_or(Datum::Null, value::of_text));
     }
     Ok(Datum::Time(clock(micros, &a.ctx.time_zone, a.own_fsp())?))
 }

@@ -3,6 +3,7 @@
 use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum, FieldType};
 
+use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Purity, TypeFn};
 use crate::options::BuildOptions;
 use crate::types;
@@ -28,6 +29,20 @@ pub(super) const fn pure(
         purity: Purity::Pure,
         ty,
         eval,
+    }
+}
+
+pub(super) const fn of_calendar(
+    name: &'static str,
+    min_args: usize,
+    max_args: usize,
+    ty: TypeFn,
+    eval: fn(&Args<'_>) -> Result<Datum>,
+) -> FuncDef {
+    let def = pure(name, min_args, max_args, ty, eval);
+    FuncDef {
+        purity: Purity::Calendar,
+        ..def
     }
 }
 
@@ -90,8 +105,29 @@ pub(super) fn t_double(_: &mut [Expr], _: &BuildOptions) -> Typed {
 }
 
 /// Text of digits and the like, in the connection's collation.
-pub(super) fn t_ascii(_: &mut [Expr], options: &BuildOptions) -> Typed {
-    Ok((types::string(255, options.collation), Coercibility::Coercible))
+pub(super) fn t_ascii<const LENGTH: i32>(_: &mut [Expr], options: &BuildOptions) -> Typed {
+    of_connection(LENGTH, options)
+}
+
+pub(super) fn of_connection(flen: i32, options: &BuildOptions) -> Typed {
+    Ok((types::string(flen, options.collation), Coercibility::Coercible))
+}
+
+/// A time under the format that is the second argument.
+pub(super) fn t_formatted(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    let flen = match args[1].const_value() {
+        Some(Datum::Bytes(format)) => time_format::max_length(format),
+        _ => types::text_length(&args[1].ty).saturating_mul(time_format::MAX_GROWTH),
+    };
+    of_connection(flen, options)
+}
+
+/// The most that an argument says which counts characters or times.
+pub(super) fn count_of(arg: Option<&Expr>) -> i32 {
+    match arg.and_then(Expr::const_value) {
+        Some(Datum::Int(count)) => (*count).clamp(0, types::MAX_TEXT.into()) as i32,
+        _ => types::MAX_TEXT,
+    }
 }
 
 pub(super) fn t_system(_: &mut [Expr], _: &BuildOptions) -> Typed {
@@ -119,12 +155,6 @@ pub(super) fn t_sum(args: &mut [Expr], _: &BuildOptions) -> Typed {
         .fold(0i32, |sum, a| sum.saturating_add(types::text_length(&a.ty)));
     let refs: Vec<&Expr> = args.iter().collect();
     string_type(&refs, flen, "concat")
-}
-
-/// Long text in the collation of all arguments.
-pub(super) fn t_long(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    let refs: Vec<&Expr> = args.iter().collect();
-    string_type(&refs, types::MAX_TEXT, "function")
 }
 
 /// Long text in the collation of the first argument.

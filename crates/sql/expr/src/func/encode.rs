@@ -13,7 +13,7 @@ use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::args::{arg, text};
-use super::define::{Typed, pure, t_ascii, t_binary, t_uint};
+use super::define::{Typed, count_of, of_connection, pure, t_ascii, t_binary, t_uint};
 use super::locale::Punctuation;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
@@ -22,29 +22,41 @@ use crate::{types, value};
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("HEX", 1, 1, t_ascii_long, hex_of),
     pure("UNHEX", 1, 1, t_binary, unhex),
-    pure("BIN", 1, 1, t_ascii, bin),
-    pure("OCT", 1, 1, t_ascii, oct),
-    pure("CONV", 3, 3, t_ascii, conv),
+    pure("BIN", 1, 1, t_ascii::<65>, bin),
+    pure("OCT", 1, 1, t_ascii::<65>, oct),
+    pure("CONV", 3, 3, t_ascii::<65>, conv),
     pure("TO_BASE64", 1, 1, t_ascii_long, to_base64),
     pure("FROM_BASE64", 1, 1, t_binary, from_base64),
-    pure("MD5", 1, 1, t_ascii, md5),
-    pure("SHA1", 1, 1, t_ascii, sha1),
-    pure("SHA", 1, 1, t_ascii, sha1),
-    pure("SHA2", 2, 2, t_ascii, sha2),
+    pure("MD5", 1, 1, t_ascii::<32>, md5),
+    pure("SHA1", 1, 1, t_ascii::<40>, sha1),
+    pure("SHA", 1, 1, t_ascii::<40>, sha1),
+    pure("SHA2", 2, 2, t_sha2, sha2),
     pure("CRC32", 1, 1, t_uint, crc32),
-    pure("FORMAT", 2, 3, t_ascii, format_number),
-    pure("FORMAT_BYTES", 1, 1, t_ascii, format_bytes),
-    pure("FORMAT_PICO_TIME", 1, 1, t_ascii, format_pico_time),
+    pure("FORMAT", 2, 3, t_ascii::<450>, format_number),
+    pure("FORMAT_BYTES", 1, 1, t_ascii::<16>, format_bytes),
+    pure("FORMAT_PICO_TIME", 1, 1, t_ascii::<16>, format_pico_time),
     pure("COMPRESS", 1, 1, t_blob, compress),
     pure("UNCOMPRESS", 1, 1, t_blob, uncompress),
     pure("UNCOMPRESSED_LENGTH", 1, 1, t_uint, uncompressed_length),
 ];
 
 fn t_ascii_long(args: &mut [Expr], options: &BuildOptions) -> Typed {
-    let flen = types::text_length(&args[0].ty).saturating_mul(4);
-    let (mut ty, coercibility) = t_ascii(args, options)?;
-    ty.flen = flen;
-    Ok((ty, coercibility))
+    let ty = &args[0].ty;
+    let flen = match types::eval_type(ty).is_number() {
+        true => types::text_length(ty).saturating_mul(2).max(16),
+        false => types::text_length(ty)
+            .saturating_mul(2 * ty.charset().max_len as i32)
+            .max(4),
+    };
+    of_connection(flen, options)
+}
+
+fn t_sha2(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    let bits = match count_of(args.get(1)) {
+        0 => 256,
+        bits => bits.min(512),
+    };
+    of_connection(bits / 4, options)
 }
 
 fn t_blob(_: &mut [Expr], _: &BuildOptions) -> Typed {
@@ -78,11 +90,11 @@ fn unhex(a: &Args<'_>) -> Result<Datum> {
     match hex::decode(padded) {
         Ok(bytes) => text(bytes),
         Err(_) => {
-            a.ctx.warn(Error::wrong_value_for_function(
+            a.ctx.lossy(Error::wrong_value_for_function(
                 "string",
                 value::shown(&digits),
                 "unhex",
-            ));
+            ))?;
             Ok(Datum::Null)
         }
     }
@@ -102,12 +114,18 @@ fn conv(a: &Args<'_>) -> Result<Datum> {
 
 /// The number that the first argument is in base `from`, in base `to`.
 fn in_base(a: &Args<'_>, from: i64, to: i64) -> Result<Datum> {
+    if ![from, to]
+        .iter()
+        .all(|base| (2..=36).contains(&base.unsigned_abs()))
+    {
+        return Ok(Datum::Null);
+    }
     // Bits are a number already.
     let (s, from) = match a.ty(0).tp {
         TypeCode::Bit => (arg!(a.bits(0)).to_string(), from.signum() * 10),
         _ => (arg!(a.string(0)), from),
     };
-    if s.is_empty() || !(2..=36).contains(&from.unsigned_abs()) || !(2..=36).contains(&to.unsigned_abs()) {
+    if s.is_empty() {
         return Ok(Datum::Null);
     }
     let body = s.trim_start();

@@ -228,10 +228,10 @@ fn length(a: &Args<'_>) -> Result<Datum> {
     if a.len() == 1 {
         return int(document.root().len() as i64);
     }
-    let path = arg!(plain_path(a, 1));
-    Ok(match document.root().extract(&path).first() {
-        Some(value) => Datum::Int(value.len() as i64),
-        None => Datum::Null,
+    Ok(match &document.root().extract(&arg!(path(a, 1)))[..] {
+        [] => Datum::Null,
+        [value] => Datum::Int(value.len() as i64),
+        several => Datum::Int(several.len() as i64),
     })
 }
 

@@ -4,13 +4,12 @@ use std::collections::HashMap;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Json, JsonKind, JsonRef};
-use regex::Regex;
 
 use super::args::{arg, int};
 use super::define::{pure, t_bool, t_json};
 use super::json::document;
 use crate::context::EvalContext;
-use crate::kernel::like::compile_regex;
+use crate::kernel::regex::{Flags, Regex};
 use crate::node::{Args, FuncDef};
 use crate::value::json;
 
@@ -84,7 +83,6 @@ fn failure(schema: &Json, document: &Json, ctx: &EvalContext) -> Result<Option<F
     let mut check = Check {
         schema: schema.root(),
         referred: HashMap::new(),
-        patterns: HashMap::new(),
         depth: 0,
         ctx,
     };
@@ -100,8 +98,6 @@ struct Check<'a> {
     /// What came of a value where a reference led to a schema, by the places of both. Without it, schemas that refer to each
     /// other would have no end, or would be gone through more often than anyone can wait for.
     referred: HashMap<(usize, usize), Option<Failure>>,
-    /// By their places; none where it is no pattern, which asks for nothing.
-    patterns: HashMap<usize, Option<Regex>>,
     depth: usize,
     ctx: &'a EvalContext,
 }
@@ -305,7 +301,7 @@ impl<'a> Check<'a> {
                 self.value(schema, member)?;
             }
             for (pattern, schema) in patterns.iter().flatten() {
-                if self.name_matches(schema, pattern, name) {
+                if self.name_matches(pattern, name) {
                     is_known = true;
                     self.value(*schema, member)?;
                 }
@@ -378,18 +374,17 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    fn matches(&mut self, pattern: &JsonRef<'_>, text: &str) -> bool {
+    fn matches(&self, pattern: &JsonRef<'_>, text: &str) -> bool {
         match pattern.kind() {
-            JsonKind::String(written) => self.name_matches(pattern, written, text),
+            JsonKind::String(written) => self.name_matches(written, text),
             _ => true,
         }
     }
 
-    /// `pattern` is told from others by the place of `of`.
-    fn name_matches(&mut self, of: &JsonRef<'_>, pattern: &str, text: &str) -> bool {
-        let regex = self.patterns.entry(of.place());
-        let regex = regex.or_insert_with(|| compile_regex(pattern.as_bytes(), false).ok());
-        regex.as_ref().is_none_or(|regex| regex.is_match(text))
+    /// What is no pattern asks for nothing. A text of which it cannot be found out does not pass.
+    fn name_matches(&self, pattern: &str, text: &str) -> bool {
+        let regex = Regex::of(pattern.to_owned().into(), Flags::default(), text).ok();
+        regex.is_none_or(|regex| regex.is_match(text, self.ctx) == Ok(true))
     }
 }
 

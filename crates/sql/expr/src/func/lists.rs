@@ -4,7 +4,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
-use super::define::{MANY, Typed, pure, t_ascii, t_int, t_long};
+use super::define::{MANY, Typed, pure, t_ascii, t_int, t_long_first};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
@@ -13,15 +13,15 @@ use crate::typing::cast;
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("EXPORT_SET", 3, 5, t_export_set, export_set),
     pure("INTERVAL", 2, MANY, t_int, interval),
-    pure("GET_FORMAT", 2, 2, t_ascii, get_format),
+    pure("GET_FORMAT", 2, 2, t_ascii::<17>, get_format),
     pure("NAME_CONST", 2, 2, t_name_const, name_const),
-    pure("SOUNDEX", 1, 1, t_long, soundex),
+    pure("SOUNDEX", 1, 1, t_long_first, soundex),
     pure("WEIGHT_STRING", 1, 1, t_weight_string, weight_string),
 ];
 
-fn t_export_set(args: &mut [Expr], options: &BuildOptions) -> Typed {
-    let texts = 1..args.len().min(4);
-    t_long(&mut args[texts], options)
+fn t_export_set(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    let texts: Vec<&Expr> = args[1..].iter().take(3).collect();
+    crate::typing::collation::string_type(&texts, types::MAX_TEXT, "export_set")
 }
 
 fn export_set(a: &Args<'_>) -> Result<Datum> {

@@ -109,6 +109,17 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> Typed {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }
+    // Parameters are numbers among numbers, however they were sent.
+    let others = args.iter().filter(|arg| !cast::is_text_parameter(arg));
+    let of_others = types::common(&others.map(|arg| &arg.ty).collect::<Vec<_>>());
+    if types::eval_type(&of_others).is_number() {
+        for arg in args.iter_mut() {
+            *arg = cast::exact_parameter(arg.clone(), &of_others);
+            if cast::is_text_parameter(arg) {
+                *arg = cast::implicit(arg.clone(), types::double());
+            }
+        }
+    }
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, "greatest")?;
     if moments(args, &ty).is_none() {
@@ -258,7 +269,7 @@ fn real_or_null(x: f64, a: &Args<'_>) -> Result<Datum> {
 
 /// A function that is not defined for its argument: NULL, and 3020 as MySQL warns.
 fn undefined(a: &Args<'_>) -> Result<Datum> {
-    a.ctx.warn(Error::invalid_argument_for_logarithm());
+    a.ctx.lossy(Error::invalid_argument_for_logarithm())?;
     Ok(Datum::Null)
 }
 

@@ -18,6 +18,7 @@ mod math;
 mod regexp;
 mod sequence;
 mod string;
+mod string_types;
 mod time;
 
 use std::collections::HashMap;

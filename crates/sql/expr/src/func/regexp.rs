@@ -1,27 +1,35 @@
 //! Functions of regular expressions.
 
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
-use regex::{Regex, Replacer};
 
 use super::args::{arg, int, text};
-use super::define::{pure, t_bool, t_first, t_int, t_long_first};
-use crate::kernel::like::RegexCell;
-use crate::node::{Args, FuncDef};
+use super::define::{Typed, pure, t_bool, t_first, t_int, t_long_first};
+use crate::kernel::regex::{Flags, Groups, Regex};
+use crate::node::{Args, Expr, FuncDef};
+use crate::options::BuildOptions;
 use crate::typing::collation;
 use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
-    pure("REGEXP_LIKE", 2, 3, t_bool, regexp_like),
-    pure("REGEXP_REPLACE", 3, 3, t_long_first, regexp_replace),
-    pure("REGEXP_SUBSTR", 2, 2, t_first, regexp_substr),
-    pure("REGEXP_INSTR", 2, 2, t_int, regexp_instr),
+    pure("REGEXP_LIKE", 2, 3, t_like, regexp_like),
+    pure("REGEXP_REPLACE", 3, 6, t_long_first, regexp_replace),
+    pure("REGEXP_SUBSTR", 2, 5, t_first, regexp_substr),
+    pure("REGEXP_INSTR", 2, 6, t_int, regexp_instr),
 ];
 
+fn t_like(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    collation::of_operands(&[&args[0], &args[1]], "regexp_like")?;
+    t_bool(args, options)
+}
+
 /// An argument's characters. Where bytes are searched, they are each a byte.
-fn characters(a: &Args<'_>, at: usize) -> Result<Option<String>> {
-    let text = a.text(at)?.map(|text| value::by_characters(text, a.is_binary(0)));
-    Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned()))
+fn characters(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
+    Ok(a.text(at)?.map(|text| value::by_characters(text, a.is_binary(0))))
 }
 
 /// The text of such characters.
@@ -32,79 +40,175 @@ fn of_characters(a: &Args<'_>, found: String) -> Result<Datum> {
     }
 }
 
-fn regex_of(a: &Args<'_>, flags_at: Option<usize>) -> Result<Option<Regex>> {
-    let Some(pattern) = characters(a, 1)? else {
+/// The second argument, by the `match_type` at `flags_at`, for searching `text`.
+fn regex_of(a: &Args<'_>, flags_at: usize, text: &str) -> Result<Option<Arc<Regex>>> {
+    let letters = if flags_at < a.len() {
+        a.text(flags_at)?
+    } else {
+        Some(Bytes::new())
+    };
+    let (Some(pattern), Some(letters)) = (characters(a, 1)?, letters) else {
         return Ok(None);
     };
     let collation = collation::of_operands(&[&a.expr.args[0], &a.expr.args[1]], "regexp")?;
-    let mut case_insensitive = !collation.is_bin();
-    let mut inline = String::new();
-    if let Some(at) = flags_at.filter(|at| *at < a.len()) {
-        let Some(flags) = a.string(at)? else {
-            return Ok(None);
-        };
-        for flag in flags.chars() {
-            match flag {
-                'c' => case_insensitive = false,
-                'i' => case_insensitive = true,
-                'm' => inline.push('m'),
-                'n' => inline.push('s'),
-                'u' => {}
-                _ => return Err(Error::wrong_arguments("regexp_like")),
-            }
+    let mut flags = Flags {
+        ignores_case: collation.name().ends_with("_ci"),
+        ..Flags::default()
+    };
+    for letter in letters {
+        match letter {
+            b'c' | b'i' => flags.ignores_case = letter == b'i',
+            b'm' => flags.by_lines = true,
+            b'n' => flags.dot_is_all = true,
+            b'u' => flags.unix_lines = true,
+            _ => return Err(Error::wrong_arguments(a.name())),
         }
     }
-    let pattern = if inline.is_empty() {
-        pattern
+    Regex::of(pattern, flags, text).map(Some)
+}
+
+/// An argument that may be left out.
+fn int_or(a: &Args<'_>, at: usize, otherwise: i64) -> Result<Option<i64>> {
+    if at < a.len() {
+        a.int(at)
     } else {
-        format!("(?{inline}){pattern}")
+        Ok(Some(otherwise))
+    }
+}
+
+/// The byte at which the character at `position`, from 1, starts; the text's end is one.
+fn start_of(a: &Args<'_>, text: &str, position: i64) -> Result<usize> {
+    let Some(before) = usize::try_from(position).ok().and_then(|at| at.checked_sub(1)) else {
+        return Err(Error::wrong_native_parameters(a.name()));
     };
-    RegexCell::default()
-        .get(&pattern.into(), case_insensitive)
-        .map(Some)
+    let mut starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
+    starts.nth(before).ok_or_else(Error::regexp_index_out_of_bounds)
+}
+
+/// Where the match of that number is, from 1.
+fn nth_match(
+    a: &Args<'_>,
+    regex: &Regex,
+    text: &str,
+    from: usize,
+    occurrence: i64,
+) -> Result<Option<Range<usize>>> {
+    for (found, number) in regex.matches(text, from, a.ctx).zip(1..) {
+        let (whole, _) = found?;
+        if number >= occurrence {
+            return Ok(Some(whole));
+        }
+    }
+    Ok(None)
 }
 
 fn regexp_like(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(characters(a, 0));
-    let regex = arg!(regex_of(a, Some(2)));
-    int(i64::from(regex.is_match(&s)))
+    let s = String::from_utf8_lossy(&s);
+    int(arg!(regex_of(a, 2, &s)).is_match(&s, a.ctx)?.into())
 }
 
-fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
+/// `(text, pattern, position, occurrence, match_type)`
+fn regexp_substr(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(characters(a, 0));
-    let regex = arg!(regex_of(a, None));
-    let to = arg!(characters(a, 2));
-    let mut to = to.as_str();
-    let mut out = String::new();
-    let mut done = 0;
-    for found in regex.captures_iter(&s) {
-        a.ctx.check_cancelled()?;
-        let place = found.get_match();
-        out.push_str(&s[done..place.start()]);
-        to.replace_append(&found, &mut out);
-        done = place.end();
-        // Not at the end only: by then it may be larger than any memory.
-        if out.len() as u64 > a.ctx.max_allowed_packet {
-            return Ok(a.too_long());
+    let s = String::from_utf8_lossy(&s);
+    let regex = arg!(regex_of(a, 4, &s));
+    let (position, occurrence) = (arg!(int_or(a, 2, 1)), arg!(int_or(a, 3, 1)));
+    let found = arg!(nth_match(a, &regex, &s, start_of(a, &s, position)?, occurrence));
+    of_characters(a, s[found].to_owned())
+}
+
+/// `(text, pattern, position, occurrence, return_option, match_type)`
+fn regexp_instr(a: &Args<'_>) -> Result<Datum> {
+    let s = arg!(characters(a, 0));
+    let s = String::from_utf8_lossy(&s);
+    let regex = arg!(regex_of(a, 5, &s));
+    let (position, occurrence) = (arg!(int_or(a, 2, 1)), arg!(int_or(a, 3, 1)));
+    let gives_end = match arg!(int_or(a, 4, 0)) {
+        option @ 0..=1 => option == 1,
+        _ => {
+            return Err(Error::wrong_arguments(
+                "regexp_instr: return_option must be 1 or 0.",
+            ));
+        }
+    };
+    if position != 1 && !(1..=s.chars().count() as i64).contains(&position) {
+        return Err(Error::regexp_index_out_of_bounds());
+    }
+    // For this function alone the text begins there.
+    let rest = &s[start_of(a, &s, position)?..];
+    int(nth_match(a, &regex, rest, 0, occurrence)?.map_or(0, |found| {
+        let before = &rest[..if gives_end { found.end } else { found.start }];
+        position + before.chars().count() as i64
+    }))
+}
+
+/// `(text, pattern, replacement, position, occurrence, match_type)`; occurrence 0 is all.
+fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
+    let (s, to) = (arg!(characters(a, 0)), arg!(characters(a, 2)));
+    let (s, to) = (String::from_utf8_lossy(&s), String::from_utf8_lossy(&to));
+    let regex = arg!(regex_of(a, 5, &s));
+    let (position, occurrence) = (arg!(int_or(a, 3, 1)), arg!(int_or(a, 4, 0)));
+    let from = start_of(a, &s, position)?;
+    let (mut out, mut done) = (String::new(), 0);
+    // Nothing is put into an empty text.
+    let matches = regex.matches(&s, from, a.ctx).take_while(|_| !s.is_empty());
+    for (found, number) in matches.zip(1..) {
+        let (whole, groups) = found?;
+        if number < occurrence {
+            continue;
+        }
+        out.push_str(&s[done..whole.start]);
+        done = whole.end;
+        let mut rest = &to[..];
+        while !rest.is_empty() {
+            out.push_str(next_piece(&mut rest, &regex, &groups, &s)?);
+            // Not at the end only: by then it may be larger than any memory.
+            if out.len() as u64 > a.ctx.max_allowed_packet {
+                return Ok(a.too_long());
+            }
+        }
+        if occurrence != 0 {
+            break;
         }
     }
     out.push_str(&s[done..]);
     of_characters(a, out)
 }
 
-fn regexp_substr(a: &Args<'_>) -> Result<Datum> {
-    let s = arg!(characters(a, 0));
-    let regex = arg!(regex_of(a, None));
-    match regex.find(&s) {
-        Some(found) => of_characters(a, found.as_str().to_owned()),
-        None => Ok(Datum::Null),
-    }
-}
-
-fn regexp_instr(a: &Args<'_>) -> Result<Datum> {
-    let s = arg!(characters(a, 0));
-    let regex = arg!(regex_of(a, None));
-    int(regex
-        .find(&s)
-        .map_or(0, |found| s[..found.start()].chars().count() as i64 + 1))
+/// Takes from a replacement what it starts with, and gives what that stands for: `$1`, `${name}`, a character behind a backslash, or
+/// plain text.
+fn next_piece<'t>(rest: &mut &'t str, regex: &Regex, groups: &Groups, text: &'t str) -> Result<&'t str> {
+    let Some(named) = rest.strip_prefix('$') else {
+        let plain = rest.strip_prefix('\\').unwrap_or(rest);
+        let first = plain.chars().next().map_or(0, char::len_utf8);
+        let end = plain[first..]
+            .find(['$', '\\'])
+            .map_or(plain.len(), |at| first + at);
+        *rest = &plain[end..];
+        return Ok(&plain[..end]);
+    };
+    let (group, length) = match named.strip_prefix('{').and_then(|name| name.split_once('}')) {
+        Some((name, _)) => (
+            regex.group(name).ok_or_else(Error::regexp_invalid_group_name)?,
+            name.len() + 2,
+        ),
+        None if !named.starts_with(|c: char| c.is_ascii_digit()) => {
+            return Err(Error::regexp_invalid_group_name());
+        }
+        None => {
+            // As many digits as make the number of a group.
+            let number = |length: usize| Some((named.get(..length)?.parse::<usize>().ok()?, length));
+            let known = (1..6)
+                .map_while(number)
+                .take_while(|(group, _)| *group < groups.len());
+            known.last().ok_or_else(Error::regexp_index_out_of_bounds)?
+        }
+    };
+    *rest = &named[length..];
+    Ok(groups
+        .get(group)
+        .cloned()
+        .flatten()
+        .map_or("", |place| &text[place]))
 }

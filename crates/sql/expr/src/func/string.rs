@@ -5,17 +5,20 @@ use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum};
 
 use super::args::{arg, int, text};
-use super::define::{MANY, Typed, pure, t_ascii, t_first, t_int, t_long, t_long_first, t_sum};
+use super::define::{MANY, pure, t_first, t_int, t_sum};
+use super::string_types::{
+    t_char, t_concat_ws, t_elt, t_field, t_insert, t_make_set, t_pad, t_part, t_quote, t_repeat, t_replace,
+    t_space, t_strcmp,
+};
 use crate::kernel::compare::Comparer;
 use crate::kernel::search::{find, find_chars, places};
-use crate::node::{Args, Coercibility, Expr, FuncDef};
-use crate::options::BuildOptions;
-use crate::typing::{cast, collation};
+use crate::node::{Args, FuncDef};
+use crate::typing::collation;
 use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("CONCAT", 1, MANY, t_sum, concat),
-    pure("CONCAT_WS", 2, MANY, t_sum, concat_ws),
+    pure("CONCAT_WS", 2, MANY, t_concat_ws, concat_ws),
     pure("LENGTH", 1, 1, t_int, length),
     pure("OCTET_LENGTH", 1, 1, t_int, length),
     pure("BIT_LENGTH", 1, 1, t_int, bit_length),
@@ -25,18 +28,18 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("UCASE", 1, 1, t_first, upper),
     pure("LOWER", 1, 1, t_first, lower),
     pure("LCASE", 1, 1, t_first, lower),
-    pure("SUBSTRING", 2, 3, t_first, substring),
-    pure("SUBSTR", 2, 3, t_first, substring),
-    pure("MID", 3, 3, t_first, substring),
-    pure("LEFT", 2, 2, t_first, left),
-    pure("RIGHT", 2, 2, t_first, right),
+    pure("SUBSTRING", 2, 3, t_part::<2>, substring),
+    pure("SUBSTR", 2, 3, t_part::<2>, substring),
+    pure("MID", 3, 3, t_part::<2>, substring),
+    pure("LEFT", 2, 2, t_part::<1>, left),
+    pure("RIGHT", 2, 2, t_part::<1>, right),
     pure("TRIM", 1, 2, t_first, trim),
     pure("LTRIM", 1, 2, t_first, ltrim),
     pure("RTRIM", 1, 2, t_first, rtrim),
-    pure("LPAD", 3, 3, t_long_first, lpad),
-    pure("RPAD", 3, 3, t_long_first, rpad),
-    pure("REPLACE", 3, 3, t_long, replace),
-    pure("REPEAT", 2, 2, t_long_first, repeat),
+    pure("LPAD", 3, 3, t_pad, lpad),
+    pure("RPAD", 3, 3, t_pad, rpad),
+    pure("REPLACE", 3, 3, t_replace, replace),
+    pure("REPEAT", 2, 2, t_repeat, repeat),
     pure("REVERSE", 1, 1, t_first, reverse),
     pure("INSTR", 2, 2, t_int, instr),
     pure("LOCATE", 2, 3, t_int, locate),
@@ -51,57 +54,8 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("ELT", 2, MANY, t_elt, elt),
     pure("SPACE", 1, 1, t_space, space),
     pure("STRCMP", 2, 2, t_strcmp, strcmp),
-    pure("QUOTE", 1, 1, t_long_first, quote),
+    pure("QUOTE", 1, 1, t_quote, quote),
 ];
-
-fn t_insert(args: &mut [Expr], options: &BuildOptions) -> Typed {
-    let mut both = vec![args[0].clone(), args[3].clone()];
-    t_sum(&mut both, options)
-}
-
-fn t_char(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    let flen = (args.len() * 4).min(i32::MAX as usize) as i32;
-    Ok((types::binary(flen), Coercibility::Coercible))
-}
-
-/// FIELD compares as numbers when all are numbers, as strings when all are strings, else as doubles.
-fn t_field(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    // Without a number all are texts.
-    if !args.iter().any(|arg| types::eval_type(&arg.ty).is_number()) {
-        for arg in args.iter_mut() {
-            *arg = cast::to_text(arg.clone());
-        }
-        let refs: Vec<&Expr> = args.iter().collect();
-        collation::of_operands(&refs, "field")?;
-    }
-    Ok((types::int(3), Coercibility::Numeric))
-}
-
-fn t_make_set(args: &mut [Expr], options: &BuildOptions) -> Typed {
-    let mut members = args[1..].to_vec();
-    t_sum(&mut members, options)
-}
-
-fn t_elt(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    let choices: Vec<&Expr> = args[1..].iter().collect();
-    let flen = choices
-        .iter()
-        .map(|a| types::text_length(&a.ty))
-        .max()
-        .unwrap_or(0);
-    collation::string_type(&choices, flen, "elt")
-}
-
-fn t_space(_: &mut [Expr], options: &BuildOptions) -> Typed {
-    let (mut ty, coercibility) = t_ascii(&mut [], options)?;
-    ty.flen = types::MAX_TEXT;
-    Ok((ty, coercibility))
-}
-
-fn t_strcmp(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    collation::of_operands(&[&args[0], &args[1]], "strcmp")?;
-    Ok((types::int(2), Coercibility::Numeric))
-}
 
 fn concat(a: &Args<'_>) -> Result<Datum> {
     let mut parts = Vec::with_capacity(a.len());
@@ -147,33 +101,34 @@ fn count_chars(s: &[u8]) -> usize {
     }
 }
 
-fn upper(a: &Args<'_>) -> Result<Datum> {
+/// One character stays one, whatever stands around it, and one of its character set: ß has no upper case of its own.
+fn in_case(a: &Args<'_>, other: fn(char) -> Option<char>) -> Result<Datum> {
     let s = arg!(a.text(0));
     if a.is_binary(0) {
         return text(s);
     }
-    // One character stays one: ß has no upper case of its own.
-    let single = |c: char| {
-        let mut up = c.to_uppercase();
-        match (up.next(), up.next()) {
-            (Some(u), None) => u,
-            _ => c,
-        }
+    let charset = a.expr.ty.charset();
+    let changed = |c: char| {
+        other(c)
+            .filter(|other| c.is_ascii() || charset.holds(*other))
+            .unwrap_or(c)
     };
     text(
         String::from_utf8_lossy(&s)
             .chars()
-            .map(single)
+            .map(changed)
             .collect::<String>(),
     )
 }
 
+fn upper(a: &Args<'_>) -> Result<Datum> {
+    in_case(a, |c| {
+        Some(c.to_uppercase()).filter(|upper| upper.len() == 1)?.next()
+    })
+}
+
 fn lower(a: &Args<'_>) -> Result<Datum> {
-    let s = arg!(a.text(0));
-    if a.is_binary(0) {
-        return text(s);
-    }
-    text(String::from_utf8_lossy(&s).to_lowercase())
+    in_case(a, |c| c.to_lowercase().next())
 }
 
 /// A text by its characters. Nothing is noted of them: texts are long.

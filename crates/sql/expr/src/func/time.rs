@@ -4,7 +4,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Duration, TimeKind};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, pure, t_ascii, t_int};
+use super::define::{Typed, of_connection, pure, t_formatted, t_int};
 use super::fsp::{fsp_of, fsp_of_arg};
 use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
@@ -18,7 +18,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("MINUTE", 1, 1, t_int, minute),
     pure("SECOND", 1, 1, t_int, second),
     pure("MICROSECOND", 1, 1, t_int, microsecond),
-    pure("TIME_FORMAT", 2, 2, t_ascii, time_format_fn),
+    pure("TIME_FORMAT", 2, 2, t_time_format, time_format_fn),
     pure("TIMEDIFF", 2, 2, t_timediff, timediff),
     pure("ADDTIME", 2, 2, t_addtime, addtime),
     pure("SUBTIME", 2, 2, t_addtime, subtime),
@@ -26,6 +26,11 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("SEC_TO_TIME", 1, 1, t_sec_to_time, sec_to_time),
     pure("TIME_TO_SEC", 1, 1, t_int, time_to_sec),
 ];
+
+fn t_time_format(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    // A TIME has a sign.
+    of_connection(t_formatted(args, options)?.0.flen.saturating_add(1), options)
+}
 
 fn t_time_of(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::time(fsp_of_arg(&args[0])), Coercibility::Numeric))
@@ -121,21 +126,22 @@ fn timediff(a: &Args<'_>) -> Result<Datum> {
 fn clamped(a: &Args<'_>, micros: i64) -> Result<Datum> {
     let (duration, cut) = Duration::from_micros_saturating(micros, a.own_fsp());
     if cut {
-        a.ctx.warn(Error::truncated_wrong_value("time", duration));
+        a.ctx.lossy(Error::truncated_wrong_value("time", duration))?;
     }
     Ok(Datum::Duration(duration))
 }
 
 fn add_duration(a: &Args<'_>, sign: i64) -> Result<Datum> {
     let (x, d) = (arg!(a.by_name(0)), arg!(a.by_name(1)));
-    if moment_kind(&d, false).is_some() {
+    // Of a date with a time that is no text, the time counts.
+    if !matches!(d, Datum::Time(_)) && moment_kind(&d, false).is_some() {
         return Ok(Datum::Null);
     }
     let micros = arg!(value::to_duration(&d, a.ctx)).micros() * sign;
     if moment_kind(&x, false).is_some() {
         let t = arg!(value::to_time(&x, a.ctx)).with_kind(TimeKind::DateTime);
         let Ok(sum) = t.add_micros(micros) else {
-            a.ctx.warn(Error::datetime_field_overflow("datetime"));
+            a.ctx.lossy(Error::datetime_field_overflow("datetime"))?;
             return Ok(Datum::Null);
         };
         if types::eval_type(&a.expr.ty) == EvalType::String {
@@ -185,7 +191,7 @@ fn sec_to_time(a: &Args<'_>) -> Result<Datum> {
     let fsp = a.own_fsp();
     let (d, cut) = Duration::from_micros_saturating(micros, 6);
     if cut {
-        a.ctx.warn(Error::truncated_wrong_value("time", seconds));
+        a.ctx.lossy(Error::truncated_wrong_value("time", seconds))?;
     }
     Ok(Datum::Duration(d.round_to_fsp(fsp)))
 }

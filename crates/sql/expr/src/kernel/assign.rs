@@ -114,11 +114,22 @@ impl Target<'_> {
         Error::incorrect_value_for_column(kind, text, self.column, self.ctx.row_number())
     }
 
-    /// 1292, as times say it.
-    fn incorrect_time(&self, kind: &str, value: &Datum) -> Error {
+    /// 1292 where that ends the statement; as a warning it is 1264 or 1265.
+    fn misfit_time(&self, kind: &str, value: &Datum, is_out_of_range: bool) -> Result<()> {
+        if !self.ctx.is_strict() {
+            return if is_out_of_range {
+                self.out_of_range()
+            } else {
+                self.truncated()
+            };
+        }
         let text = value::shown(&value::to_text(value));
-        let (column, row) = (self.column, self.ctx.row_number());
-        Error::incorrect_time_for_column(kind, text, column, row)
+        Err(Error::incorrect_time_for_column(
+            kind,
+            text,
+            self.column,
+            self.ctx.row_number(),
+        ))
     }
 
     /// A number without the fraction that the column drops; others are rounded by it.
@@ -136,7 +147,7 @@ impl Target<'_> {
     /// The exact number a text holds; what follows it is 1265, no number at all 1366.
     fn number_of_text(&self, text: &Bytes, kind: &str) -> Result<Decimal> {
         let parsed = Decimal::parse_prefix(text);
-        if parsed.consumed == 0 {
+        if parsed.consumed == 0 || !parsed.complete && kind == "decimal" && self.ctx.is_strict() {
             self.ctx
                 .lossy(self.incorrect(kind, &Datum::Bytes(text.clone())))?;
         } else if !parsed.complete {
@@ -193,10 +204,7 @@ impl Target<'_> {
         let mut number = match value {
             Datum::Bytes(b) => {
                 let (number, used) = value::double_prefix(b);
-                if used == 0 {
-                    self.ctx
-                        .lossy(self.incorrect(if self.is_float() { "float" } else { "double" }, value))?;
-                } else if !b[used..].iter().all(u8::is_ascii_whitespace) {
+                if used == 0 || !b[used..].iter().all(u8::is_ascii_whitespace) {
                     self.truncated()?;
                 }
                 number
@@ -279,12 +287,7 @@ impl Target<'_> {
             "datetime"
         };
         let mode = self.ctx.sql_mode;
-        // Outside of strict mode zero dates are only warned of.
-        let mut flags = value::date_flags(mode);
-        if !self.ctx.is_strict() {
-            flags.zero_date = true;
-            flags.zero_in_date = true;
-        }
+        let flags = value::date_flags(mode);
         let parsed = self.parse_time(
             value,
             kind,
@@ -297,7 +300,7 @@ impl Target<'_> {
         let time = match parsed {
             Some((time, truncated)) => {
                 if truncated {
-                    self.truncated()?;
+                    self.misfit_time(name, value, false)?;
                 }
                 let time = time.with_kind(kind);
                 if kind == TimeKind::Date {
@@ -307,14 +310,15 @@ impl Target<'_> {
                 }
             }
             None => {
-                self.ctx.lossy(self.incorrect_time(name, value))?;
+                let has_fields = matches!(value, Datum::Bytes(text) if Time::has_fields_of_date(text));
+                self.misfit_time(name, value, has_fields)?;
                 return Ok(Datum::Time(Time::zero(kind, fsp)));
             }
         };
         let fits = time.check(flags).is_ok()
             && (kind != TimeKind::Timestamp || time.check_timestamp_range(&self.ctx.time_zone).is_ok());
         if !fits {
-            self.ctx.lossy(self.incorrect_time(name, value))?;
+            self.misfit_time(name, value, true)?;
             let skipped = match kind {
                 TimeKind::Timestamp => time.after_skipped(&self.ctx.time_zone),
                 _ => None,
@@ -371,17 +375,17 @@ impl Target<'_> {
         };
         match parsed {
             Ok(parsed) => {
-                if parsed.overflow {
-                    self.ctx.lossy(self.incorrect_time("time", value))?;
-                } else if parsed.truncated {
-                    self.truncated()?;
+                if parsed.overflow || parsed.truncated {
+                    self.misfit_time("time", value, parsed.overflow)?;
                 }
                 let unit = 10i64.pow(6 - u32::from(fsp));
                 let micros = parsed.duration.micros() / unit * unit;
                 Ok(Datum::Duration(Duration::from_micros(micros, fsp)?))
             }
             Err(_) => {
-                self.ctx.lossy(self.incorrect_time("time", value))?;
+                if !matches!(value, Datum::Bytes(text) if text.is_empty()) {
+                    self.misfit_time("time", value, false)?;
+                }
                 Ok(Datum::Duration(Duration::from_micros(0, fsp)?))
             }
         }
@@ -459,9 +463,9 @@ impl Target<'_> {
             // A quotient has more digits than it shows.
             Datum::Decimal(d) => d.to_string().into(),
             Datum::Double(number) => self.text_of_double(*number)?,
-            Datum::Float(number) => self.text_of_double(f64::from(*number))?,
+            Datum::Float(number) if !self.ty.is_blob() => self.text_of_double(f64::from(*number))?,
             // The numbers that they are, not what is shown of them.
-            Datum::Bit(n) => n.to_string().into(),
+            Datum::Bit(n) if !self.ty.is_blob() => n.to_string().into(),
             Datum::Int(n) if from.tp == TypeCode::Year => n.to_string().into(),
             _ => value::text_of(value, from),
         })
@@ -488,7 +492,8 @@ impl Target<'_> {
             false => self.checked_charset(text, from)?,
         };
         let max = self.max_length();
-        let by_bytes = binary || self.ty.is_blob();
+        // The bytes are those of the column's set, not those that it is kept in.
+        let by_bytes = binary || self.ty.is_blob() && self.ty.charset().max_len > 1;
         let end = if by_bytes || text.len() <= max {
             text.len().min(max)
         } else {

@@ -106,7 +106,8 @@ impl Comparer {
         }
     }
 
-    /// The order of two values, neither NULL. A text that is no time counts as the time of zeros.
+    /// The order of two values, neither NULL. A text that is no time counts as the time of zeros; a number that is none meets the
+    /// time as a number.
     pub fn order(&self, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Ordering> {
         Ok(match (self, l, r) {
             (Comparer::Int | Comparer::Decimal, Datum::Int(l), Datum::Int(r)) => l.cmp(r),
@@ -115,19 +116,19 @@ impl Comparer {
             (Comparer::Bytes(collation), Datum::Bytes(l), Datum::Bytes(r)) => collation.compare(l, r),
             (Comparer::Bytes(collation), ..) => collation.compare(&value::to_text(l), &value::to_text(r)),
             (Comparer::Time, Datum::Time(l), Datum::Time(r)) => l.cmp(r),
-            (Comparer::Time, ..) => {
-                let moment = |value: &Datum| -> Result<Time> {
-                    let time = value::to_time(value, ctx)?;
-                    Ok(time.unwrap_or_else(|| Time::zero(TimeKind::DateTime, 0)))
-                };
-                moment(l)?.cmp(&moment(r)?)
-            }
-            (Comparer::Duration, ..) => {
-                let micros = |value: &Datum| -> Result<i64> {
-                    Ok(value::to_duration(value, ctx)?.map_or(0, |time| time.micros()))
-                };
-                micros(l)?.cmp(&micros(r)?)
-            }
+            (Comparer::Time, ..) => match (value::to_time(l, ctx)?, value::to_time(r, ctx)?) {
+                (None, _) | (_, None) if is_number(l) || is_number(r) => Comparer::Real.order(l, r, ctx)?,
+                (l, r) => {
+                    let zero = Time::zero(TimeKind::DateTime, 0);
+                    l.unwrap_or(zero).cmp(&r.unwrap_or(zero))
+                }
+            },
+            (Comparer::Duration, ..) => match (value::to_duration(l, ctx)?, value::to_duration(r, ctx)?) {
+                (None, _) | (_, None) if is_number(l) || is_number(r) => Comparer::Real.order(l, r, ctx)?,
+                (l, r) => l
+                    .map_or(0, |time| time.micros())
+                    .cmp(&r.map_or(0, |time| time.micros())),
+            },
             (Comparer::Decimal, ..) => value::to_decimal(l, ctx)?.cmp(&value::to_decimal(r, ctx)?),
             (Comparer::IntAndText, ..) => {
                 let exact = |value: &Datum| match value {
@@ -155,6 +156,13 @@ impl Comparer {
             _ => self.order(l, r, ctx),
         }
     }
+}
+
+fn is_number(value: &Datum) -> bool {
+    matches!(
+        value,
+        Datum::Int(_) | Datum::UInt(_) | Datum::Decimal(_) | Datum::Float(_) | Datum::Double(_)
+    )
 }
 
 /// `l op r` for two values; `None` is UNKNOWN.

@@ -1,13 +1,9 @@
-//! LIKE and REGEXP: compiled patterns.
-
-use std::sync::Arc;
+//! LIKE: compiled patterns.
 
 use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, Datum};
-use parking_lot::Mutex;
-use regex::{Regex, RegexBuilder};
 
 use crate::context::EvalContext;
 use crate::value;
@@ -185,43 +181,4 @@ fn next_char(text: &[u8], collation: Collation) -> (char, usize) {
         Some(c) => (c, len),
         None => (first as char, 1),
     }
-}
-
-/// The last pattern compiled, so that a pattern that does not change is compiled once.
-#[derive(Clone, Default)]
-pub struct RegexCell(Arc<Mutex<Option<(Bytes, Regex)>>>);
-
-impl std::fmt::Debug for RegexCell {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RegexCell")
-    }
-}
-
-impl RegexCell {
-    pub(crate) fn get(&self, pattern: &Bytes, case_insensitive: bool) -> Result<Regex> {
-        let mut last = self.0.lock();
-        if let Some((text, regex)) = &*last
-            && text == pattern
-        {
-            return Ok(regex.clone());
-        }
-        let regex = compile_regex(pattern, case_insensitive)?;
-        *last = Some((pattern.clone(), regex.clone()));
-        Ok(regex)
-    }
-}
-
-/// More memory than this a pattern does not get.
-const REGEX_SIZE_LIMIT_BYTES: usize = 4 << 20;
-
-pub(crate) fn compile_regex(pattern: &[u8], case_insensitive: bool) -> Result<Regex> {
-    let text = std::str::from_utf8(pattern).map_err(|_| Error::regexp("the pattern is not UTF-8"))?;
-    if text.is_empty() {
-        return Err(Error::regexp("empty (sub)expression"));
-    }
-    RegexBuilder::new(text)
-        .case_insensitive(case_insensitive)
-        .size_limit(REGEX_SIZE_LIMIT_BYTES)
-        .build()
-        .map_err(|e| Error::regexp(e.to_string().lines().last().unwrap_or_default()))
 }

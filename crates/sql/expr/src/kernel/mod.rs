@@ -6,6 +6,7 @@ pub(crate) mod bytes;
 pub(crate) mod cast;
 pub(crate) mod compare;
 pub(crate) mod like;
+pub(crate) mod regex;
 pub(crate) mod search;
 pub(crate) mod time_arith;
 pub(crate) mod time_format;

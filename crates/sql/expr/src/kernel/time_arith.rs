@@ -20,8 +20,8 @@ pub(crate) fn date_arith(
         return Ok(Datum::Null);
     }
     let overflow = || {
-        ctx.warn(Error::datetime_field_overflow("datetime"));
-        Ok(Datum::Null)
+        ctx.lossy(Error::datetime_field_overflow("datetime"))
+            .map(|()| Datum::Null)
     };
     let Some(span) = unit.span(amount, ctx)? else {
         return overflow();
@@ -40,7 +40,7 @@ pub(crate) fn date_arith(
         return Ok(match sum.map(|micros| Duration::from_micros(micros, fsp)) {
             Some(Ok(sum)) => Datum::Duration(sum),
             _ => {
-                ctx.warn(Error::datetime_field_overflow("time"));
+                ctx.lossy(Error::datetime_field_overflow("time"))?;
                 Datum::Null
             }
         });

@@ -66,7 +66,7 @@ impl Clock {
 }
 
 /// The date under a format; `None` where it asks for a name that a zero month or day does not have.
-pub(crate) fn format(t: &Time, format: &[u8], _default_week_format: u8) -> Option<String> {
+pub(crate) fn format(t: &Time, format: &[u8]) -> Option<String> {
     let clock = Clock {
         hour: t.hour().into(),
         minute: t.minute().into(),
@@ -115,6 +115,28 @@ pub(crate) fn format(t: &Time, format: &[u8], _default_week_format: u8) -> Optio
         };
     }
     Some(out)
+}
+
+/// A format gives at most so many times its own length.
+pub(crate) const MAX_GROWTH: i32 = 6;
+
+/// The most characters that a format gives.
+pub(crate) fn max_length(format: &[u8]) -> i32 {
+    let mut bytes = format.iter();
+    let mut length = 0i32;
+    while let Some(byte) = bytes.next() {
+        length = length.saturating_add(match (*byte == b'%').then(|| bytes.next()).flatten() {
+            None | Some(b'%' | b'w') => 1,
+            Some(b'r') => 11,
+            // A TIME has hundreds of hours.
+            Some(b'M' | b'W' | b'T') => 9,
+            Some(b'f') => 6,
+            Some(b'Y' | b'X' | b'x' | b'D' | b'H' | b'k') => 4,
+            Some(b'y' | b'm' | b'c' | b'd' | b'e') => 2,
+            Some(_) => 3,
+        });
+    }
+    length
 }
 
 fn ordinal(day: u8) -> &'static str {
@@ -232,14 +254,11 @@ impl Week {
 }
 
 impl Read {
-    fn hour24(&self) -> Option<u16> {
-        if !self.twelve_hours {
-            return Some(self.hour);
+    fn hour24(&self) -> u16 {
+        match self.twelve_hours {
+            true => self.hour % 12 + if self.afternoon == Some(true) { 12 } else { 0 },
+            false => self.hour,
         }
-        if !(1..=12).contains(&self.hour) {
-            return None;
-        }
-        Some(self.hour % 12 + if self.afternoon == Some(true) { 12 } else { 0 })
     }
 
     /// `[year, month, day, hour, minute, second]` and microseconds.
@@ -258,18 +277,18 @@ impl Read {
             };
             let (y, m, d) = date_of_day_number(week.day(year, weekday))?;
             return Some((
-                [y, m.into(), d.into(), self.hour24()?, self.minute, self.second],
+                [y, m.into(), d.into(), self.hour24(), self.minute, self.second],
                 self.micros,
             ));
         }
         Some((
-            [year, month, day, self.hour24()?, self.minute, self.second],
+            [year, month, day, self.hour24(), self.minute, self.second],
             self.micros,
         ))
     }
 
     pub(crate) fn time_micros(&self) -> i64 {
-        let hour = self.hour24().unwrap_or(0);
+        let hour = self.hour24();
         (i64::from(hour) * 3600 + i64::from(self.minute) * 60 + i64::from(self.second)) * 1_000_000
             + i64::from(self.micros)
     }
@@ -299,16 +318,18 @@ impl Reader<'_> {
         (number <= limit).then_some(number as u16)
     }
 
-    /// One of `names` or its first `short` letters, in any case; its index.
+    /// The next word is the beginning of just one of `names`, or of its first `short` letters, in any case: its index.
     fn name(&mut self, names: &[&str], short: Option<usize>) -> Option<usize> {
-        for (at, name) in names.iter().enumerate() {
-            let wanted = &name.as_bytes()[..short.unwrap_or(name.len())];
-            if self.text.len() >= wanted.len() && self.text[..wanted.len()].eq_ignore_ascii_case(wanted) {
-                self.text = &self.text[wanted.len()..];
-                return Some(at);
-            }
-        }
-        None
+        let letters = self.text.iter().take_while(|b| b.is_ascii_alphabetic()).count();
+        let (word, rest) = self.text.split_at(letters);
+        let fits = |at: &usize| {
+            let name = &names[*at].as_bytes()[..short.unwrap_or(names[*at].len())];
+            name.get(..letters)
+                .is_some_and(|start| start.eq_ignore_ascii_case(word))
+        };
+        let mut fitting = (0..names.len()).filter(fits);
+        self.text = rest;
+        fitting.next().filter(|_| fitting.next().is_none())
     }
 
     fn skip_spaces(&mut self) {
@@ -366,7 +387,7 @@ fn follow(reader: &mut Reader<'_>, format: &[u8], read: &mut Read) -> Option<()>
             b'j' => read.day_of_year = Some(reader.small(3, 366)?),
             b'H' | b'k' => read.hour = reader.small(2, 23)?,
             b'h' | b'I' | b'l' => {
-                read.hour = reader.small(2, 12)?;
+                read.hour = reader.small(2, 12).filter(|hour| *hour > 0)?;
                 read.twelve_hours = true;
             }
             b'i' => read.minute = reader.small(2, 59)?,
@@ -378,8 +399,11 @@ fn follow(reader: &mut Reader<'_>, format: &[u8], read: &mut Read) -> Option<()>
                 read.micros = number * 10u32.pow(6 - digits);
             }
             b'p' => {
-                read.afternoon = Some(reader.name(&["AM", "PM"], None)? == 1);
-                read.twelve_hours = true;
+                let (half, rest) = reader.text.split_at_checked(2).filter(|_| read.twelve_hours)?;
+                let halves = [b"AM", b"PM"]
+                    .iter()
+                    .position(|name| name.eq_ignore_ascii_case(half))?;
+                (read.afternoon, reader.text) = (Some(halves == 1), rest);
             }
             b'T' => follow(reader, b"%H:%i:%S", read)?,
             b'r' => follow(reader, b"%I:%i:%S %p", read)?,

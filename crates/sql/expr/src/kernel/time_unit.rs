@@ -174,6 +174,10 @@ impl Unit {
         }
     }
 
+    pub(crate) fn is_composite(self) -> bool {
+        self.parts().len() > 1
+    }
+
     /// `value` of these units; `None` when it is more than any date can take.
     pub(crate) fn span(self, value: &Datum, ctx: &EvalContext) -> Result<Option<Span>> {
         let parts = self.parts();

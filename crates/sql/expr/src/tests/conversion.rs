@@ -140,7 +140,7 @@ fn values_are_fitted_or_refused() {
                 "ERROR: Incorrect date value: '2023-02-29' for column 'c' at row 1",
                 1292,
             ),
-            ("0000-00-00", 1292),
+            ("0000-00-00", 1264),
         ),
         (
             "'0000-00-00'",
@@ -165,7 +165,7 @@ fn values_are_fitted_or_refused() {
                 "ERROR: Incorrect datetime value: '1969-12-31 00:00:00' for column 'c' at row 1",
                 1292,
             ),
-            ("0000-00-00 00:00:00", 1292),
+            ("0000-00-00 00:00:00", 1264),
         ),
         ("'10:11:12.6'", &time, ("10:11:13", 0), ("10:11:13", 0)),
         (
@@ -175,7 +175,7 @@ fn values_are_fitted_or_refused() {
                 "ERROR: Incorrect time value: '900:00:00' for column 'c' at row 1",
                 1292,
             ),
-            ("838:59:59", 1292),
+            ("838:59:59", 1264),
         ),
         ("70", &year, ("1970", 0), ("1970", 0)),
         ("'5'", &year, ("2005", 0), ("2005", 0)),

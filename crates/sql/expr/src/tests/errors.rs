@@ -90,7 +90,7 @@ fn errors_have_their_numbers_and_texts() {
     ] {
         assert_eq!(error(text), (code, message.to_string()), "{text}");
     }
-    assert_eq!(error("'a' REGEXP '('").0, 1139);
+    assert_eq!(error("'a' REGEXP '('").0, 3691);
 }
 
 #[test]

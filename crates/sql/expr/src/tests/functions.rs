@@ -40,3 +40,12 @@ fn random_numbers_are_between_zero_and_one_and_differ() {
     assert_eq!(first, Datum::Double(0.40540353712197724));
     assert_eq!(second, Datum::Double(0.8716141803857071));
 }
+
+#[test]
+fn backtracking_ends_when_the_statement_does() {
+    let ctx = context();
+    ctx.cancel.cancel();
+    // Each character looks through all that follow it, and nothing is taken back.
+    let endless = "CONCAT(REPEAT('a', 60000), 'b') REGEXP '^(?:(?=.*b).)*c'";
+    assert!(run(endless, &ctx).starts_with("ERROR 1317"));
+}

@@ -3,6 +3,7 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, FieldType};
 
+use super::cast;
 use crate::kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
 use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
@@ -11,6 +12,8 @@ use crate::types::{self, EvalType};
 /// The compiled `l op r`.
 pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment: u8) -> Result<Expr> {
     let (l, r) = (numeric_operand(l)?, numeric_operand(r)?);
+    let l = cast::exact_parameter(l, &r.ty);
+    let r = cast::exact_parameter(r, &l.ty);
     let (lk, rk) = (number_kind(&l.ty), number_kind(&r.ty));
     let kind = match (lk, rk) {
         (NumberKind::Real, _) | (_, NumberKind::Real) => NumberKind::Real,

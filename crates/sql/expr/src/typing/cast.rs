@@ -58,6 +58,21 @@ pub fn coerced(x: Expr, ty: &FieldType) -> Expr {
     implicit(x, ty.clone())
 }
 
+/// Drivers send decimals as texts. A parameter is a decimal beside one: money is not to become a double on its way.
+pub(crate) fn exact_parameter(x: Expr, beside: &FieldType) -> Expr {
+    if !(is_text_parameter(&x) && beside.tp == TypeCode::NewDecimal) {
+        return x;
+    }
+    implicit(
+        x,
+        types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE),
+    )
+}
+
+pub(crate) fn is_text_parameter(x: &Expr) -> bool {
+    matches!(x.op, Op::Param(_)) && x.ty.is_string()
+}
+
 /// ENUM and SET as the names of their members.
 pub(crate) fn members_to_text(x: Expr) -> Expr {
     if !matches!(x.ty.tp, TypeCode::Enum | TypeCode::Set) {
@@ -158,7 +173,8 @@ pub(crate) fn cast(x: Expr, data_type: &DataType) -> Result<Expr> {
         }
         DataType::Binary(length) => {
             let length = length.and_then(|n| usize::try_from(n).ok());
-            let flen = length.map_or_else(|| types::text_length(&x.ty), |n| n.min(i32::MAX as usize) as i32);
+            let bytes = types::text_length(&x.ty).saturating_mul(x.ty.charset().max_len as i32);
+            let flen = length.map_or(bytes, |n| n.min(i32::MAX as usize) as i32);
             (CastTarget::Binary { length }, types::binary(flen))
         }
         DataType::Decimal(info) | DataType::Dec(info) | DataType::Numeric(info) => {

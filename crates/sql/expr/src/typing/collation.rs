@@ -132,6 +132,9 @@ pub(crate) fn of_operands(args: &[&Expr], operation: &str) -> Result<Collation> 
 /// A string type of `flen` characters with the collation of `args`, and its strength.
 pub(crate) fn string_type(args: &[&Expr], flen: i32, operation: &str) -> Result<(FieldType, Coercibility)> {
     let derived = derive(args, operation, false)?;
+    // As bytes, characters are longer.
+    let widest = args.iter().map(|arg| arg.ty.charset().max_len as i32).max();
+    let flen = flen.saturating_mul(widest.filter(|_| derived.collation.is_binary()).unwrap_or(1));
     Ok((types::string(flen, derived.collation), derived.coercibility))
 }
 
@@ -149,7 +152,9 @@ pub fn common_type(args: &[&Expr], operation: &str) -> Result<(FieldType, Coerci
                 .copied()
                 .filter(|a| !types::is_null_type(&a.ty))
                 .collect();
-            let derived = derive(&known, operation, matches!(operation, "UNION" | "greatest"))?;
+            let has_number = known.iter().any(|arg| types::eval_type(&arg.ty).is_number());
+            let are_compared = operation == "UNION" || operation == "greatest" && !has_number;
+            let derived = derive(&known, operation, are_compared)?;
             ty.collation = derived.collation;
             Ok((ty, derived.coercibility))
         }

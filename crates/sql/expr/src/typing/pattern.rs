@@ -1,4 +1,4 @@
-//! LIKE and REGEXP as nodes.
+//! LIKE as a node.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use ilmenite_error::Result;
 use ilmenite_types::Datum;
 
 use super::{cast, collation};
-use crate::kernel::like::{LikePattern, RegexCell};
+use crate::kernel::like::LikePattern;
 use crate::node::{Expr, Op};
 use crate::types;
 
@@ -44,15 +44,4 @@ pub(crate) fn like(x: Expr, pattern: Expr, escape: Escape, negated: bool) -> Res
         pattern: compiled,
     };
     Ok(Expr::new(op, args, types::boolean()))
-}
-
-pub(crate) fn regexp(x: Expr, pattern: Expr, negated: bool) -> Result<Expr> {
-    let (x, pattern) = (cast::to_text(x), cast::to_text(pattern));
-    let collation = collation::of_operands(&[&x, &pattern], "regexp")?;
-    let op = Op::Regexp {
-        negated,
-        case_insensitive: !collation.is_bin(),
-        cache: RegexCell::default(),
-    };
-    Ok(Expr::new(op, vec![x, pattern], types::boolean()))
 }

@@ -3,7 +3,7 @@
 use ilmenite_types::TypeCode;
 
 use crate::kernel::time_unit::Unit;
-use crate::node::{Expr, Op};
+use crate::node::{Coercibility, Expr, Op};
 use crate::types::{self, EvalType};
 
 /// `date + INTERVAL amount unit`.
@@ -17,6 +17,11 @@ pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -
         unit if unit.has_micros() => 6,
         _ => 0,
     };
+    // Its digits are parts of the interval, so it has those that it shows.
+    let amount = match amount.ty.tp == TypeCode::NewDecimal && unit.is_composite() {
+        true => super::cast::to_text(amount),
+        false => amount,
+    };
     let fsp = date.ty.decimal.clamp(0, 6).max(fsp_of_unit);
     let ty = match types::eval_type(&date.ty) {
         EvalType::Time if date.ty.tp == TypeCode::Date && unit.keeps_dates() => types::date(),
@@ -27,4 +32,5 @@ pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -
         _ => types::ascii(29),
     };
     Expr::new(Op::DateArith { unit, subtract }, vec![date, amount], ty)
+        .with_coercibility(Coercibility::Numeric)
 }

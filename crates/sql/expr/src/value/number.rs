@@ -68,7 +68,8 @@ fn only_spaces(text: &[u8]) -> bool {
 
 fn text_to_f64(text: &[u8], ctx: &EvalContext) -> Result<f64> {
     let (number, used) = double_prefix(text);
-    if used == 0 || !only_spaces(&text[used..]) {
+    // The empty text is 0 without a word: forms send it for what was left empty.
+    if !only_spaces(&text[used..]) {
         truncated("DOUBLE", text, ctx)?;
     }
     Ok(number)

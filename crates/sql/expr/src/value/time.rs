@@ -204,6 +204,12 @@ pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>>
         Datum::Null => return Ok(None),
         Datum::Duration(d) => return Ok(Some(*d)),
         Datum::Time(t) => return Ok(Some(t.time_of_day())),
+        // It may say its zone.
+        Datum::Bytes(b)
+            if Duration::is_in_moment(b) && matches!(time_of_constant(value), TimeConstant::AtRunTime) =>
+        {
+            return Ok(to_time(value, ctx)?.map(|time| time.time_of_day()));
+        }
         Datum::Bytes(b) => Duration::parse(b, 6),
         Datum::Int(n) => Duration::from_number(*n, 0),
         Datum::UInt(n) => Duration::from_number(i64::try_from(*n).unwrap_or(i64::MAX), 0),

@@ -108,7 +108,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
     }
     let mut binder = Binder::new(env);
     if let Some(with) = with_before(&update.returning) {
-        binder.with(update, with)?;
+        binder.with(update, with, None)?;
     }
     let level = binder.open_block(None);
     let tree = bind_targets(&mut binder, level, std::slice::from_ref(&update.table))?;
@@ -259,7 +259,7 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
     };
     let mut binder = Binder::new(env);
     if let Some(with) = with_before(&delete.returning) {
-        binder.with(delete, with)?;
+        binder.with(delete, with, None)?;
     }
     let level = binder.open_block(None);
     let (tree, names): (FromTree, Vec<ObjectName>) = if let Some(using) = &delete.using {

@@ -79,6 +79,7 @@ pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> 
         assignments,
         defaults: all_defaults(env, &table.info)?,
         charset,
+        collation: charset.collation_beside(env.options.utf8mb4_collation),
         replace,
         ignore,
     })

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ilmenite_catalog::TableId;
 use ilmenite_expr::Expr;
-use ilmenite_types::Charset;
+use ilmenite_types::{Charset, Collation};
 
 use crate::context::TableUse;
 use crate::{Node, QueryPlan, Slot, SubqueryPlan};
@@ -111,6 +111,8 @@ pub struct LoadPlan {
     pub defaults: Vec<Option<Expr>>,
     /// That of the file.
     pub charset: &'static Charset,
+    /// Of what is read into variables.
+    pub collation: Collation,
     pub replace: bool,
     pub ignore: bool,
 }

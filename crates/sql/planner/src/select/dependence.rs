@@ -42,6 +42,21 @@ impl Dependence {
             let keys = binder.keys_of_source(source).into_iter();
             let used = keys.filter_map(|key| key.iter().map(|column| source.slot_of(*column)).collect());
             found.keys.extend(used.map(|key| (key, columns.clone())));
+            // Where an outer join finds no row, all are NULL whatever they are computed from.
+            if block.optional & 1 << at == 0 {
+                found
+                    .rules
+                    .extend(computed(source).into_iter().filter_map(|(column, from)| {
+                        let needs = from
+                            .iter()
+                            .map(|read| source.slot_of(*read))
+                            .collect::<Option<_>>()?;
+                        Some(Rule {
+                            needs,
+                            gives: source.slot_of(column)?,
+                        })
+                    }));
+            }
         }
         found
     }
@@ -123,6 +138,42 @@ impl Dependence {
         needs.extend(read.into_iter().flatten().filter(|slot| !is_right(*slot)));
         self.joins(block, right, &needs);
         self.equalities(on, &needs, is_right);
+    }
+}
+
+/// Columns of the source that are computed from others of it alone, with those.
+fn computed(source: &Source) -> Vec<(usize, Vec<usize>)> {
+    match &source.kind {
+        SourceKind::Table(table) => {
+            let generated = table.info.public_columns().filter(|column| column.is_generated());
+            let with_reads = generated.filter_map(|column| {
+                let reads = column
+                    .generated
+                    .reads
+                    .keys()
+                    .map(|name| Some(table.info.column(name)?.offset));
+                Some((column.offset, reads.collect::<Option<_>>()?))
+            });
+            with_reads.collect()
+        }
+        SourceKind::Derived { plan: Some(plan), .. } => {
+            let NodeKind::Project { exprs, .. } = &plan.root.kind else {
+                return Vec::new();
+            };
+            let passed_on = |from: &Slot| {
+                exprs
+                    .iter()
+                    .position(|expr| matches!(&expr.op, Op::Column { slot, .. } if slot == from))
+            };
+            let with_reads = exprs.iter().enumerate().filter_map(|(at, expr)| {
+                Some((
+                    at,
+                    columns_read(expr)?.iter().map(passed_on).collect::<Option<_>>()?,
+                ))
+            });
+            with_reads.collect()
+        }
+        _ => Vec::new(),
     }
 }
 

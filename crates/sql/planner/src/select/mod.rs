@@ -20,12 +20,12 @@ pub(crate) use keyed::is_one_select;
 
 use sqlparser::ast::{ObjectName, Select};
 
-use crate::binder::{Binder, Joinable, SourceKind};
+use crate::binder::{Binder, Joinable};
 use crate::from::split_name;
 use crate::ops::filter;
 use crate::query::Tail;
 
-use crate::{LockMode, Privilege, QueryPlan};
+use crate::{Privilege, QueryPlan};
 use clauses::Clauses;
 use dependence::Dependence;
 use ilmenite_error::{Error, Result};
@@ -47,7 +47,7 @@ impl Binder<'_> {
         plan
     }
 
-    fn select_in(&mut self, level: usize, select: &Select, mut tail: Tail<'_>) -> Result<QueryPlan> {
+    fn select_in(&mut self, level: usize, select: &Select, tail: Tail<'_>) -> Result<QueryPlan> {
         let mut clauses = self.clauses(level, select, &tail)?;
         self.take_keys(level, &mut clauses)?;
         let joinable = self
@@ -56,9 +56,6 @@ impl Binder<'_> {
         self.check_columns_read(level)?;
         if tail.lock.is_some() {
             self.carry_keys(level, &tail.lock_of)?;
-        }
-        if tail.may_lock {
-            tail.lock = tail.lock.or(self.carry_keys_of_queries(level));
         }
         self.blocks[level].may_lose_rows =
             tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
@@ -127,23 +124,6 @@ impl Binder<'_> {
             }
         }
         Ok(())
-    }
-
-    /// So do the rows of queries in FROM that have a FOR UPDATE of their own; the first one's is returned.
-    fn carry_keys_of_queries(&mut self, level: usize) -> Option<LockMode> {
-        let block = &mut self.blocks[level];
-        let mut lock = None;
-        for source in 0..block.sources.len() {
-            if let SourceKind::Derived { plan: Some(plan), .. } = &block.sources[source].kind
-                && !plan.lock_keys.is_empty()
-            {
-                lock = lock.or(plan.lock);
-                for column in plan.lock_keys.clone() {
-                    block.slot(source, column);
-                }
-            }
-        }
-        lock
     }
 
     /// TABLE t

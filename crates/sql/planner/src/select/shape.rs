@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::clauses::Clauses;
-use crate::binder::{Binder, SourceKind};
+use crate::binder::Binder;
 use crate::condition::{is_fixed, is_volatile, same_expr, walk};
 use crate::ops::{cut, limited, project, sort, sort_key, whole_row};
 use crate::query::Tail;
@@ -146,12 +146,7 @@ impl Binder<'_> {
     fn row_keys(&self, level: usize) -> impl Iterator<Item = Expr> {
         let sources = self.blocks[level].sources.iter();
         sources
-            .flat_map(|source| {
-                // Nothing else is hidden of a query in FROM.
-                let of_query = matches!(source.kind, SourceKind::Derived { .. });
-                let carried = source.hidden.iter().filter(move |_| of_query);
-                source.key_slot.into_iter().chain(carried.map(|(_, slot)| *slot))
-            })
+            .filter_map(|source| source.key_slot)
             .map(|slot| Expr::column(slot, FieldType::new(TypeCode::Blob), ""))
     }
 

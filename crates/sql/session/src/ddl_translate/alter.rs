@@ -11,6 +11,7 @@ use super::create::auto_id_cache;
 use super::field_type::{collation_said, max_varchar};
 use super::foreign_key::foreign_key;
 use super::index::{check_primary_parts, column_key, index_spec};
+use super::names::{check_positions, check_replaced_columns, rename_by_detour};
 use super::partition::{check_partitions_named, partition_change};
 use super::{TranslateContext, check_engine, check_online};
 use crate::context::Warnings;
@@ -45,7 +46,7 @@ pub(super) fn alter_table(
         Some(table) => Collation::stored(&table.charset, &table.collate),
         None => ctx.collation_of(&target.schema.original),
     };
-    let column_ctx = ctx.columns(collation);
+    let column_ctx = ctx.columns(new_collation(clauses, &target, collation, ctx)?);
     let mut altering = Altering {
         target,
         column_ctx,
@@ -73,6 +74,11 @@ pub(super) fn alter_table(
             table: target,
         });
     }
+    if let Some(table) = ctx.table(&target) {
+        check_replaced_columns(table, &actions)?;
+    }
+    check_positions(&actions)?;
+    rename_by_detour(&mut actions);
     // Keys are of the columns as the statement leaves them, wherever they stand in it.
     actions.sort_by_key(|action| match action {
         Action::AddForeignKey(_) => 2,
@@ -109,6 +115,24 @@ pub(super) fn alter_table(
     Ok(DdlStatement::AlterTable {
         table: target,
         actions,
+    })
+}
+
+/// The table's default as the statement leaves it: columns that it defines get that, wherever they stand in it.
+fn new_collation(
+    clauses: &[AlterAction],
+    target: &Target,
+    old: Collation,
+    ctx: &TranslateContext<'_>,
+) -> Result<Collation> {
+    clauses.iter().try_fold(old, |so_far, clause| match clause {
+        AlterAction::ConvertCharset(said) => {
+            collation_said(said, ctx.collations(ctx.collation_of(&target.schema.original)))
+        }
+        AlterAction::Options(options) if options.charset != CharsetOptions::default() => {
+            collation_said(&options.charset, ctx.collations(so_far))
+        }
+        _ => Ok(so_far),
     })
 }
 
@@ -209,7 +233,7 @@ impl Altering<'_> {
         let mut info = column_info(column, &self.column_ctx)?;
         let ctx = self.ctx;
         let columns = ctx.table(&self.target).map_or(&[][..], |table| &table.columns);
-        info.origin_default = origin_default(&info, columns, ctx.now, ctx.time_zone, ctx.dates)?;
+        info.origin_default = origin_default(&info, columns, ctx.now, ctx.time_zone)?;
         self.actions.push(Action::AddColumn {
             column: Box::new(info),
             position: position(place),

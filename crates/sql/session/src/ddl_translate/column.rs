@@ -18,6 +18,7 @@ pub(super) struct ColumnContext {
     /// For string columns that do not say.
     pub collations: CollationDefaults,
     pub dates: DateFlags,
+    pub zone: jiff::tz::TimeZone,
     /// The current one, for the names of sequences.
     pub database: Option<String>,
 }
@@ -123,7 +124,7 @@ pub(super) fn check_info(def: &CheckDef) -> CheckInfo {
 pub(super) enum ColumnDefault {
     None,
     Null,
-    /// The value as text, as the column's type prints it.
+    /// The value as text, as the column's type prints it; a TIMESTAMP in UTC.
     Literal(String),
     /// Evaluated for every row.
     Expression(String),
@@ -203,6 +204,10 @@ pub(super) fn default_of(
             let number: u64 = digits.parse().map_err(|_| invalid())?;
             number.to_be_bytes().to_vec()
         }
+        // The text '0' is the year 2000.
+        (Literal::Number(digits), TypeCode::Year) if digits.bytes().all(|digit| digit == b'0') => {
+            b"0000".to_vec()
+        }
         (Literal::Binary(bytes), _) if field_type.is_integer() => {
             if bytes.len() > 8 {
                 return Err(invalid());
@@ -214,7 +219,14 @@ pub(super) fn default_of(
         (Literal::Text(text), _) => text.clone().into_bytes(),
         (Literal::Binary(bytes), _) => bytes.clone(),
     };
-    let datum = Datum::parse_text(&bytes, field_type, ctx.dates).map_err(|_| invalid())?;
+    let datum = match Datum::parse_text(&bytes, field_type, ctx.dates).map_err(|_| invalid())? {
+        Datum::Time(time) if field_type.tp == TypeCode::Timestamp => Datum::Time(
+            time.check_timestamp_range(&ctx.zone)
+                .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
+                .map_err(|_| invalid())?,
+        ),
+        other => other,
+    };
     let text = datum.to_default(field_type).unwrap_or_default();
     Ok(ColumnDefault::Literal(text))
 }
@@ -303,7 +315,6 @@ pub(super) fn origin_default(
     columns: &[ColumnInfo],
     now: jiff::Timestamp,
     zone: &jiff::tz::TimeZone,
-    dates: DateFlags,
 ) -> Result<Option<String>> {
     use ilmenite_types::{Time, TimeKind};
     let Some(text) = &column.default else {
@@ -311,22 +322,16 @@ pub(super) fn origin_default(
     };
     let ft = &column.field_type;
     let utc = jiff::tz::TimeZone::UTC;
-    let time = if column.default_is_expr {
-        if !text.starts_with("CURRENT_TIMESTAMP") {
-            let value = value_now(column, text, columns, now, zone)?;
-            return Ok(value.to_default(ft));
-        }
-        let fsp = ft.decimal.clamp(0, 6) as u8;
-        let zone = if ft.tp == TypeCode::Timestamp { &utc } else { zone };
-        Time::from_unix_micros(now.as_microsecond(), zone, TimeKind::DateTime, fsp)?.truncate_to_fsp(fsp)
-    } else if ft.tp == TypeCode::Timestamp {
-        match Datum::parse_default(text, ft, dates)? {
-            Datum::Time(time) if !time.is_zero() => time.convert_zone(zone, &utc)?,
-            _ => return Ok(Some(text.clone())),
-        }
-    } else {
+    if !column.default_is_expr {
         return Ok(Some(text.clone()));
-    };
+    }
+    if !text.starts_with("CURRENT_TIMESTAMP") {
+        return Ok(value_now(column, text, columns, now, zone)?.to_default(ft));
+    }
+    let fsp = ft.decimal.clamp(0, 6) as u8;
+    let zone = if ft.tp == TypeCode::Timestamp { &utc } else { zone };
+    let time =
+        Time::from_unix_micros(now.as_microsecond(), zone, TimeKind::DateTime, fsp)?.truncate_to_fsp(fsp);
     let text = Datum::Time(time).to_text(ft).unwrap_or_default();
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }

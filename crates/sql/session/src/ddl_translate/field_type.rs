@@ -40,8 +40,7 @@ fn collation_of(
             Err(Error::unknown_collation(defaults.inherited.name()))
         }
         (None, None) => Ok(defaults.inherited),
-        (Some(charset), None) if charset == defaults.utf8mb4.charset() => Ok(defaults.utf8mb4),
-        (Some(charset), None) => Ok(charset.default_collation()),
+        (Some(charset), None) => Ok(charset.collation_beside(defaults.utf8mb4)),
         (Some(charset), Some(collation)) if collation.charset() != charset => {
             Err(Error::collation_charset_mismatch(collation, charset.name))
         }

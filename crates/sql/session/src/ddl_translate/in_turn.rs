@@ -1,7 +1,7 @@
 //! ADD FOREIGN KEY next to other changes. It needs its columns, and a key on them, to be there: so those come in a job of their
 //! own before it. Should it fail then, what that job has added goes again.
 
-use ilmenite_catalog::{SchemaView, TableInfo, TableRef};
+use ilmenite_catalog::{Name, SchemaView, TableInfo, TableRef};
 use ilmenite_ddl::schema::{begin_alter, needed_key, tie};
 use ilmenite_ddl::{AlterAction as Action, DdlStatement, ForeignKeySpec, JobRequest, TableName as Target};
 use ilmenite_error::{Error, Result};
@@ -61,8 +61,8 @@ pub(super) async fn submit(ctx: &mut SessionContext, statement: DdlStatement) ->
         Action::RenameTable(to) => Some(to.clone()),
         _ => None,
     });
-    let added = !first.is_empty();
-    if added {
+    let asked = first.clone();
+    if !first.is_empty() {
         let table = table.clone();
         submit_and_wait(
             ctx,
@@ -79,8 +79,8 @@ pub(super) async fn submit(ctx: &mut SessionContext, statement: DdlStatement) ->
         actions: keys,
     };
     let result = submit_and_wait(ctx, keys).await;
-    if result.is_err() && added {
-        take_back(ctx, table, &before).await?;
+    if result.is_err() {
+        take_back(ctx, table, &before, &asked).await?;
     }
     result
 }
@@ -138,22 +138,38 @@ fn check(
     Ok(())
 }
 
-/// Drops the columns and keys that the table did not have before. Nothing stops that, not KILL either.
-async fn take_back(ctx: &SessionContext, table: Target, before: &TableInfo) -> Result<()> {
+/// Drops the columns and keys that `done` has added. Nothing stops that, not KILL either.
+async fn take_back(ctx: &SessionContext, table: Target, before: &TableInfo, done: &[Action]) -> Result<()> {
+    // A new id is not enough to tell: what is rewritten has one too.
+    let adds_column = |name: &Name| {
+        let adds = |action: &Action| matches!(action, Action::AddColumn { column, .. } if column.name.lower == name.lower);
+        before.column(&name.lower).is_none() && done.iter().any(adds)
+    };
+    let had_index = |name: &Name| {
+        let renames =
+            |action: &Action| matches!(action, Action::RenameIndex { to, .. } if to.lower == name.lower);
+        before.indexes.iter().any(|index| index.name.lower == name.lower) || done.iter().any(renames)
+    };
+    if !done
+        .iter()
+        .any(|action| matches!(action, Action::AddColumn { .. } | Action::AddIndex(_)))
+    {
+        return Ok(());
+    }
     let view = ctx.engine.catalog.view();
     let Some(now) = view.table(&table.schema.original, &table.table.original) else {
         return Ok(());
     };
     let columns: Vec<_> = now
         .public_columns()
-        .filter(|column| before.column_by_id(column.id).is_none())
+        .filter(|column| adds_column(&column.name))
         .collect();
     let indexes = now.indexes.iter().filter(|index| {
         let goes_with_column = index.columns.len() == 1
             && columns
                 .iter()
                 .any(|column| column.offset == index.columns[0].offset);
-        before.index_by_id(index.id).is_none() && !goes_with_column
+        !had_index(&index.name) && !index.primary && !goes_with_column
     });
     let indexes = indexes.map(|index| Action::DropIndex {
         name: index.name.clone(),

@@ -8,6 +8,7 @@ mod foreign_key;
 mod in_turn;
 mod index;
 mod interval;
+mod names;
 mod partition;
 mod preview;
 mod progress;
@@ -74,6 +75,7 @@ impl TranslateContext<'_> {
         ColumnContext {
             collations: self.collations(collation),
             dates: self.dates,
+            zone: self.time_zone.clone(),
             database: self.database.map(str::to_owned),
         }
     }

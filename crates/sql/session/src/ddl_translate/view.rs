@@ -76,6 +76,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         },
         columns: names.clone(),
         sql_mode: ctx.vars.sql_mode.0 & TEXT_MODES,
+        known_columns: tables.columns(),
         unknown: Default::default(),
     };
     if view.check != ViewCheck::None && !ctx.is_view_updatable(&database, &view)? {

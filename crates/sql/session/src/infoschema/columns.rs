@@ -1,7 +1,8 @@
 //! COLUMNS: every column of every table, virtual ones too.
 
 use ilmenite_catalog::ColumnInfo;
-use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode, default_bytes};
+use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
+use jiff::tz::TimeZone;
 
 use super::define::{Definition, Source, maybe_text, yes_no};
 use super::keys::column_key;
@@ -88,9 +89,16 @@ fn has_charset(field_type: &FieldType) -> bool {
     texts && !field_type.collation.is_binary()
 }
 
-/// A default as SQL writes it, without quotes: a bit string for BIT.
-pub(crate) fn default_text(column: &ColumnInfo) -> Option<String> {
+/// A default as SQL writes it, without quotes: a bit string for BIT, a TIMESTAMP as clocks in `zone` show it.
+pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
     let text = column.default.as_deref()?;
+    if column.field_type.tp == TypeCode::Timestamp
+        && let Ok(Datum::Time(time)) = Datum::parse_default(text, &column.field_type, DateFlags::ZEROS)
+        && let Ok(time) = time.convert_zone(&TimeZone::UTC, zone)
+        && !column.default_is_expr
+    {
+        return Some(time.to_string());
+    }
     if column.field_type.tp == TypeCode::Bit && !column.default_is_expr {
         let bytes = default_bytes(text);
         let number = bytes.iter().fold(0u64, |n, byte| n << 8 | u64::from(*byte));
@@ -200,10 +208,12 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(table.name()),
                 Datum::text(&column.name.original),
                 Datum::UInt(at as u64 + 1),
-                maybe_text(default_text(column).map(|text| match column.default_is_expr {
-                    true => quotes_escaped(&text),
-                    false => text,
-                })),
+                maybe_text(default_text(column, &ctx.vars.time_zone).map(
+                    |text| match column.default_is_expr {
+                        true => quotes_escaped(&text),
+                        false => text,
+                    },
+                )),
                 yes_no(!ty.is_not_null()),
                 Datum::text(type_name(ty)),
                 chars.map_or(Datum::Null, Datum::Int),

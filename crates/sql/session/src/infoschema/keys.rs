@@ -69,7 +69,11 @@ pub(crate) fn keys(table: &TableInfo) -> Vec<Key<'_>> {
                 .iter()
                 .filter_map(|part| {
                     let column = table.columns.get(part.offset)?;
-                    let prefix = u32::try_from(part.length).ok();
+                    // The column may have become shorter than what is taken of it.
+                    let ty = &column.field_type;
+                    let prefix = u32::try_from(part.length)
+                        .ok()
+                        .filter(|_| ty.is_blob() || part.length < ty.flen);
                     Some(KeyPart {
                         column,
                         prefix,

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, SequenceInfo, TableInfo, ViewCheck, ViewInfo};
 use ilmenite_types::{Collation, Datum, FieldFlags, TypeCode};
+use jiff::tz::TimeZone;
 
 use super::columns;
 use super::partition::partition_clause;
@@ -29,7 +30,7 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
         ("Table", "varchar(64) not null"),
         ("Create Table", "longtext not null"),
     ]));
-    let mut text = create_table_text(&info, found.schema(), next);
+    let mut text = create_table_text(&info, found.schema(), next, &ctx.vars.time_zone);
     if ctx.own_tables.has(info.id) {
         text.insert_str("CREATE ".len(), "TEMPORARY ");
     }
@@ -104,11 +105,11 @@ pub(super) fn database(ctx: &SessionContext, name: &str, if_not_exists: bool) ->
 }
 
 /// The statement that makes a table, a view or a sequence of `schema`.
-pub(crate) fn create_text(table: &TableInfo, schema: &str) -> String {
+pub(crate) fn create_text(table: &TableInfo, schema: &str, zone: &TimeZone) -> String {
     match (&table.view, &table.sequence) {
         (Some(view), _) => create_view_text(&table.name.original, view),
         (_, Some(sequence)) => create_sequence_text(&table.name.original, sequence),
-        _ => create_table_text(table, schema, None),
+        _ => create_table_text(table, schema, None, zone),
     }
 }
 
@@ -164,10 +165,15 @@ pub(crate) fn create_database_text(name: &str, charset: &str, collate: &str, if_
 /// The statement that makes the table, in MySQL's words and order: tools take it apart with regular expressions.
 /// What only TiDB's dialect knows stands in its comments. `next` is the next AUTO_INCREMENT value.
 /// `schema`: where the table is.
-pub(super) fn create_table_text(table: &TableInfo, schema: &str, next: Option<u64>) -> String {
+pub(super) fn create_table_text(
+    table: &TableInfo,
+    schema: &str,
+    next: Option<u64>,
+    zone: &TimeZone,
+) -> String {
     let mut lines: Vec<String> = table
         .public_columns()
-        .map(|column| column_line(table, column))
+        .map(|column| column_line(table, column, zone))
         .collect();
     lines.extend(keys(table).iter().map(key_line));
     lines.extend(foreign_keys(table).map(|key| key.clause(schema)));
@@ -222,17 +228,7 @@ fn shown_options(table: &TableInfo) -> impl Iterator<Item = (&'static str, &str)
 
 /// Is it what MySQL takes for its character set?
 fn is_mysqls_default(collation: Collation) -> bool {
-    let default = match collation.charset().name {
-        "utf8mb4" => "utf8mb4_0900_ai_ci",
-        "utf8mb3" => "utf8mb3_general_ci",
-        "latin1" => "latin1_swedish_ci",
-        "ascii" => "ascii_general_ci",
-        "gbk" => "gbk_chinese_ci",
-        "gb18030" => "gb18030_chinese_ci",
-        "utf16" => "utf16_general_ci",
-        other => other,
-    };
-    collation.name() == default
+    collation.charset().mysqls_collation() == Some(collation)
 }
 
 /// Is it meant by its character set alone? Of utf8mb4 versions differ, so MySQL always says which.
@@ -241,7 +237,7 @@ fn goes_without_saying(collation: Collation) -> bool {
     charset.name != "utf8mb4" && charset.default_collation() == collation
 }
 
-fn column_line(table: &TableInfo, column: &ColumnInfo) -> String {
+fn column_line(table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> String {
     let ty = &column.field_type;
     let mut line = format!("{} {}", identifier(&column.name.original), type_text(ty));
     let texts = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
@@ -273,7 +269,7 @@ fn column_line(table: &TableInfo, column: &ColumnInfo) -> String {
     }
     let auto_increment = ty.flags.has(FieldFlags::AUTO_INCREMENT);
     let dropped = ty.flags.has(FieldFlags::NO_DEFAULT_VALUE);
-    match default_text(column) {
+    match default_text(column, zone) {
         Some(text) if column.default_is_expr && (is_now(&text) || is_next_value(&text)) => {
             let _ = write!(line, " DEFAULT {text}");
         }
@@ -310,7 +306,7 @@ fn column_line(table: &TableInfo, column: &ColumnInfo) -> String {
 
 /// Is `text`, what the column's default reads as, written for bytes that are no text?
 fn is_hexadecimal(column: &ColumnInfo, text: &str) -> bool {
-    column.default.as_deref() != Some(text)
+    column.field_type.is_binary_string() && column.default.as_deref() != Some(text)
 }
 
 fn is_now(text: &str) -> bool {

@@ -80,9 +80,15 @@ fn create_table_is_written_as_mysql_writes_it() {
          ok bool default 1 comment 'y\n', doc json, key by_name (name(10), price) comment 'c',
          unique key u (price), key hidden (kind) invisible) comment='the \"orders\"'",
     );
-    assert_eq!(create_table_text(&made, "test", Some(8)), ORDERS);
+    assert_eq!(
+        create_table_text(&made, "test", Some(8), &jiff::tz::TimeZone::UTC),
+        ORDERS
+    );
     // What it says makes the same table again.
-    assert_eq!(create_table_text(&table(ORDERS), "test", Some(8)), ORDERS);
+    assert_eq!(
+        create_table_text(&table(ORDERS), "test", Some(8), &jiff::tz::TimeZone::UTC),
+        ORDERS
+    );
 }
 
 #[test]
@@ -94,13 +100,22 @@ fn keys_that_are_not_the_handle() {
   PRIMARY KEY (`a`,`b`) /*T![clustered_index] NONCLUSTERED */,
   KEY `c` (`c`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci";
-    assert_eq!(create_table_text(&table(text), "test", Some(1)), text);
+    assert_eq!(
+        create_table_text(&table(text), "test", Some(1), &jiff::tz::TimeZone::UTC),
+        text
+    );
     let clustered = text.replace(" /*T![clustered_index] NONCLUSTERED */", "");
-    assert_eq!(create_table_text(&table(&clustered), "test", None), clustered);
+    assert_eq!(
+        create_table_text(&table(&clustered), "test", None, &jiff::tz::TimeZone::UTC),
+        clustered
+    );
     let none = "CREATE TABLE `n` (
   `a` int DEFAULT NULL
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin";
-    assert_eq!(create_table_text(&table(none), "test", None), none);
+    assert_eq!(
+        create_table_text(&table(none), "test", None, &jiff::tz::TimeZone::UTC),
+        none
+    );
 }
 
 #[test]
@@ -122,8 +137,14 @@ fn foreign_keys_are_written_with_the_keys_they_need() {
   CONSTRAINT `f_ibfk_1` FOREIGN KEY (`b`) REFERENCES `p` (`id`) ON UPDATE RESTRICT,
   CONSTRAINT `f_ibfk_2` FOREIGN KEY (`b`, `a`) REFERENCES `f` (`a`, `b`) ON DELETE SET NULL ON UPDATE CASCADE
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin";
-    assert_eq!(create_table_text(&made, "d", None), text);
-    assert_eq!(create_table_text(&table(text), "d", None), text);
+    assert_eq!(
+        create_table_text(&made, "d", None, &jiff::tz::TimeZone::UTC),
+        text
+    );
+    assert_eq!(
+        create_table_text(&table(text), "d", None, &jiff::tz::TimeZone::UTC),
+        text
+    );
 }
 
 #[test]
@@ -138,7 +159,10 @@ fn character_sets_are_said_where_mysql_says_them() {
   `g` set('x','y''z') DEFAULT 'x,y''z'
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci /*T![auto_id_cache] AUTO_ID_CACHE=7 */ COMMENT='c'";
     let text = text.replace("`b` char(3) COLLATE", "`b` char(3) CHARACTER SET utf8mb4 COLLATE");
-    assert_eq!(create_table_text(&table(&text), "test", None), text);
+    assert_eq!(
+        create_table_text(&table(&text), "test", None, &jiff::tz::TimeZone::UTC),
+        text
+    );
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_error::{Result, code};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{
     Done, Newest, Profile, ResultSink, Retries, StatementEnv, StatementOutcome, SubqueryRows, attempt, send,
 };
@@ -29,8 +29,20 @@ pub(super) async fn run_planned(
     let rows = SubqueryRows::new(planned.subqueries().len());
     let subqueries = rows.clone() as Arc<dyn Subqueries>;
     let variables = begin_run(ctx, eval, &planned.variables, planned.ignores(), Some(subqueries))?;
+    planned
+        .warnings
+        .iter()
+        .for_each(|warning| eval.warn(warning.clone()));
+    let locks_within = planned.locks_within();
+    if locks_within && ctx.txn.is_read_only() {
+        return Err(Error::read_only_transaction());
+    }
+    if locks_within && work.is_own() {
+        // What it reads may decide what it writes, or may be to be skipped.
+        work.begin_again(&ctx.txn).await?;
+    }
     match &planned.kind {
-        PlannedKind::Query { plan, .. } if plan.lock.is_none() || work.is_plain_read() => {
+        PlannedKind::Query { plan, .. } if plan.lock.is_none() && !locks_within || work.is_plain_read() => {
             work.settle_read(&ctx.engine.store, planned.reads_one_key())
                 .await?;
             let read_ts = work.read_ts;
@@ -166,6 +178,10 @@ async fn finish(
         && let Some(first) = inserted.first_generated
     {
         ctx.last_insert_id = first;
+        if ctx.vars.insert_id.is_some() {
+            // It is for one statement.
+            ctx.vars.set_by_name("insert_id", "0");
+        }
     }
     let env = ctx.statement_env();
     done.outcome(&env, ctx.warnings.count(), set, sink).await

@@ -1,5 +1,6 @@
 //! Views: what their queries name, by whose rights it is read, and the columns they have now.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ilmenite_catalog::{ColumnInfo, Name, SchemaView, TableInfo, TableRef, ViewInfo, ViewSecurity};
@@ -247,6 +248,16 @@ impl StatementTables {
             );
         }
         Ok(tables)
+    }
+
+    /// See `ViewInfo::known_columns`.
+    pub(crate) fn columns(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let tables = self.used().map(|named| {
+            let columns = named.found.info.public_columns();
+            let name = format!("{}.{}", named.database, named.name).to_lowercase();
+            (name, columns.map(|column| column.name.lower.clone()).collect())
+        });
+        tables.collect()
     }
 
     /// A temporary table among them.

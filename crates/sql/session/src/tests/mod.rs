@@ -12,6 +12,7 @@ mod import_for_load;
 mod import_sources;
 mod imports;
 mod large;
+mod locking_reads;
 mod nesting;
 mod objects;
 mod optimizer;

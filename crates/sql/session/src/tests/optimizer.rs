@@ -238,10 +238,7 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
         2002,
     ),
     ("SELECT * FROM (SELECT DISTINCT a FROM few) d", 3),
-    (
-        "SELECT id FROM few WHERE a IN (SELECT a FROM t FOR UPDATE OF few)",
-        3,
-    ),
+    ("SELECT id FROM few WHERE a IN (SELECT a FROM t FOR UPDATE)", 3),
     (
         "SELECT id FROM t FORCE INDEX (gb) WHERE g > 7 OR (g = 7 AND b > EXP(CONNECTION_ID() + 1000))",
         0,

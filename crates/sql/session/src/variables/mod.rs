@@ -212,11 +212,7 @@ impl TypedVars {
 impl TypedVars {
     /// The collation that is meant where a character set alone is said.
     pub(crate) fn collation_of(&self, charset: &Charset) -> Collation {
-        if self.utf8mb4_collation.charset() == charset {
-            self.utf8mb4_collation
-        } else {
-            charset.default_collation()
-        }
+        charset.collation_beside(self.utf8mb4_collation)
     }
 }
 

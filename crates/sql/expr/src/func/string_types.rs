@@ -1,0 +1,99 @@
+//! The types of what string functions give. Lengths are the most there can be: tables and keys are made of them.
+
+use super::define::{Typed, count_of, of_connection, t_sum};
+use crate::node::{Coercibility, Expr};
+use crate::options::BuildOptions;
+use crate::types;
+use crate::typing::{cast, collation};
+
+fn length(arg: &Expr) -> i32 {
+    types::text_length(&arg.ty)
+}
+
+/// In the collation of the first argument.
+fn as_first(args: &[Expr], flen: i32) -> Typed {
+    collation::string_type(&[&args[0]], flen, "function")
+}
+
+/// A part of the first argument, of as many characters as that at `COUNT` says.
+pub(super) fn t_part<const COUNT: usize>(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    as_first(args, length(&args[0]).min(count_of(args.get(COUNT))))
+}
+
+pub(super) fn t_pad(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    as_first(args, count_of(args.get(1)))
+}
+
+pub(super) fn t_repeat(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    as_first(args, length(&args[0]).saturating_mul(count_of(args.get(1))))
+}
+
+pub(super) fn t_quote(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    as_first(args, length(&args[0]).max(1).saturating_add(1).saturating_mul(2))
+}
+
+pub(super) fn t_replace(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    let flen = length(&args[0]).saturating_mul(length(&args[2]).max(1));
+    collation::string_type(&[&args[0], &args[1], &args[2]], flen, "replace")
+}
+
+pub(super) fn t_concat_ws(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    let separators = length(&args[0]).saturating_mul(args.len().saturating_sub(3) as i32);
+    longer(t_sum(args, options), separators)
+}
+
+fn longer(typed: Typed, by: i32) -> Typed {
+    typed.map(|(ty, coercibility)| {
+        (
+            types::string(ty.flen.saturating_add(by), ty.collation),
+            coercibility,
+        )
+    })
+}
+
+pub(super) fn t_insert(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    let mut both = vec![args[0].clone(), args[3].clone()];
+    t_sum(&mut both, options)
+}
+
+pub(super) fn t_char(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    let flen = (args.len() * 4).min(i32::MAX as usize) as i32;
+    Ok((types::binary(flen), Coercibility::Coercible))
+}
+
+/// FIELD compares as numbers when all are numbers, as strings when all are strings, else as doubles.
+pub(super) fn t_field(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    // Without a number all are texts.
+    if !args.iter().any(|arg| types::eval_type(&arg.ty).is_number()) {
+        for arg in args.iter_mut() {
+            *arg = cast::to_text(arg.clone());
+        }
+        let refs: Vec<&Expr> = args.iter().collect();
+        collation::of_operands(&refs, "field")?;
+    }
+    Ok((types::int(3), Coercibility::Numeric))
+}
+
+pub(super) fn t_make_set(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    let mut members = args[1..].to_vec();
+    longer(t_sum(&mut members, options), args.len() as i32 - 2)
+}
+
+pub(super) fn t_elt(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    let choices: Vec<&Expr> = args[1..].iter().collect();
+    let flen = choices
+        .iter()
+        .map(|a| types::text_length(&a.ty))
+        .max()
+        .unwrap_or(0);
+    collation::string_type(&choices, flen, "elt")
+}
+
+pub(super) fn t_space(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    of_connection(count_of(args.first()), options)
+}
+
+pub(super) fn t_strcmp(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    collation::of_operands(&[&args[0], &args[1]], "strcmp")?;
+    Ok((types::int(2), Coercibility::Numeric))
+}

@@ -1,0 +1,222 @@
+//! Regular expressions in ICU's syntax, which is MySQL's.
+//!
+//! What can be matched in linear time is. Look-around, references back and atomic groups need backtracking, whose steps are counted:
+//! it ends with 3699, or when the statement is killed.
+
+mod backtrack;
+mod syntax;
+
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use ilmenite_base::off_the_runtime;
+use ilmenite_error::{Error, Result};
+use quick_cache::sync::{Cache, DefaultLifecycle};
+use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
+use regex_automata::util::syntax::Config;
+use regex_automata::{Input, PatternID, meta};
+
+use crate::context::EvalContext;
+
+/// More memory than this a pattern does not get: `\w{1,255}` needs half of it.
+const MAX_PATTERN_BYTES: usize = 32 << 20;
+/// What searching with a pattern may keep besides.
+const SCRATCH_BYTES: usize = 2 << 20;
+/// Of all patterns that are kept compiled.
+const KEPT_BYTES: usize = 128 << 20;
+
+/// A search that does not backtrack cannot be stopped, and takes at worst as many steps as the text has bytes for each place of the
+/// pattern. Where a pattern has more places than these, searches of more steps than a second has are refused.
+const FEW_PLACES: usize = 256;
+const MAX_STEPS: usize = 1 << 27;
+/// So many steps take a few milliseconds at most.
+const FEW_STEPS: usize = 1 << 19;
+
+/// The letters of MySQL's `match_type`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Flags {
+    pub ignores_case: bool,
+    pub by_lines: bool,
+    pub dot_is_all: bool,
+    /// Only `\n` ends a line.
+    pub unix_lines: bool,
+}
+
+enum Engine {
+    Linear(meta::Regex),
+    Backtracking(fancy_regex::Regex),
+}
+
+pub(crate) struct Regex {
+    engine: Engine,
+    bytes: usize,
+    places: usize,
+    groups: usize,
+}
+
+/// Where the whole match is, and each group that took part.
+pub(crate) type Groups = Vec<Option<Range<usize>>>;
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    pattern: Bytes,
+    flags: Flags,
+    ends_line: bool,
+}
+
+#[derive(Clone)]
+struct ByBytes;
+
+impl Weighter<Key, Arc<Regex>> for ByBytes {
+    fn weight(&self, key: &Key, regex: &Arc<Regex>) -> u64 {
+        (key.pattern.len() + regex.bytes + SCRATCH_BYTES) as u64
+    }
+}
+
+/// Compiling takes as long as thousands of matches, and applications have few patterns.
+static KEPT: LazyLock<Cache<Key, Arc<Regex>, ByBytes>> = LazyLock::new(|| {
+    let mut options = OptionsBuilder::new();
+    // A pattern has to fit its shard.
+    options.shards(1).weight_capacity(KEPT_BYTES as u64);
+    options.estimated_items_capacity(KEPT_BYTES / SCRATCH_BYTES);
+    let options = options.build().expect("both capacities are given");
+    Cache::with_options(
+        options,
+        ByBytes,
+        DefaultHashBuilder::default(),
+        DefaultLifecycle::default(),
+    )
+});
+
+impl Regex {
+    /// The pattern, for searching `text`.
+    pub(crate) fn of(pattern: Bytes, flags: Flags, text: &str) -> Result<Arc<Regex>> {
+        // `$` also stands before the end of a last line. That takes look-ahead, which most texts can do without.
+        let ends_line = text.ends_with(['\n', '\r']) && pattern.contains(&b'$');
+        let mut key = Key {
+            pattern,
+            flags,
+            ends_line,
+        };
+        if let Some(regex) = KEPT.get(&key) {
+            return Ok(regex);
+        }
+        let regex = Arc::new(Regex::compile(&key)?);
+        // It may be a part of a row, or of a packet.
+        key.pattern = Bytes::copy_from_slice(&key.pattern);
+        KEPT.insert(key, regex.clone());
+        Ok(regex)
+    }
+
+    fn compile(key: &Key) -> Result<Regex> {
+        let flags = key.flags;
+        let made = syntax::translate(&String::from_utf8_lossy(&key.pattern), flags, key.ends_line)?;
+        let (places, groups) = (made.places, made.groups);
+        if made.needs_backtracking {
+            let regex = backtrack::compile(&made, flags, MAX_PATTERN_BYTES)?;
+            // It does not say; most take a small part of what they may.
+            return Ok(Regex {
+                engine: Engine::Backtracking(regex),
+                bytes: MAX_PATTERN_BYTES / 4,
+                places,
+                groups,
+            });
+        }
+        let syntax = Config::new()
+            .case_insensitive(flags.ignores_case)
+            .multi_line(flags.by_lines)
+            .dot_matches_new_line(flags.dot_is_all)
+            .crlf(!flags.unix_lines);
+        let limit = meta::Config::new().nfa_size_limit(Some(MAX_PATTERN_BYTES));
+        let built = meta::Builder::new()
+            .syntax(syntax)
+            .configure(limit)
+            .build(&made.pattern);
+        let regex = built.map_err(|error| refusal(&error))?;
+        // A search notes for each of its states where each group is.
+        if regex.memory_usage().saturating_mul(groups) > KEPT_BYTES {
+            return Err(Error::regexp_too_big());
+        }
+        Ok(Regex {
+            places,
+            groups,
+            bytes: regex.memory_usage(),
+            engine: Engine::Linear(regex),
+        })
+    }
+
+    /// Runs a search through so many bytes that notes so many groups.
+    fn bounded<T>(&self, bytes: usize, groups: usize, search: impl FnOnce() -> Result<T>) -> Result<T> {
+        let steps = self.places.saturating_mul(bytes).saturating_mul(1 + groups);
+        match steps {
+            ..FEW_STEPS => search(),
+            MAX_STEPS.. if self.places > FEW_PLACES => Err(Error::regexp_time_out()),
+            _ => off_the_runtime(search),
+        }
+    }
+
+    pub(crate) fn is_match(&self, text: &str, ctx: &EvalContext) -> Result<bool> {
+        self.bounded(text.len(), 0, || match &self.engine {
+            Engine::Linear(regex) => Ok(regex.is_match(text)),
+            Engine::Backtracking(regex) => Ok(backtrack::find(regex, text, 0, ctx)?.is_some()),
+        })
+    }
+
+    /// The matches from byte `from` on. An empty one may follow one that is not.
+    pub(crate) fn matches<'a>(
+        &'a self,
+        text: &'a str,
+        from: usize,
+        ctx: &'a EvalContext,
+    ) -> impl Iterator<Item = Result<(Range<usize>, Groups)>> + 'a {
+        let mut next = Some(from);
+        std::iter::from_fn(move || {
+            let groups = match self.find(text, next.take()?, ctx) {
+                Ok(groups) => groups?,
+                Err(error) => return Some(Err(error)),
+            };
+            let whole = groups.first()?.clone()?;
+            next = match whole.is_empty() {
+                true => text[whole.end..].chars().next().map(|c| whole.end + c.len_utf8()),
+                false => Some(whole.end),
+            };
+            Some(Ok((whole, groups)))
+        })
+    }
+
+    fn find(&self, text: &str, from: usize, ctx: &EvalContext) -> Result<Option<Groups>> {
+        ctx.check_cancelled()?;
+        self.bounded(text.len() - from, self.groups, || match &self.engine {
+            Engine::Linear(regex) => {
+                let mut found = regex.create_captures();
+                regex.search_captures(&Input::new(text).range(from..), &mut found);
+                let groups = found.iter().map(|span| span.map(|span| span.range()));
+                Ok(found.is_match().then(|| groups.collect()))
+            }
+            Engine::Backtracking(regex) => backtrack::find(regex, text, from, ctx),
+        })
+    }
+
+    /// The number of the group with this name.
+    pub(crate) fn group(&self, name: &str) -> Option<usize> {
+        match &self.engine {
+            Engine::Linear(regex) => regex.group_info().to_index(PatternID::ZERO, name),
+            Engine::Backtracking(regex) => regex.capture_names().position(|own| own == Some(name)),
+        }
+    }
+}
+
+fn refusal(error: &meta::BuildError) -> Error {
+    match error.syntax_error() {
+        Some(error) => Error::regexp_syntax(
+            error
+                .to_string()
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .trim_start_matches("error: "),
+        ),
+        None => Error::regexp_too_big(),
+    }
+}

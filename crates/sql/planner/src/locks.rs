@@ -1,0 +1,172 @@
+//! FOR UPDATE anywhere but at the end of a plain SELECT, whose rows carry their keys to whoever sends them.
+//!
+//! A query within a statement that locks becomes a plan of its own, which is run and locked before all else; the statement reads the
+//! rows that it gave. Rows that are merged into groups have no keys any more: another query, whose rows nobody reads, locks them.
+
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::AggregateKind;
+use sqlparser::ast::{
+    BinaryOperator, Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select,
+    SelectItem, Value,
+};
+
+use crate::binder::Binder;
+use crate::copy::copied;
+use crate::derived::MAX_PLANNED_AGAIN;
+use crate::ops::cut;
+use crate::query::{Tail, settled};
+use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted};
+
+impl Binder<'_> {
+    /// A SELECT whose `tail` has a lock. Where the plan has none, that is seen to.
+    pub(crate) fn locking_select(
+        &mut self,
+        select: &Select,
+        parent: Option<usize>,
+        tail: Tail<'_>,
+    ) -> Result<QueryPlan> {
+        let again = Tail {
+            lock: tail.lock,
+            lock_of: tail.lock_of.clone(),
+            ..Tail::default()
+        };
+        let before = std::mem::replace(&mut self.outermost_read, usize::MAX);
+        let plan = self.select(select, parent, tail);
+        let is_correlated =
+            self.outermost_read < self.blocks.len() || self.ctes.iter().any(|cte| cte.working.is_some());
+        self.outermost_read = self.outermost_read.min(before);
+        let plan = plan?;
+        if is_correlated {
+            let what = "locks of a query that reads rows around it: it takes none";
+            self.env.warn(Error::not_supported_yet(what));
+            return Ok(unlocked(plan));
+        }
+        if !plan.lock_keys.is_empty() {
+            return Ok(plan);
+        }
+        if let Some(rows) = self.rows_of_groups(select, parent, again)? {
+            self.lock_first(rows);
+        }
+        Ok(QueryPlan { lock: None, ..plan })
+    }
+
+    /// What locks the rows that a SELECT merges; of a MIN or MAX by itself, the one row. `None`: it reads no table.
+    fn rows_of_groups<'q>(
+        &mut self,
+        select: &'q Select,
+        parent: Option<usize>,
+        mut tail: Tail<'q>,
+    ) -> Result<Option<QueryPlan>> {
+        self.planned_again += 1;
+        if self.planned_again > MAX_PLANNED_AGAIN {
+            return Err(Error::not_supported_yet(
+                "so many locking queries in one statement",
+            ));
+        }
+        let one = Ast::value(Value::Number("1".into(), false));
+        let mut rows = Select {
+            projection: vec![SelectItem::UnnamedExpr(one.clone())],
+            distinct: None,
+            select_modifiers: None,
+            group_by: GroupByExpr::Expressions(Vec::new(), Vec::new()),
+            having: None,
+            named_window: Vec::new(),
+            ..copied(select)
+        };
+        let skips = tail.skips_locked();
+        if let Some((value, descending)) = only_extreme(select) {
+            let known = Ast::IsNotNull(Box::new(value.clone()));
+            rows.selection = Some(
+                rows.selection
+                    .into_iter()
+                    .fold(known, |known, given| Ast::BinaryOp {
+                        left: Box::new(given),
+                        op: BinaryOperator::And,
+                        right: Box::new(known),
+                    }),
+            );
+            tail.order_by = vec![(value, descending)];
+            tail.limit = self.limit(Some(&one), None)?;
+        }
+        let plan = self.select(&rows, parent, tail)?;
+        if skips && !plan.lock_keys.is_empty() {
+            return Err(Error::not_supported_yet(
+                "SKIP LOCKED with DISTINCT, GROUP BY or aggregates",
+            ));
+        }
+        Ok(Some(plan).filter(|plan| !plan.lock_keys.is_empty()))
+    }
+
+    /// A query as a part of a statement.
+    pub(crate) fn as_part(&mut self, plan: QueryPlan) -> QueryPlan {
+        if plan.lock.is_none() {
+            return settled(plan);
+        }
+        let (rows, columns) = (plan.root.rows, plan.columns.to_vec());
+        let scan = CteScan {
+            name: "locked".into(),
+            subquery: self.lock_first(plan),
+        };
+        QueryPlan::of(Node::new(rows, NodeKind::Cte(scan)), columns)
+    }
+
+    /// Its number among the subqueries.
+    fn lock_first(&mut self, plan: QueryPlan) -> usize {
+        self.subqueries.push(Some(SubqueryPlan {
+            wanted: Wanted::All,
+            // `sql_select_limit` is not for parts.
+            plan: QueryPlan {
+                has_limit: true,
+                ..plan
+            },
+            outer: Vec::new(),
+            keyed: None,
+            volatile: false,
+        }));
+        self.subqueries.len() - 1
+    }
+}
+
+fn unlocked(plan: QueryPlan) -> QueryPlan {
+    let plan = settled(plan);
+    QueryPlan::of(cut(plan.root, plan.columns.len()), plan.columns.to_vec())
+}
+
+/// The column of which all that the SELECT asks for is the least value, or (`true`) the greatest.
+fn only_extreme(select: &Select) -> Option<(&Ast, bool)> {
+    let is_of_all = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let [SelectItem::UnnamedExpr(item) | SelectItem::ExprWithAlias { expr: item, .. }] =
+        &select.projection[..]
+    else {
+        return None;
+    };
+    extreme_in(item).filter(|_| is_of_all && select.having.is_none())
+}
+
+/// `MAX(n)`, `MAX(n) + 1`, `COALESCE(MAX(n), 0) + 1`.
+fn extreme_in(ast: &Ast) -> Option<(&Ast, bool)> {
+    let is_literal = |ast: &Ast| matches!(ast, Ast::Value(_));
+    match ast {
+        Ast::Nested(inner) => extreme_in(inner),
+        Ast::BinaryOp { left, right, .. } if is_literal(right) => extreme_in(left),
+        Ast::Function(function) if function.over.is_none() => {
+            let FunctionArguments::List(list) = &function.args else {
+                return None;
+            };
+            let mut args = list.args.iter().map(|arg| match arg {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg),
+                _ => None,
+            });
+            let first = args.next()??;
+            let is_column = matches!(first, Ast::Identifier(_) | Ast::CompoundIdentifier(_));
+            match AggregateKind::from_name(&function.name.to_string().to_uppercase()) {
+                Some(kind @ (AggregateKind::Min | AggregateKind::Max)) if is_column => {
+                    Some((first, kind == AggregateKind::Max))
+                }
+                None if args.all(|arg| arg.is_some_and(is_literal)) => extreme_in(first),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
+}
