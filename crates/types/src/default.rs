@@ -51,6 +51,12 @@ impl Datum {
     /// The value as a column's default keeps it; `None` for NULL.
     pub fn to_default(&self, ty: &FieldType) -> Option<String> {
         let bytes = self.to_text(ty)?;
+        if let Datum::Float(exact) = *self
+            && String::from_utf8_lossy(&bytes).parse() != Ok(exact)
+        {
+            // A FLOAT is shown with six digits, and has more.
+            return Some(exact.to_string());
+        }
         let mut text = String::with_capacity(bytes.len());
         for chunk in bytes.utf8_chunks() {
             text.push_str(chunk.valid());

@@ -10,7 +10,7 @@
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::column::{check_auto_increment, check_column_count, implicit_default};
+use super::column::{check_auto_increment, check_column_count, default_if_required};
 use super::derived::{
     begin_checks, check_names_read, check_readers, drop_unused, end_checks, hide_expressions, settle,
 };
@@ -135,13 +135,6 @@ fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob
             ty.flags.set(flag, new.flags.has(flag));
         }
         default_if_required(column);
-    }
-}
-
-/// What the rows that are there have in a new column that cannot be NULL.
-fn default_if_required(column: &mut ColumnInfo) {
-    if column.origin_default.is_none() && column.field_type.is_not_null() && !column.is_generated() {
-        column.origin_default = implicit_default(&column.field_type);
     }
 }
 

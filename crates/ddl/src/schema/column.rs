@@ -114,6 +114,13 @@ pub(super) fn find_public<'t>(table: &'t TableInfo, name: &Name, place: &str) ->
         })
 }
 
+/// What the rows that are there have in a new column that cannot be NULL.
+pub(super) fn default_if_required(column: &mut ColumnInfo) {
+    if column.origin_default.is_none() && column.field_type.is_not_null() && !column.is_generated() {
+        column.origin_default = implicit_default(&column.field_type);
+    }
+}
+
 /// Characters rather than bytes or numbers.
 pub(super) fn is_text(column: &ColumnInfo) -> bool {
     let ty = &column.field_type;

@@ -3,7 +3,7 @@
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
-use super::column::{implicit_default, is_text, place_column};
+use super::column::{default_if_required, implicit_default, is_text, place_column};
 use super::derived::put_check;
 use super::retype::{end_retype, settle_copy};
 use super::subjob::SubJob;
@@ -18,6 +18,13 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
         publish_one(table, subjob)?;
     }
     end_retype(table);
+    for column in &mut table.columns {
+        // All rows were found to fit the new type: so none of them reads as what does not.
+        if ilmenite_table::missing_value(column).is_err() {
+            column.origin_default = None;
+            default_if_required(column);
+        }
+    }
     recompute_key_flags(table);
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! under whatever name, and refuses where somebody has changed them again.
 
 use ilmenite_catalog::{ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{DateFlags, Datum, FieldFlags};
 
 use super::subjob::SubJob;
 use crate::error::{DdlError, Result};
@@ -172,6 +172,11 @@ impl Undo {
                 let column = column.ok_or_else(|| refuse("its column has gone since".into()))?;
                 if ColumnDefault::of(column) != *to {
                     return Err(changed("the default of", &column.name));
+                }
+                let fits =
+                    |text: &str| Datum::parse_default(text, &column.field_type, DateFlags::ZEROS).is_ok();
+                if !from.is_expr && !from.value.as_deref().is_none_or(fits) {
+                    return Err(changed("the type of", &column.name));
                 }
                 let name = column.name.clone();
                 match from.is_missing {

@@ -57,9 +57,11 @@ impl Step<'_> {
         let at = check_exchange(&table, partition, &other)?;
         // Keys of theirs may be yet to be deleted: no other index is to have their ids, here or there.
         let last_index = table.max_idx_id.max(other.max_idx_id);
+        // And rows still have the cells of columns that were dropped.
+        let last_column = table.max_col_id.max(other.max_col_id);
         for table in [&mut table, &mut other] {
             self.forget_all_kept(table)?;
-            table.max_idx_id = last_index;
+            (table.max_idx_id, table.max_col_id) = (last_index, last_column);
         }
         let (store, now) = (self.txn.store(), self.txn.start_ts());
         let mut greatest = 0;

@@ -1,7 +1,6 @@
 //! One attempt at a statement that writes, or locks what it reads.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ilmenite_error::Result;
@@ -23,7 +22,7 @@ use crate::runtime::{
 };
 use crate::scan::TableAccess;
 use crate::tables::WritableTable;
-use crate::update::{ChangedRow, Updated, delete_rows, meets_rows_once, new_values, update_rows};
+use crate::update::{Updated, delete_rows, meets_rows_once, update_rows, with_new_values};
 use crate::write::{WriteContext, check_row};
 
 /// What an attempt did.
@@ -151,16 +150,14 @@ impl Work<'_> {
             while executor.next(&rt, &mut batch).await? {
                 self.env().statement.turn().await?;
                 let read = std::mem::take(&mut batch);
-                let rows = self
-                    .with_new_values(plan, &tables, read, updated.read, &rt)
-                    .await?;
+                let rows = with_new_values(plan, &tables, read, updated.read, &rt).await?;
                 update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
                 self.wrote(updated.read, transaction).await?;
             }
         } else {
             let rt = self.reading(transaction);
             let (read, memory) = collect(&plan.rows, &rt, usize::MAX).await?;
-            let rows = self.with_new_values(plan, &tables, read, 0, &rt).await?;
+            let rows = with_new_values(plan, &tables, read, 0, &rt).await?;
             drop(rt);
             update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
             drop(memory);
@@ -169,29 +166,6 @@ impl Work<'_> {
             matched: updated.matched,
             changed: updated.changed,
         })
-    }
-
-    /// Rows read, each with the new values of its targets. `before`: how many came before them.
-    async fn with_new_values(
-        &self,
-        plan: &UpdatePlan,
-        tables: &[Arc<WritableTable>],
-        read: Vec<Row>,
-        before: u64,
-        rt: &Runtime<'_>,
-    ) -> Result<Vec<ChangedRow>> {
-        let eval = self.write.eval;
-        let checks = plan.checks.iter().map(|check| &check.condition);
-        let needs = Needs::of(plan.assignments.iter().map(|a| &a.value).chain(checks));
-        let mut rows = Vec::with_capacity(read.len());
-        for (at, row) in (before + 1..).zip(read) {
-            self.env().statement.turn_at(at as usize).await?;
-            eval.row_number.store(at, Ordering::Relaxed);
-            let news = rt.evaluate(&needs, &row, || new_values(plan, tables, &row, eval));
-            let news = news.await?;
-            rows.push((row, news));
-        }
-        Ok(rows)
     }
 
     async fn delete(&self, plan: &DeletePlan, transaction: &mut Transaction) -> Result<Done> {

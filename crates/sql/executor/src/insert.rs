@@ -10,10 +10,10 @@ use ilmenite_types::{Datum, FieldType};
 use super::attempt::Work;
 use super::runtime::Runtime;
 use super::tables::WritableTable;
-use super::update::{apply_assignments, changed};
+use super::update::{Assigning, changed};
 use super::write::{
-    Placed, RowNumbers, WriteContext, changed_handle, check_row, column_value, constant_default,
-    default_value, derived, follow_change, number_rows, positive,
+    Placed, RowNumbers, WriteContext, changed_handle, column_value, constant_default, default_value, derived,
+    follow_change, number_rows, positive,
 };
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -365,14 +365,8 @@ async fn insert_or_update(
     working.extend(row.datums[..table.public].iter().cloned());
     working.extend(beyond.iter().cloned());
     working.resize(plan.width.max(working.len()), Datum::Null);
-    let checks = plan.checks.iter().map(|check| &check.condition);
-    let needs = Needs::of(plan.assignments.iter().map(|a| &a.value).chain(checks));
-    let assign = || {
-        let mut working = working.clone();
-        let new = apply_assignments(table, &plan.assignments, 0, &mut working, &old, write.eval)?;
-        Ok((new, check_row(&plan.checks, 0, &working, write.eval)?))
-    };
-    let (new, failed) = work.reading(txn).evaluate(&needs, &working, assign).await?;
+    let assigning = Assigning::new(table, &plan.assignments, &plan.checks, 0);
+    let (new, failed) = assigning.apply(&working, &old, &work.reading(txn)).await?;
     if let Some(error) = failed {
         if !write.eval.ignores() {
             return Err(error);

@@ -1,5 +1,7 @@
 //! UPDATE and DELETE: rows are read to the end first, so that no change is met again by the same statement, then written.
 
+use std::sync::atomic::Ordering;
+
 use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
@@ -10,12 +12,15 @@ use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome};
 use ilmenite_types::Datum;
 
 use super::insert::WRITE_ROWS;
+use super::runtime::Runtime;
 use super::tables::WritableTable;
 use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow_change, to_utc};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Op};
-use ilmenite_planner::{AssignmentPlan, DeletePlan, Node, NodeKind, TargetTable, UpdatePlan};
+use ilmenite_planner::{
+    AssignmentPlan, DeletePlan, Needs, Node, NodeKind, RowCheck, TargetTable, UpdatePlan,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct Updated {
@@ -28,35 +33,103 @@ pub(crate) struct Updated {
 /// A row read, and the new values of each target's row.
 pub(crate) type ChangedRow = (Row, Vec<Option<Vec<Datum>>>);
 
-/// Does anything differ?
+/// Does anything differ? 1 and 1.0 in JSON do, and so do 0 and -0, though they compare as equal.
 pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
-    old != new
+    old.iter().zip(new).any(|pair| match pair {
+        (Datum::Json(old), Datum::Json(new)) => old.as_slice() != new.as_slice(),
+        (Datum::Double(old), Datum::Double(new)) => old.to_bits() != new.to_bits(),
+        (old, new) => old != new,
+    })
 }
 
-/// The row after the assignments to `target`, as stored (TIMESTAMPs in UTC). `working` is the row the expressions read; it
-/// follows the assignments, since later ones see what earlier ones did.
-pub(crate) fn apply_assignments(
-    table: &WritableTable,
-    assignments: &[AssignmentPlan],
+/// What an UPDATE, or ON DUPLICATE KEY UPDATE, does to the rows of one of its tables.
+pub(crate) struct Assigning<'p> {
+    table: &'p WritableTable,
+    assignments: &'p [AssignmentPlan],
+    checks: &'p [RowCheck],
     target: usize,
-    working: &mut Row,
-    old: &[Datum],
-    eval: &EvalContext,
-) -> Result<Vec<Datum>> {
-    let mut new = old.to_vec();
-    let own = || assignments.iter().filter(|a| a.target == target);
-    for assignment in own().filter(|a| !a.automatic) {
-        assign(table, assignment, working, &mut new, eval)?;
-    }
-    if changed(old, &new) {
-        for assignment in own().filter(|a| a.automatic) {
-            assign(table, assignment, working, &mut new, eval)?;
+    needs: Needs,
+}
+
+/// A row as it is to be stored (TIMESTAMPs in UTC), and the condition of a view that it fails.
+type Assigned = (Vec<Datum>, Option<Error>);
+
+impl<'p> Assigning<'p> {
+    pub(crate) fn new(
+        table: &'p WritableTable,
+        assignments: &'p [AssignmentPlan],
+        checks: &'p [RowCheck],
+        target: usize,
+    ) -> Self {
+        let values = assignments
+            .iter()
+            .filter(|a| a.target == target)
+            .map(|a| &a.value);
+        Assigning {
+            needs: Needs::of(values.chain(checks.iter().map(|check| &check.condition))),
+            table,
+            assignments,
+            checks,
+            target,
         }
-        if !derived(table, &mut new, None, eval)? {
-            return Ok(old.to_vec());
-        }
     }
-    Ok(new)
+
+    fn own(&self, automatic: bool) -> impl Iterator<Item = &'p AssignmentPlan> + use<'p> {
+        let target = self.target;
+        self.assignments
+            .iter()
+            .filter(move |a| a.target == target && a.automatic == automatic)
+    }
+
+    /// `read` is the row that the expressions read; later ones see in it what earlier ones did. `old` is as stored.
+    pub(crate) async fn apply(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<Assigned> {
+        if !self.needs.subqueries.is_empty() {
+            return Box::pin(self.apply_one_by_one(read, old, rt)).await;
+        }
+        let all = || {
+            let (mut working, mut new) = (read.clone(), old.to_vec());
+            for assignment in self.own(false) {
+                assign(self.table, assignment, &mut working, &mut new, &rt.eval)?;
+            }
+            self.finish(working, old, new, &rt.eval)
+        };
+        rt.evaluate(&self.needs, read, all).await
+    }
+
+    /// Subqueries are run before the expression that they stand in, and must see the assignments before that, too.
+    async fn apply_one_by_one(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<Assigned> {
+        let mut rows = (read.clone(), old.to_vec());
+        for assignment in self.own(false) {
+            let one = || {
+                let (mut working, mut new) = rows.clone();
+                assign(self.table, assignment, &mut working, &mut new, &rt.eval)?;
+                Ok((working, new))
+            };
+            rows = rt.evaluate(&Needs::of([&assignment.value]), &rows.0, one).await?;
+        }
+        let (working, new) = &rows;
+        let needs = Needs::of(self.checks.iter().map(|check| &check.condition));
+        let finish = || self.finish(working.clone(), old, new.clone(), &rt.eval);
+        rt.evaluate(&needs, working, finish).await
+    }
+
+    fn finish(
+        &self,
+        mut working: Row,
+        old: &[Datum],
+        mut new: Vec<Datum>,
+        eval: &EvalContext,
+    ) -> Result<Assigned> {
+        if changed(old, &new) {
+            for assignment in self.own(true) {
+                assign(self.table, assignment, &mut working, &mut new, eval)?;
+            }
+            if !derived(self.table, &mut new, None, eval)? {
+                new = old.to_vec();
+            }
+        }
+        Ok((new, check_row(self.checks, self.target, &working, eval)?))
+    }
 }
 
 fn assign(
@@ -131,9 +204,6 @@ pub(crate) async fn update_rows(
             partitions: target.partitions.as_deref(),
             ..*write
         };
-        // A row joined to several others is changed once.
-        let mut done: AHashSet<Bytes> = AHashSet::new();
-        let several = !meets_rows_once(&plan.targets, &plan.rows);
         let id = target.table.info.id;
         // Changes of others may have changed its rows, too.
         let is_again = plan.targets[..at].iter().any(|before| before.table.info.id == id)
@@ -147,9 +217,6 @@ pub(crate) async fn update_rows(
                 let Some(found) = found(row, target)? else {
                     continue;
                 };
-                if several && !done.insert(found.key.clone()) {
-                    continue;
-                }
                 let Some(Some(new)) = news.get(at) else { continue };
                 updated.matched += 1;
                 let (found, old, new) = if is_again {
@@ -210,10 +277,12 @@ fn changed_before(
     new: &[Datum],
     eval: &EvalContext,
 ) -> Result<(Found, Vec<Datum>, Vec<Datum>)> {
+    let moved =
+        || Error::not_supported_yet("a change of a row that the same statement has moved to another key");
     let stored = txn
         .buffered(&found.key)
-        .flatten()
-        .unwrap_or(&found.stored)
+        .unwrap_or(Some(&found.stored))
+        .ok_or_else(moved)?
         .clone();
     let found = Found { stored, ..found };
     let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
@@ -244,33 +313,48 @@ pub(crate) fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     targets.len() == 1 && !joins(rows)
 }
 
-/// The new values of each target's row, for one row read.
-pub(crate) fn new_values(
+/// Rows read, each with the new values of its targets. `before`: how many came before them.
+pub(crate) async fn with_new_values(
     plan: &UpdatePlan,
     tables: &[std::sync::Arc<WritableTable>],
-    row: &Row,
-    eval: &EvalContext,
-) -> Result<Vec<Option<Vec<Datum>>>> {
-    let mut news = Vec::with_capacity(tables.len());
-    for (at, (target, table)) in plan.targets.iter().zip(tables).enumerate() {
-        let Some(found) = found(row, target)? else {
-            news.push(None);
-            continue;
-        };
-        let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
-        let mut working = row.clone();
-        let new = apply_assignments(table, &plan.assignments, at, &mut working, &old, eval)?;
-        match check_row(&plan.checks, at, &working, eval)? {
-            None => news.push(Some(new)),
-            Some(error) if plan.ignore => {
-                eval.warn(error);
-                // It matched, and stays as it is.
-                news.push(Some(old));
-            }
-            Some(error) => return Err(error),
-        }
+    read: Vec<Row>,
+    before: u64,
+    rt: &Runtime<'_>,
+) -> Result<Vec<ChangedRow>> {
+    let mut targets = Vec::with_capacity(tables.len());
+    for (at, table) in tables.iter().enumerate() {
+        targets.push(Assigning::new(table, &plan.assignments, &plan.checks, at));
     }
-    Ok(news)
+    // A row joined to several others is changed once.
+    let several = !meets_rows_once(&plan.targets, &plan.rows);
+    let mut met: AHashSet<(usize, Bytes)> = AHashSet::new();
+    let mut rows = Vec::with_capacity(read.len());
+    for (number, row) in (before + 1..).zip(read) {
+        rt.env.statement.turn_at(number as usize).await?;
+        rt.eval.row_number.store(number, Ordering::Relaxed);
+        let mut news = Vec::with_capacity(targets.len());
+        for (at, assigning) in targets.iter().enumerate() {
+            let found = found(&row, &plan.targets[at])?;
+            let Some(found) = found.filter(|found| !several || met.insert((at, found.key.clone()))) else {
+                news.push(None);
+                continue;
+            };
+            let old = assigning
+                .table
+                .decode(found.handle.as_ref(), &found.stored, None)?;
+            news.push(Some(match assigning.apply(&row, &old, rt).await? {
+                (new, None) => new,
+                (_, Some(error)) if plan.ignore => {
+                    rt.eval.warn(error);
+                    // It matched, and stays as it is.
+                    old
+                }
+                (_, Some(error)) => return Err(error),
+            }));
+        }
+        rows.push((row, news));
+    }
+    Ok(rows)
 }
 
 /// Removes the rows read; returns how many. `once`: see `meets_rows_once`.

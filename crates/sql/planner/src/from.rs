@@ -219,6 +219,9 @@ impl Binder<'_> {
                 ..
             } => {
                 let (tree, visible) = self.named_source(level, name, alias.as_ref(), index_hints)?;
+                let source = self.blocks[level].sources.last();
+                // See `hide_later_columns`.
+                *merged |= source.is_some_and(|source| visible.len() < source.column_count());
                 if !partitions.is_empty() {
                     let names = partitions.iter().map(|name| name.value.as_str());
                     let source = self.blocks[level].sources.last_mut();

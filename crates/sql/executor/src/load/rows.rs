@@ -19,7 +19,7 @@ use crate::env::StatementEnv;
 use crate::insert::{Inserted, WRITE_ROWS, waits};
 use crate::result::Row;
 use crate::tables::WritableTable;
-use crate::write::{WriteContext, column_value, default_value, number_rows};
+use crate::write::{WriteContext, column_value, constant_default, default_value, number_rows};
 
 impl Format {
     /// As the statement says, for the columns that it names.
@@ -322,6 +322,16 @@ impl TextRows<'_> {
     fn make_row(&self, record: Record) -> Result<Row> {
         let (plan, table, eval, text) = (self.plan, &*self.table, self.eval, &self.text_type);
         let mut row = vec![Datum::Null; table.public];
+        // A column that SET reads before it has given it a value stands for its default.
+        for column in plan.assignments.iter().map(|assignment| assignment.column) {
+            let ty = &table.info().columns[column].field_type;
+            if let Some(value) = plan.defaults[column]
+                .as_ref()
+                .and_then(|default| constant_default(default, ty))
+            {
+                row[column] = value.clone();
+            }
+        }
         let mut fields = record.fields.into_iter();
         for item in &plan.items {
             let field = fields.next();

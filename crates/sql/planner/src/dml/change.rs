@@ -2,7 +2,7 @@
 
 use sqlparser::ast::{
     Delete, Expr as Ast, FromTable, ObjectName, OrderByExpr, SqliteOnConflict, TableFactor, TableWithJoins,
-    Update,
+    Update, Value,
 };
 
 use super::plan::{AssignmentPlan, DeletePlan, RowCheck, TargetTable, UpdatePlan};
@@ -69,6 +69,15 @@ fn target_rows(
         split_and(condition, &mut conditions);
     }
     conditions.append(&mut binder.blocks[level].view_conditions);
+    for item in order_by {
+        // There is no list of columns that it could count in.
+        if let Ast::Value(position) = &item.expr
+            && let Value::Number(digits, _) = &position.value
+            && digits.parse::<u64>().is_ok()
+        {
+            return Err(Error::unknown_column(digits, Clause::OrderBy.as_str()));
+        }
+    }
     let mut order: Vec<(Expr, bool)> = order_by
         .iter()
         .map(|item| Ok((binder.expr(level, Clause::OrderBy, &item.expr)?, descending(item))))

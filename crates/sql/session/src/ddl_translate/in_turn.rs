@@ -1,7 +1,7 @@
 //! ADD FOREIGN KEY next to other changes. It needs its columns, and a key on them, to be there: so those come in a job of their
 //! own before it. Should it fail then, what that job has added goes again.
 
-use ilmenite_catalog::{Name, SchemaView, TableInfo, TableRef};
+use ilmenite_catalog::{IndexInfo, Name, SchemaView, TableInfo, TableRef};
 use ilmenite_ddl::schema::{begin_alter, needed_key, tie};
 use ilmenite_ddl::{AlterAction as Action, DdlStatement, ForeignKeySpec, JobRequest, TableName as Target};
 use ilmenite_error::{Error, Result};
@@ -145,10 +145,13 @@ async fn take_back(ctx: &SessionContext, table: Target, before: &TableInfo, done
         let adds = |action: &Action| matches!(action, Action::AddColumn { column, .. } if column.name.lower == name.lower);
         before.column(&name.lower).is_none() && done.iter().any(adds)
     };
-    let had_index = |name: &Name| {
+    let stays = |index: &IndexInfo| {
+        let lower = &index.name.lower;
         let renames =
-            |action: &Action| matches!(action, Action::RenameIndex { to, .. } if to.lower == name.lower);
-        before.indexes.iter().any(|index| index.name.lower == name.lower) || done.iter().any(renames)
+            |action: &Action| matches!(action, Action::RenameIndex { to, .. } if to.lower == *lower);
+        before.indexes.iter().any(|had| had.name.lower == *lower)
+            || (index.primary && before.has_clustered_key())
+            || done.iter().any(renames)
     };
     if !done
         .iter()
@@ -160,16 +163,23 @@ async fn take_back(ctx: &SessionContext, table: Target, before: &TableInfo, done
     let Some(now) = view.table(&table.schema.original, &table.table.original) else {
         return Ok(());
     };
+    // Without one of its columns a unique key would forbid what nobody has asked to be forbidden.
+    let needed = now
+        .indexes
+        .iter()
+        .filter(|index| stays(index))
+        .flat_map(|index| &index.columns);
+    let needed: Vec<usize> = needed.map(|part| part.offset).collect();
     let columns: Vec<_> = now
         .public_columns()
-        .filter(|column| adds_column(&column.name))
+        .filter(|column| adds_column(&column.name) && !needed.contains(&column.offset))
         .collect();
     let indexes = now.indexes.iter().filter(|index| {
         let goes_with_column = index.columns.len() == 1
             && columns
                 .iter()
                 .any(|column| column.offset == index.columns[0].offset);
-        !had_index(&index.name) && !index.primary && !goes_with_column
+        !stays(index) && !goes_with_column
     });
     let indexes = indexes.map(|index| Action::DropIndex {
         name: index.name.clone(),

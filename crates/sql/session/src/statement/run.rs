@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Result, code};
 use ilmenite_executor::{
     Done, Newest, Profile, ResultSink, Retries, StatementEnv, StatementOutcome, SubqueryRows, attempt, send,
 };
@@ -34,9 +34,6 @@ pub(super) async fn run_planned(
         .iter()
         .for_each(|warning| eval.warn(warning.clone()));
     let locks_within = planned.locks_within();
-    if locks_within && ctx.txn.is_read_only() {
-        return Err(Error::read_only_transaction());
-    }
     if locks_within && work.is_own() {
         // What it reads may decide what it writes, or may be to be skipped.
         work.begin_again(&ctx.txn).await?;

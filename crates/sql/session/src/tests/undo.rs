@@ -94,6 +94,19 @@ async fn a_unique_index_forbids_nothing_once_dropped_and_is_built_anew() {
 
 /// Against F447 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_default_that_no_longer_fits_does_not_come_back() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(a, "CREATE TABLE t (k INT DEFAULT 1000)").await;
+    ok(a, "ALTER TABLE t ALTER k SET DEFAULT 1").await;
+    let defaulted = last_job(a).await;
+    ok(a, "ALTER TABLE t MODIFY k TINYINT DEFAULT 1").await;
+    let refused = undo_of(a, &defaulted).await;
+    assert!(refused.contains("the type of 'k' has been changed"), "{refused}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_undone_is_found_by_its_id() {
     let node = Node::open().await;
     let a = &mut node.session();

@@ -209,6 +209,10 @@ async fn load_data_from_the_client() {
         rows(s, "SELECT a, b FROM t WHERE id = 2999").await,
         ["NAME, 2999|5998"]
     );
+    ok(s, "CREATE TABLE u (n INT DEFAULT 7)").await;
+    let load = "LOAD DATA LOCAL INFILE 'x' INTO TABLE u (@more) SET n = n + @more";
+    run_with_file(s, load, Bytes::from("5\n")).await.unwrap();
+    assert_eq!(rows(s, "SELECT n FROM u").await, ["12"]);
     node.stop().await;
 }
 
