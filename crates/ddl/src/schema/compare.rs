@@ -119,7 +119,7 @@ pub(super) fn is_read_alike(old: &FieldType, new: &FieldType) -> bool {
 }
 
 /// Is a value that fits both types the same one in both?
-fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
+pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
     if old.is_integer() && new.is_integer() {
         return true;
     }

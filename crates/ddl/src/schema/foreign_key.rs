@@ -8,6 +8,7 @@ use ilmenite_error::Error;
 use ilmenite_types::TypeCode;
 
 use super::check_name;
+use super::compare::keeps_values;
 use crate::error::{DdlError, Result};
 use crate::statement::{ForeignKeySpec, IndexPart, IndexSpec};
 
@@ -145,6 +146,9 @@ fn own_columns<'t>(table: &'t TableInfo, key: &ForeignKey) -> Result<Vec<&'t Col
                 name: key.name.original.clone(),
             });
         }
+        if column.is_generated() && (sets_null || key.on_update == ReferentialAction::Cascade) {
+            return Err(Error::unsupported_on_generated_column("A foreign key that sets its columns").into());
+        }
         Ok(column)
     };
     key.columns.iter().map(find).collect()
@@ -220,6 +224,38 @@ pub fn own_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
         index: key.name.original.clone(),
     };
     table.path_by(&columns).ok_or_else(missing)
+}
+
+/// Values that are converted, or rounded, in one of two tables may refer to other rows than before, or to none.
+pub(crate) fn check_tied_values(before: &TableInfo, after: &TableInfo) -> Result<()> {
+    let keys = &before.foreign_keys;
+    let own = keys
+        .own
+        .iter()
+        .filter(|key| after.foreign_keys.by_id(key.id).is_some());
+    let own = own
+        .flat_map(|key| &key.columns)
+        .filter_map(|name| public_column(before, name));
+    let referred = after
+        .foreign_keys
+        .referred_by
+        .iter()
+        .flat_map(|referral| &referral.columns);
+    for old in own.chain(referred.filter_map(|id| before.column_by_id(*id))) {
+        let Some(new) = after.column_by_id(old.id) else {
+            continue;
+        };
+        let (was, is) = (&old.field_type, &new.field_type);
+        let is_rounded = !is.is_string() && !is.is_integer() && (0..was.decimal).contains(&is.decimal.max(0));
+        if is_rounded || !keeps_values(was, is) {
+            let what = format!(
+                "changing the values of column '{}' of a foreign key: drop the key first",
+                old.name
+            );
+            return Err(DdlError::unsupported(what));
+        }
+    }
+    Ok(())
 }
 
 /// Have equal values of both columns the same key? Rows of one table are looked up by the keys of the other.

@@ -10,8 +10,8 @@ use super::objects::{TEMPORARY, check_kind, unknown_table};
 use crate::error::{DdlError, Result};
 use crate::job::{Job, JobState, Stage};
 use crate::schema::{
-    SubJob, begin_alter, check_database_name, check_table_name, copy_table, drop_step, goes_through_rows,
-    leaves_clustered_key, publish_alter, rollback_alter, rollback_step,
+    SubJob, begin_alter, check_database_name, check_table_name, check_tied_values, copy_table, drop_step,
+    goes_through_rows, leaves_clustered_key, publish_alter, rollback_alter, rollback_step,
 };
 use crate::statement::{AlterAction, DdlStatement, JobWarning, NewDatabase, TableName};
 
@@ -247,6 +247,9 @@ impl<'a> Step<'a> {
         self.job.subjobs = subjobs;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.retie(&schema, &before, &mut preview).await?;
+        if !self.job.loose_foreign_keys {
+            check_tied_values(&before, &preview)?;
+        }
         let renamed = self.job.subjobs.iter().filter_map(|s| s.action.new_name());
         for to in renamed.cloned().collect::<Vec<_>>() {
             self.check_rename(&table, &to).await?;

@@ -14,7 +14,7 @@ use ilmenite_codec::{Handle, key};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Transaction};
 use ilmenite_table::{IndexCodec, OldRow, Row, RowChange, RowOutcome, WriteOptions};
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::insert::WRITE_ROWS;
 use crate::tables::WritableTable;
@@ -375,7 +375,7 @@ impl WriteContext<'_> {
                 Some(values) => {
                     let mut new = child.decode(handle.as_ref(), &stored, None)?;
                     for (column, value) in followers.columns.iter().zip(values) {
-                        new[*column] = value;
+                        new[*column] = without_padding(&child.info().columns[*column].field_type, value);
                     }
                     child.writer.derive(&mut new, None, self.eval)?;
                     let to = match child.generates_handles() {
@@ -439,6 +439,21 @@ impl Followers<'_> {
     }
 }
 
+fn is_char(ty: &FieldType) -> bool {
+    ty.tp == TypeCode::String && !ty.is_binary_string()
+}
+
+/// A CHAR keeps no blanks at its end, though the VARCHAR that it refers to does.
+fn without_padding(ty: &FieldType, value: Datum) -> Datum {
+    match value {
+        Datum::Bytes(text) if is_char(ty) => {
+            let blanks = text.iter().rev().take_while(|byte| **byte == b' ').count();
+            Datum::Bytes(text.slice(..text.len() - blanks))
+        }
+        value => value,
+    }
+}
+
 fn holds(ty: &FieldType, value: &Datum) -> bool {
     match value {
         Datum::Null => !ty.is_not_null(),
@@ -447,7 +462,8 @@ fn holds(ty: &FieldType, value: &Datum) -> bool {
                 true => text.len(),
                 false => String::from_utf8_lossy(text).chars().count(),
             };
-            chars <= ty.flen as usize
+            let is_another = is_char(ty) && text.ends_with(b" ") && !ty.collation.is_pad_space();
+            chars <= ty.flen as usize && !is_another
         }
         _ => true,
     }

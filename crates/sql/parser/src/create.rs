@@ -141,9 +141,7 @@ fn create_table(c: &mut Cursor, text: &[u8], temporary: bool) -> Parse<CreateTab
     };
     c.word("AS");
     if select_next(c, 0) || c.peek_token(&Token::LParen) {
-        let start = c.offset();
-        c.sql(|p| p.parse_query())?;
-        found.select = Some(String::from_utf8_lossy(&text[start..c.taken_to()]).into_owned());
+        found.select = Some(c.query_text(text)?);
     }
     Ok(found)
 }

@@ -78,6 +78,15 @@ impl Cursor {
         self.offset_of(self.parser.peek_token_ref())
     }
 
+    /// Takes a query, and gives it as it stands in `text`, to be read again later.
+    pub(crate) fn query_text(&mut self, text: &[u8]) -> Parse<String> {
+        let start = self.offset();
+        self.sql(|p| p.parse_query())?;
+        let what = "bytes that are no text in the query of this statement: write them as x'..'";
+        String::from_utf8(text[start..self.taken_to()].to_vec())
+            .map_err(|_| Stop::Error(Error::not_supported_yet(what)))
+    }
+
     /// Byte offset of the end of what was taken last.
     pub(crate) fn taken_to(&self) -> usize {
         let taken = (0..self.parser.index()).rev().map(|at| self.parser.token_at(at));

@@ -19,9 +19,7 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     targets(c, &mut load)?;
     c.expect_word("FROM")?;
     let source = if c.peek_word("SELECT") || c.peek_word("WITH") || c.peek_token(&Token::LParen) {
-        let start = c.offset();
-        c.sql(|p| p.parse_query())?;
-        ImportSource::Query(String::from_utf8_lossy(&text[start..c.taken_to()]).into_owned())
+        ImportSource::Query(c.query_text(text)?)
     } else {
         let is_local = c.word("LOCAL");
         load.file = c.string()?;

@@ -60,9 +60,7 @@ pub(crate) fn view(c: &mut Cursor, text: &[u8], alter: bool) -> Parse<Ddl> {
         c.expect_token(&Token::RParen)?;
     }
     c.expect_word("AS")?;
-    let start = c.offset();
-    c.sql(|p| p.parse_query())?;
-    let query = String::from_utf8_lossy(&text[start..c.taken_to()]).into_owned();
+    let query = c.query_text(text)?;
     let mut check = ViewCheck::None;
     if c.word("WITH") {
         check = match c.any_word(&["LOCAL", "CASCADED"]) {

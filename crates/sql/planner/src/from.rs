@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableIndexHintType,
-    TableWithJoins, Visit,
+    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins, Visit,
 };
 
 use super::binder::{
@@ -16,6 +15,7 @@ use super::partitions::named_partitions;
 use super::recursive::refers_to;
 use super::view::has_outer_join;
 use super::{CteScan, JoinKind, Node, NodeKind, QueryPlan, SubqueryPlan, TableUse};
+use crate::hints::index_hints;
 pub(crate) use crate::tree::FromTree;
 use crate::{Extent, Privilege};
 use ilmenite_error::{Error, Result};
@@ -549,37 +549,6 @@ fn names_in(whole: &impl Visit) -> BTreeMap<String, usize> {
         std::ops::ControlFlow::<()>::Continue(())
     });
     names
-}
-
-fn index_hints(table: &TableUse, hints: &[ast::TableIndexHints]) -> Result<IndexHints> {
-    let mut result = IndexHints::default();
-    for hint in hints {
-        let mut names = Vec::with_capacity(hint.index_names.len());
-        for name in &hint.index_names {
-            let lower = name.value.to_lowercase();
-            let clustered_key = lower == "primary" && table.info.has_clustered_key();
-            let public =
-                |index: &ilmenite_catalog::IndexInfo| index.state == ilmenite_catalog::SchemaState::Public;
-            if !clustered_key && table.info.index(&lower).is_none_or(|index| !public(index)) {
-                return Err(Error::key_does_not_exist(&name.value, &table.info.name));
-            }
-            names.push(lower);
-        }
-        // A hint for ORDER BY or GROUP BY alone does not say how to find the rows.
-        if matches!(
-            hint.for_clause,
-            Some(ast::TableIndexHintForClause::OrderBy | ast::TableIndexHintForClause::GroupBy)
-        ) {
-            continue;
-        }
-        match hint.hint_type {
-            TableIndexHintType::Ignore => result.ignore.extend(names),
-            TableIndexHintType::Use | TableIndexHintType::Force => {
-                result.only.get_or_insert_default().extend(names);
-            }
-        }
-    }
-    Ok(result)
 }
 
 /// `[database.]table`

@@ -1,10 +1,11 @@
 //! Hints in the comment behind SELECT: how tables are joined, in which order, and by which indexes they are read.
 
-use ilmenite_error::Error;
+use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Hint, hints};
-use sqlparser::ast::OptimizerHint;
+use sqlparser::ast::{self, OptimizerHint, TableIndexHintType};
 
-use crate::binder::{Binder, same_name};
+use crate::binder::{Binder, IndexHints, same_name};
+use crate::context::TableUse;
 use crate::switches::Optimization;
 
 /// Of one SELECT. Tables are sources, as bits.
@@ -113,4 +114,36 @@ impl Binder<'_> {
         let hint = format!("{}({})", hint.name, hint.arguments);
         self.env.warn(Error::hint_ignored(&hint));
     }
+}
+
+/// USE, FORCE and IGNORE INDEX behind a table.
+pub(crate) fn index_hints(table: &TableUse, hints: &[ast::TableIndexHints]) -> Result<IndexHints> {
+    let mut result = IndexHints::default();
+    for hint in hints {
+        let mut names = Vec::with_capacity(hint.index_names.len());
+        for name in &hint.index_names {
+            let lower = name.value.to_lowercase();
+            let clustered_key = lower == "primary" && table.info.has_clustered_key();
+            let public =
+                |index: &ilmenite_catalog::IndexInfo| index.state == ilmenite_catalog::SchemaState::Public;
+            if !clustered_key && table.info.index(&lower).is_none_or(|index| !public(index)) {
+                return Err(Error::key_does_not_exist(&name.value, &table.info.name));
+            }
+            names.push(lower);
+        }
+        // A hint for ORDER BY or GROUP BY alone does not say how to find the rows.
+        if matches!(
+            hint.for_clause,
+            Some(ast::TableIndexHintForClause::OrderBy | ast::TableIndexHintForClause::GroupBy)
+        ) {
+            continue;
+        }
+        match hint.hint_type {
+            TableIndexHintType::Ignore => result.ignore.extend(names),
+            TableIndexHintType::Use | TableIndexHintType::Force => {
+                result.only.get_or_insert_default().extend(names);
+            }
+        }
+    }
+    Ok(result)
 }

@@ -298,11 +298,12 @@ impl Pass<'_> {
                 true => key,
                 false => self.encoded.value(entry),
             };
-            let itself = || {
-                let mut news = own_entries.iter().skip(1).step_by(2).filter(|new| new.present);
-                news.any(|new| self.encoded.key(new).starts_with(begins))
+            let is_own = |is_new: bool| {
+                let mut entries = own_entries.iter().skip(usize::from(is_new)).step_by(2);
+                entries.any(|own| own.present && self.encoded.key(own).starts_with(begins))
             };
-            if !is_there && !itself() {
+            // But not to the key that it is giving up.
+            if (!is_there || (entry.distinct && is_own(false))) && !is_own(true) {
                 return Some(RowOutcome::NoParent {
                     foreign_key: tie.foreign_key,
                 });

@@ -92,7 +92,6 @@ async fn a_unique_index_forbids_nothing_once_dropped_and_is_built_anew() {
     node.stop().await;
 }
 
-/// Against F447 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_default_that_no_longer_fits_does_not_come_back() {
     let node = Node::open().await;
@@ -106,6 +105,7 @@ async fn a_default_that_no_longer_fits_does_not_come_back() {
     node.stop().await;
 }
 
+/// Against F447 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_undone_is_found_by_its_id() {
     let node = Node::open().await;

@@ -216,6 +216,15 @@ async fn load_data_from_the_client() {
     node.stop().await;
 }
 
+#[test]
+fn bytes_are_not_lost_in_a_query_that_is_kept_as_text() {
+    for head in ["CREATE TABLE t AS", "CREATE VIEW v AS", "IMPORT INTO t FROM"] {
+        let text = [head.as_bytes(), b" SELECT _binary'\xff'"].concat();
+        let parsed = ilmenite_parser::parse_single(&text, Default::default());
+        assert_eq!(parsed.err().map(|error| error.code), Some(1235), "{head}");
+    }
+}
+
 /// What LAST_INSERT_ID() says, and the id that the client is told.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_of_inserted_rows_are_told() {
