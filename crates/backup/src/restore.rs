@@ -261,7 +261,7 @@ impl<'a> Sections<'a> {
         };
         let store = self.backups.store();
         // Nobody reads there before the table is known, and that is later than any of these timestamps.
-        let ts = store.timestamp().await?;
+        let ts = store.ingest_timestamp().await?;
         let range = KeyRange::new(start, end);
         let ingest = store.ingest(range.clone(), ts).await?;
         self.open = Some(Section {

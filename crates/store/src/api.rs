@@ -405,7 +405,13 @@ pub trait Store: Send + Sync + 'static {
     /// The regions that cover `range`, in key order: contiguous, at least one.
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>>;
 
-    /// Opens a bulk write of `range` at commit timestamp `ts`. Readers at `ts` or later see the pairs appear at
+    /// As good as one of `timestamp`, and fit for `ingest`: the one before it is no transaction's, so that an engine that has to write
+    /// by a transaction can begin it there. Whoever holds garbage collection for an ingest holds it at that one.
+    async fn ingest_timestamp(&self) -> Result<Timestamp> {
+        self.timestamp().await
+    }
+
+    /// Opens a bulk write of `range` at commit timestamp `ts`, one of `ingest_timestamp`. Readers at `ts` or later see the pairs appear at
     /// `finish`, so the range must not be readable yet. Versions newer than `ts` stay in front. The same pairs at
     /// the same `ts` again change nothing.
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>>;

@@ -160,6 +160,13 @@ impl Store for TikvStore {
         self.cluster().regions_of(range).await
     }
 
+    async fn ingest_timestamp(&self) -> Result<Timestamp> {
+        let start_ts = self.timestamp().await?;
+        // Until PD has passed it, it is no timestamp to read at.
+        self.timestamp().await?;
+        Ok(start_ts.next())
+    }
+
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
         self.cluster().check_open()?;
         Ok(Box::new(TikvIngest::open(self.engine.clone(), range, ts).await?))

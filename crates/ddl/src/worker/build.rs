@@ -31,8 +31,8 @@ impl Worker {
     /// The timestamp the build reads and ingests at. Write-only holds everywhere, so every later commit keeps the
     /// index up by itself. Versions are held from now on: what DML deletes meanwhile must stay to hide what is ingested.
     pub(super) async fn take_snapshot(&self, job: &mut Job) -> StepResult<()> {
-        job.snapshot = self.store.timestamp().await?;
-        let (id, ts) = (job.hold_id(), job.snapshot);
+        job.snapshot = self.store.ingest_timestamp().await?;
+        let (id, ts) = (job.hold_id(), job.snapshot.prev());
         let held = self.store.set_gc_hold(GcHold { id, ts }).await;
         let safe_point = self.store.gc_safe_point().await?;
         match held {

@@ -1,7 +1,8 @@
 //! Past a store that is away. A peer that missed a file which its region has taken in would not survive to find out, so a region
 //! with a peer on a store that cannot be reached gets its pairs through its log instead: as writes of a transaction that began
-//! at the ingest's timestamp and commits right after it, so that they lie under whatever is newer, as ingested ones do. That is
-//! slower, and done for such regions only.
+//! just before the ingest's timestamp and commits at it, so that they lie under whatever is newer, as ingested ones do. That is
+//! slower, and done for such regions only. Not one later: that may be the commit timestamp of a statement, whose version of a key would be
+//! written over.
 //!
 //! Statements that write one of the keys wait while it is locked. So each request's pairs are a transaction by themselves, which is
 //! committed as soon as it is prewritten, and holds nothing while it waits.
@@ -50,15 +51,15 @@ impl Job {
         let mut backoff = Backoff::new("committing an ingest", JOB_TIME);
         let make = |keys: &[bytes::Bytes]| CommitRequest {
             context: Some(self.cluster.of_build()),
-            start_version: self.ts.0,
-            commit_version: self.ts.next().0,
+            start_version: self.ts.prev().0,
+            commit_version: self.ts.0,
             keys: keys.to_vec(),
             ..CommitRequest::default()
         };
         let take = |_, answer: CommitResponse| {
             std::future::ready(match answer.error {
                 // The same pairs at the same time again do no harm.
-                Some(e) => Err(Error::Unavailable(to_error(*e, self.ts).to_string())),
+                Some(e) => Err(Error::Unavailable(to_error(*e, self.ts.prev()).to_string())),
                 None => Ok(Vec::new()),
             })
         };
@@ -69,7 +70,7 @@ impl Job {
 
     async fn write_entry(&self, pairs: Vec<At>) -> Result<()> {
         let now = self.cluster.timestamp().await?;
-        let age = Duration::from_millis(now.millis().saturating_sub(self.ts.millis()));
+        let age = Duration::from_millis(now.millis().saturating_sub(self.ts.prev().millis()));
         let lock_ttl = (age + LOCKS_LAST).as_millis() as u64;
         let mutation = |at: &At| Mutation {
             op: Op::Put as i32,
@@ -81,7 +82,7 @@ impl Job {
             context: Some(self.cluster.of_build()),
             mutations: some.iter().map(mutation).collect(),
             primary_lock: some.first().map(|at| self.key(*at)).unwrap_or_default(),
-            start_version: self.ts.0,
+            start_version: self.ts.prev().0,
             lock_ttl,
             txn_size: some.len() as u64,
             // What is newer stays in front.
@@ -97,7 +98,7 @@ impl Job {
             let mut waits = waits.lock().await;
             for e in errors {
                 let locked = e.locked.clone();
-                let error = to_error(e, self.ts);
+                let error = to_error(e, self.ts.prev());
                 let Some(lock) = locked else { return Err(error) };
                 self.cluster.meet_for_write(&lock, &mut waits).await?;
                 waits.wait(Pause::Lock, "lock", error).await?;

@@ -63,7 +63,7 @@ pub(crate) struct TikvIngest {
 impl TikvIngest {
     pub(crate) async fn open(engine: Arc<Engine>, range: KeyRange, ts: Timestamp) -> Result<Self> {
         let hold = Hold {
-            id: engine.registry.begin_ingest(ts),
+            id: engine.registry.begin_ingest(ts.prev()),
             registry: engine.registry.clone(),
         };
         if ts > engine.cluster.pd.last_timestamp() && ts > engine.cluster.timestamp().await? {

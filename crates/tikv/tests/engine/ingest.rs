@@ -81,7 +81,7 @@ async fn each_step_refused_and_done_again() {
     for (method, fill) in refusals {
         let fake = Fake::start(2).await;
         let s = fake.connect_with(small()).await;
-        let ts = s.timestamp().await.unwrap();
+        let ts = s.ingest_timestamp().await.unwrap();
         fake.refuse(method, 2, fill);
         ingest(&s, ts, &rows).await.unwrap();
         check(&s, ts, &rows).await;
@@ -102,7 +102,7 @@ async fn calls_that_fail_and_replies_that_are_lost() {
     ] {
         let fake = Fake::start(2).await;
         let s = fake.connect_with(small()).await;
-        let ts = s.timestamp().await.unwrap();
+        let ts = s.ingest_timestamp().await.unwrap();
         fake.plan(method, 3, trouble);
         ingest(&s, ts, &rows).await.unwrap();
         check(&s, ts, &rows).await;
@@ -128,7 +128,7 @@ async fn past_a_store_that_is_away(patience: Duration) {
         })
         .await;
     let rows = rows(300);
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     // What is newer stays in front, be it there or gone.
     write(&*s, &[("i00005", None), ("i00006", Some("new"))]).await;
     fake.kill_store(3);
@@ -140,7 +140,8 @@ async fn past_a_store_that_is_away(patience: Duration) {
     assert_eq!(fake.calls("MultiIngest"), 0);
     let seen =
         async |s: &TikvStore, ts| scan_all(s, KeyRange::prefix(b"i"), ts, ScanOptions::default()).await;
-    assert_eq!(seen(&s, ts.next()).await, rows);
+    // At that very timestamp: the next may be somebody's commit.
+    assert_eq!(seen(&s, ts).await, rows);
     let mut now = rows.clone();
     now[6].1 = "new".into();
     now.remove(5);
@@ -176,7 +177,7 @@ async fn until_called(fake: &Fake, method: &'static str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
     let (fake, s) = without_a_store().await;
-    let (rows, ts) = (rows(20_000), s.timestamp().await.unwrap());
+    let (rows, ts) = (rows(20_000), s.ingest_timestamp().await.unwrap());
     fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(1500)));
     let first_commit = async {
         until_called(&fake, "KvCommit").await;
@@ -196,7 +197,7 @@ async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
 async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
     let (fake, s) = without_a_store().await;
     fake.world.lock().split(b"r");
-    let (rows, ts) = (rows(10), s.timestamp().await.unwrap());
+    let (rows, ts) = (rows(10), s.ingest_timestamp().await.unwrap());
     fake.plan("KvCommit", 1, Trouble::Delay(Duration::from_millis(1200)));
     let statement = async {
         until_called(&fake, "KvCommit").await;
@@ -227,7 +228,7 @@ async fn builds_say_that_they_are() {
     let mut options = crate::fake::options();
     options.build_resource_group = "night".into();
     let s = fake.connect_with(options).await;
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     write(&*s, &[("a", Some("1"))]).await;
     ingest(&s, ts, &rows(10)).await.unwrap();
     let now = s.timestamp().await.unwrap();
@@ -256,7 +257,7 @@ async fn builds_say_that_they_are() {
 async fn a_busy_leader_is_only_asked_again() {
     let fake = Fake::start(2).await;
     let s = fake.connect().await;
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     fake.refuse("MultiIngest", 2, |e| e.server_is_busy = Some(Default::default()));
     let told = ingest_telling(&s, ts, &rows(10)).await.unwrap();
     assert_eq!((fake.calls("Write"), fake.calls("MultiIngest")), (2, 3));
@@ -271,7 +272,7 @@ async fn a_busy_leader_is_only_asked_again() {
 async fn a_full_disk_ends_it() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     fake.refuse("MultiIngest", 1, |e| e.disk_full = Some(Default::default()));
     assert!(matches!(ingest(&s, ts, &rows(10)).await, Err(Error::DiskFull(_))));
 }
@@ -280,7 +281,7 @@ async fn a_full_disk_ends_it() {
 async fn regions_that_move_under_it() {
     let fake = Fake::start(3).await;
     let s = fake.connect_with(small()).await;
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     let world = fake.world.clone();
     let moving = tokio::spawn(async move {
         for i in 0..60usize {
@@ -312,7 +313,7 @@ async fn a_region_that_got_much_is_split() {
     let mut options = small();
     options.ingest_region_bytes = 16 << 10;
     let s = fake.connect_with(options).await;
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     // One split is refused, which is no error.
     fake.refuse("SplitRegion", 1, |e| e.stale_command = Some(Default::default()));
     let rows = rows(1000);
@@ -327,7 +328,7 @@ async fn a_region_that_got_much_is_split() {
 async fn one_that_is_dropped_stops() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(small()).await;
-    let ts = s.timestamp().await.unwrap();
+    let ts = s.ingest_timestamp().await.unwrap();
     let mut ingest = s.ingest(KeyRange::prefix(b"i"), ts).await.unwrap();
     fake.refuse("MultiIngest", usize::MAX, |e| {
         e.server_is_busy = Some(Default::default())
