@@ -14,13 +14,21 @@ use crate::statement::{AlterAction, ColumnPosition};
 /// The one step in which the change becomes visible. What is dropped goes to write-only, behind everything of the same
 /// name that stays. Does not touch the table's schema or name (`RenameTable`) nor its allocator (`AutoIncrement`).
 pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
+    let is_unreadable = |column: &ColumnInfo| ilmenite_table::missing_value(column).is_err();
+    // What was an error before this change stays one.
+    let damaged: Vec<ColumnId> = table
+        .columns
+        .iter()
+        .filter(|c| is_unreadable(c))
+        .map(|c| c.id)
+        .collect();
     for subjob in subjobs.iter().filter(|s| s.skipped.is_none()) {
         publish_one(table, subjob)?;
     }
     end_retype(table);
     for column in &mut table.columns {
         // All rows were found to fit the new type: so none of them reads as what does not.
-        if ilmenite_table::missing_value(column).is_err() {
+        if is_unreadable(column) && !damaged.contains(&column.id) {
             column.origin_default = None;
             default_if_required(column);
         }
