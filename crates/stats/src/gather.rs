@@ -70,7 +70,8 @@ impl Gathering {
         }
         loop {
             let done = tokio::select! {
-                // F257: whatever the others wait for.
+                // F257: whatever the others wait for, and though they are done as well.
+                biased;
                 _ = cancel.cancelled() => return Err(ilmenite_store::Error::Cancelled.into()),
                 done = tasks.join_next() => done,
             };
