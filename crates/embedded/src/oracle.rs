@@ -290,6 +290,7 @@ mod tests {
     async fn time_goes_on_from_the_bound_when_the_clock_steps_back() {
         let stored = Timestamp::from_millis(wall_ms() + 3_600_000);
         let (o, bound) = oracle(stored, wall_ms);
+        let began = Instant::now();
         let first = o.begin().await.unwrap();
         assert!(first > stored);
         assert!(
@@ -299,7 +300,8 @@ mod tests {
         std::thread::sleep(Duration::from_millis(40));
         let later = o.begin().await.unwrap();
         let moved = later.millis() - first.millis();
-        assert!((20..=200).contains(&moved), "moved {moved} ms");
+        let passed = began.elapsed().as_millis() as u64;
+        assert!((20..=passed + 2).contains(&moved), "moved {moved} ms");
     }
 
     /// On a full disk reads go on; what is written afterwards brings the bound that was owed.

@@ -161,6 +161,14 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
     .await;
 }
 
+/// Reads on until `part` is among what was `seen`.
+async fn read_until(socket: &mut tokio::net::TcpStream, seen: &mut Vec<u8>, part: &str) {
+    while !String::from_utf8_lossy(seen).contains(part) {
+        let read = socket.read_buf(seen).await.expect("it can be read");
+        assert!(read > 0, "no {part}: {}", String::from_utf8_lossy(seen));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_page_follows_and_ends_with_the_visit() {
     within(120, "the test", async {
@@ -168,20 +176,26 @@ async fn an_open_page_follows_and_ends_with_the_visit() {
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT)").await;
         let root = Visitor::login(server.status_address(), "root", "").await;
-        let (to, cookie) = (server.status_address(), root.cookie.clone());
-        let stream = tokio::spawn(async move {
-            let headers = [("Cookie", cookie.as_str()), ("Accept", "text/event-stream")];
-            request(to, "GET /", &headers, "").await
-        });
-        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        let (to, cookie) = (server.status_address(), &root.cookie);
+        let mut page = support::raw::Raw {
+            socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
+        };
+        let headers = format!("Host: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream");
+        let get = format!("GET / HTTP/1.1\r\nConnection: close\r\n{headers}\r\n\r\n");
+        page.send_bytes(get.as_bytes()).await;
+        let mut seen = Vec::new();
+        read_until(&mut page.socket, &mut seen, "data:").await;
         run(&mut conn, "ALTER TABLE t ADD INDEX i_followed (b)").await;
-        tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
+        // Sooner than the ten seconds after which a quiet page is drawn again anyway.
+        let shown = read_until(&mut page.socket, &mut seen, "add index");
+        within(8, "showing the job", shown).await;
         assert_eq!(root.post("/logout", &[]).await.status, 303);
         run(&mut conn, "ALTER TABLE t DROP INDEX i_followed").await;
-        let events = stream.await.expect("no panic");
-        assert_eq!(events.header("content-type"), Some("text/event-stream"));
-        assert!(events.body.contains("add index"), "{events:?}");
-        assert!(!events.body.contains("drop index"), "{events:?}");
+        let end = within(30, "the stream's end", page.socket.read_to_end(&mut seen)).await;
+        end.expect("it can be read");
+        let events = String::from_utf8_lossy(&seen);
+        assert!(events.contains("content-type: text/event-stream\r\n"), "{events}");
+        assert!(!events.contains("drop index"), "{events}");
     })
     .await;
 }

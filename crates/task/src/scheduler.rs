@@ -3,7 +3,8 @@
 //! A decision looks only at rows of the store, and is one write guarded by the owner's term and by the task row as it
 //! was read. So any node can take over between any two decisions, and a late owner changes nothing.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use ilmenite_catalog::NodeInfo;
 use ilmenite_store::rows::{Change, Stored, encode};
 use ilmenite_store::{Durability, Precondition};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
@@ -33,8 +35,10 @@ pub(crate) struct Scheduler {
     pub retry: RetryPolicy,
     pub changed: Notifier,
     pub poll: Duration,
-    /// Tasks being advanced just now: one decision at a time for each.
-    busy: Mutex<HashSet<TaskId>>,
+    /// Tasks being advanced just now, one decision at a time for each; and whether something has changed since it began.
+    busy: Mutex<HashMap<TaskId, bool>>,
+    /// A decision has ended that may not have seen a change.
+    missed: Notify,
 }
 
 impl Scheduler {
@@ -52,6 +56,7 @@ impl Scheduler {
             changed,
             poll,
             busy: Mutex::default(),
+            missed: Notify::new(),
         }
     }
 
@@ -59,27 +64,32 @@ impl Scheduler {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut changed = self.changed.subscribe();
         let mut owner = self.rows.catalog.owner_changed();
+        let mut is_news = true;
         loop {
-            changed.mark_seen();
+            if is_news {
+                changed.mark_seen();
+            }
             let mut sleep = self.poll;
             if self.rows.catalog.owner_term().is_some() {
-                match self.round(&stop).await {
+                match self.round(is_news, &stop).await {
                     Ok(wait) => sleep = sleep.min(wait),
                     Err(e) => tracing::warn!(error = %e, "task scheduler could not read its tasks"),
                 }
             }
-            tokio::select! {
+            is_news = tokio::select! {
                 biased;
                 _ = stop.cancelled() => return,
-                _ = changed.notified() => {}
-                _ = owner.notified() => {}
-                _ = tokio::time::sleep(sleep) => {}
-            }
+                _ = changed.notified() => true,
+                _ = owner.notified() => true,
+                // No news to other tasks, or two of them could have each other looked at for ever.
+                _ = self.missed.notified() => false,
+                _ = tokio::time::sleep(sleep) => true,
+            };
         }
     }
 
     /// Starts a decision for each task that may want one; returns how long nothing can be due.
-    async fn round(self: &Arc<Self>, stop: &CancellationToken) -> Result<Duration> {
+    async fn round(self: &Arc<Self>, is_news: bool, stop: &CancellationToken) -> Result<Duration> {
         let mut wait = self.poll;
         let tasks = self.rows.tasks().await?;
         let now_ms = match tasks.iter().any(|task| task.value.retry.is_some()) {
@@ -99,9 +109,13 @@ impl Scheduler {
                 continue;
             }
             let id = task.value.id;
-            if !self.busy.lock().insert(id) {
-                continue;
-            }
+            match self.busy.lock().entry(id) {
+                Entry::Occupied(mut has_missed) => {
+                    *has_missed.get_mut() |= is_news;
+                    continue;
+                }
+                Entry::Vacant(free) => free.insert(false),
+            };
             let this = self.clone();
             let stop = stop.clone();
             tokio::spawn(async move {
@@ -110,7 +124,9 @@ impl Scheduler {
                     _ = stop.cancelled() => Ok(false),
                     result = this.advance(task) => result,
                 };
-                this.busy.lock().remove(&id);
+                if this.busy.lock().remove(&id) == Some(true) {
+                    this.missed.notify_one();
+                }
                 match result {
                     Ok(false) => {}
                     // Something was written: look again, on every node.
@@ -143,6 +159,7 @@ impl Scheduler {
     /// One decision. True when it wrote something.
     async fn advance(&self, task: Stored<Task>) -> Result<bool> {
         let subtasks = self.rows.subtasks(&task.value).await?;
+        fail::fail_point!("task::decision::read");
         let nodes = self
             .rows
             .catalog

@@ -1,5 +1,6 @@
-//! Writes of a running subtask's row that fail. Failpoints are the process's: a test binary of its own.
+//! Writes of a running subtask's row that fail, and decisions that are slow. Failpoints are the process's: a test binary of its own.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,9 @@ use ilmenite_task::*;
 use serde_json::{Value, json};
 
 /// Counts for as long as it may, and keeps what it has counted.
-struct Counts;
+struct Counts {
+    up_to: u64,
+}
 
 #[async_trait]
 impl TaskKind for Counts {
@@ -39,6 +42,9 @@ impl TaskKind for Counts {
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let mut rows = 0;
         while !context.cancel.is_cancelled() {
+            if rows == self.up_to {
+                return Ok(Value::Null);
+            }
             rows += 1;
             context.progress(Progress {
                 rows,
@@ -56,20 +62,17 @@ impl TaskKind for Counts {
     }
 }
 
-/// P09: after one write of progress, or of a checkpoint, that failed, the next ones go through.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn progress_that_could_not_be_written_is_written_later() {
-    let dir = tempfile::tempdir().unwrap();
+/// A node with one such task.
+async fn counting(dir: &Path, kind: Counts, poll: Duration) -> (Arc<Catalog>, Arc<Tasks>, TaskId) {
     let options = EmbeddedOptions {
         partition: partition_prefix_len,
         ..Default::default()
     };
-    let store: StoreRef = Arc::new(EmbeddedStore::open(dir.path(), options).unwrap());
+    let store: StoreRef = Arc::new(EmbeddedStore::open(dir, options).unwrap());
     let catalog = Catalog::open(CatalogConfig::new(store.clone())).await.unwrap();
-    let tasks = Tasks::start(
-        TasksConfig::new(store.clone(), catalog.clone(), 1),
-        vec![Arc::new(Counts)],
-    );
+    let mut config = TasksConfig::new(store.clone(), catalog.clone(), 1);
+    config.poll = poll;
+    let tasks = Tasks::start(config, vec![Arc::new(kind)]);
     let mut txn = Transaction::begin(&store, TxnMode::Optimistic).await.unwrap();
     let spec = TaskSpec {
         key: "counting".into(),
@@ -83,7 +86,31 @@ async fn progress_that_could_not_be_written_is_written_later() {
     let id = tasks.put(&mut txn, spec).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
     tasks.wake();
+    (catalog, tasks, id)
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn what_changes_during_a_decision_does_not_wait_for_the_poll() {
+    let _alone = fail::FailScenario::setup();
+    // The subtask ends while a decision that has seen it running is still under way.
+    let slow = || tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(600)));
+    fail::cfg_callback("task::decision::read", slow).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let (_catalog, tasks, id) = counting(dir.path(), Counts { up_to: 2 }, Duration::from_secs(3600)).await;
+    let began = Instant::now();
+    while tasks.get(id).await.unwrap().unwrap().task.state != TaskState::Succeed {
+        assert!(began.elapsed() < Duration::from_secs(30), "nobody looks again");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// P09: after one write of progress, or of a checkpoint, that failed, the next ones go through.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn progress_that_could_not_be_written_is_written_later() {
+    let _alone = fail::FailScenario::setup();
+    let dir = tempfile::tempdir().unwrap();
+    let endless = Counts { up_to: u64::MAX };
+    let (catalog, tasks, id) = counting(dir.path(), endless, Duration::from_secs(1)).await;
     let kept = async || {
         let subtasks = tasks.subtasks(id).await.unwrap();
         let subtask = subtasks.first()?;

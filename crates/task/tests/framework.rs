@@ -103,7 +103,14 @@ struct World {
     toy: Arc<Toy>,
 }
 
+/// A poll that no test lives to see: what is not woken does not happen.
+const NO_POLL: Duration = Duration::from_secs(3600);
+
 async fn world(toy: Toy) -> World {
+    world_with_poll(toy, None).await
+}
+
+async fn world_with_poll(toy: Toy, poll: Option<Duration>) -> World {
     let dir = tempfile::tempdir().unwrap();
     let store: StoreRef = Arc::new(
         EmbeddedStore::open(
@@ -115,7 +122,7 @@ async fn world(toy: Toy) -> World {
         )
         .unwrap(),
     );
-    let (catalog, tasks, toy) = node(&store, toy, 2).await;
+    let (catalog, tasks, toy) = node(&store, toy, 2, poll).await;
     World {
         _dir: dir,
         store,
@@ -125,10 +132,13 @@ async fn world(toy: Toy) -> World {
     }
 }
 
-async fn node(store: &StoreRef, toy: Toy, slots: u32) -> (Arc<Catalog>, Arc<Tasks>, Arc<Toy>) {
+type Node = (Arc<Catalog>, Arc<Tasks>, Arc<Toy>);
+
+async fn node(store: &StoreRef, toy: Toy, slots: u32, poll: Option<Duration>) -> Node {
     let catalog = Catalog::open(CatalogConfig::new(store.clone())).await.unwrap();
     let toy = Arc::new(toy);
     let mut config = TasksConfig::new(store.clone(), catalog.clone(), slots);
+    config.poll = poll.unwrap_or(config.poll);
     config.retry.base_delay = Duration::from_millis(2);
     config.retry.max_attempts = 5;
     config.retry.max_delay = Duration::from_millis(10);
@@ -194,14 +204,9 @@ fn endless(context: &SubtaskContext) -> Result<Value, TaskError> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_to_do_in_any_step_succeeds_at_once() {
     for meta in [json!([0, 0]), json!([0, 1]), json!([1, 0])] {
-        let world = world(Toy::new(ok)).await;
-        let began = Instant::now();
+        let world = world_with_poll(Toy::new(ok), Some(NO_POLL)).await;
         let id = world.submit("empty", meta.clone()).await;
         assert_eq!(world.end(id).await.state, TaskState::Succeed, "{meta}");
-        assert!(
-            began.elapsed() < Duration::from_millis(900),
-            "slower than the poll: something was not woken"
-        );
         assert_eq!(world.toy.cleaned.load(Ordering::SeqCst), 1);
     }
 }
@@ -242,26 +247,16 @@ async fn the_same_key_is_the_same_task() {
 /// Against F30 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planner_that_cannot_succeed_ends_the_task_with_its_error() {
-    for (class, at_most_ms) in [
-        (ErrorClass::Permanent, 900),
-        (ErrorClass::Bug, 900),
-        (ErrorClass::Transient, 5000),
-    ] {
+    for class in [ErrorClass::Permanent, ErrorClass::Bug, ErrorClass::Transient] {
         let toy = Toy {
             plan_error: Some(TaskError::new(class, "backend context not found")),
             ..Toy::new(ok)
         };
-        let world = world(toy).await;
-        let began = Instant::now();
+        let world = world_with_poll(toy, Some(NO_POLL)).await;
         let id = world.submit("49770", json!([0, 0])).await;
         let task = world.end(id).await;
         assert_eq!(task.state, TaskState::Reverted);
         assert_eq!(task.error.unwrap().message, "backend context not found");
-        assert!(
-            began.elapsed() < Duration::from_millis(at_most_ms),
-            "{class:?} took {:?}",
-            began.elapsed()
-        );
     }
 }
 
@@ -479,7 +474,7 @@ async fn a_restarted_node_takes_back_what_it_was_doing() {
     tasks.shutdown(Duration::ZERO).await;
     drop((tasks, toy));
     drop(catalog);
-    let (catalog, tasks, toy) = node(&store, Toy::new(ok), 2).await;
+    let (catalog, tasks, toy) = node(&store, Toy::new(ok), 2, None).await;
     let world = World {
         _dir,
         store,
@@ -532,7 +527,7 @@ async fn a_claim_that_was_lost_writes_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_owners_commands_are_refused() {
     let world = world(Toy::new(endless)).await;
-    let (next, next_tasks, _) = node(&world.store, Toy::new(endless), 1).await;
+    let (next, next_tasks, _) = node(&world.store, Toy::new(endless), 1, None).await;
     let id = world.submit("not his any more", json!([1, 0])).await;
     let old_term = world.term();
     world.catalog.shutdown().await;

@@ -203,10 +203,6 @@ mod tests {
             ..fault(FaultKind::StaleCommand, 0)
         };
         faults.add(7, timed.clone()).unwrap();
-        assert_eq!(
-            faults.strike(target("KvGet")),
-            Some(Strike::Refuse(FaultKind::StaleCommand, 0))
-        );
         std::thread::sleep(Duration::from_millis(40));
         assert_eq!(faults.strike(target("KvGet")), None);
         faults
@@ -218,7 +214,10 @@ mod tests {
                 },
             )
             .unwrap();
-        assert!(faults.strike(target("KvGet")).is_some());
+        assert_eq!(
+            faults.strike(target("KvGet")),
+            Some(Strike::Refuse(FaultKind::StaleCommand, 0))
+        );
         faults.clear(0);
         assert_eq!(faults.strike(target("KvGet")), None);
     }

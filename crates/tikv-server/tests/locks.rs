@@ -97,7 +97,7 @@ async fn waiters_wait_and_circles_are_found() {
     };
     let began = Instant::now();
     assert!(c.lock(no_wait).await.errors[0].locked.is_some());
-    assert!(began.elapsed() < Duration::from_millis(200));
+    assert!(began.elapsed() < Duration::from_millis(950), "a wait is a second");
     let short = PessimisticLockRequest {
         wait_timeout: 300,
         ..lock(two, two, &["a"])
@@ -110,12 +110,16 @@ async fn waiters_wait_and_circles_are_found() {
         let c = c.clone();
         async move { c.lock(lock(two, two, &["a"])).await }
     });
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let waits =
-        c.kv.clone()
-            .get_lock_wait_info(GetLockWaitInfoRequest::default())
-            .await;
-    let waits = waits.expect("answers").into_inner().entries;
+    let mut kv = c.kv.clone();
+    let waits = loop {
+        let info = kv.get_lock_wait_info(GetLockWaitInfoRequest::default()).await;
+        let waits = info.expect("answers").into_inner().entries;
+        if !waits.is_empty() {
+            break waits;
+        }
+        assert!(!waiting.is_finished(), "its wait was never shown");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    };
     assert_eq!(
         (waits[0].txn, waits[0].wait_for_txn, &waits[0].key[..]),
         (two, one, &b"a"[..])
@@ -599,11 +603,7 @@ async fn faults_strike_and_end() {
     let lost = c.kv.clone().kv_prewrite(request.clone()).await.expect_err("lost");
     assert_eq!(lost.code(), tonic::Code::Unavailable);
     assert_eq!(c.value("a", c.ts().await).await.as_deref(), Some("2"));
-    let again =
-        c.kv.clone()
-            .kv_prewrite(request)
-            .await
-            .expect("answers")
-            .into_inner();
+    let again = c.kv.clone().kv_prewrite(request).await;
+    let again = again.expect("answers").into_inner();
     assert!(again.one_pc_commit_ts > start_ts && again.errors.is_empty());
 }

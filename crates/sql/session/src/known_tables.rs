@@ -42,7 +42,10 @@ impl Entry {
             true => AGE_SMALL,
             false => AGE,
         };
-        age.max(self.took * 100)
+        match self.known.partition_rows {
+            Some(_) => age.max(self.took * 100),
+            None => age,
+        }
     }
 }
 

@@ -15,6 +15,8 @@ use crate::written_keys::WrittenKeys;
 #[derive(Default)]
 pub(crate) struct WrittenRows {
     tables: Mutex<AHashMap<TableId, u64>>,
+    /// Who has told them can count on it, also where another had taken them a moment before.
+    telling: tokio::sync::Mutex<()>,
     pub keys: WrittenKeys,
 }
 
@@ -55,6 +57,7 @@ impl WrittenRows {
         options: CommitOptions,
         table_of: impl Fn(TableId) -> Option<TableId>,
     ) -> Result<()> {
+        let _one_at_a_time = self.telling.lock().await;
         let mut tables: AHashMap<TableId, u64> = AHashMap::new();
         for (id, rows) in self.tables.lock().drain() {
             if let Some(table) = table_of(id) {

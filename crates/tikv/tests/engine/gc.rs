@@ -1,6 +1,6 @@
 //! Holds and the safe point, where PD and the rows could disagree.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, GcHold, LockRequest, Store, Timestamp};
@@ -20,6 +20,15 @@ fn hold(id: &str, ts: Timestamp) -> GcHold {
 
 async fn settle() {
     tokio::time::sleep(Duration::from_millis(5)).await;
+}
+
+/// For what the nodes do at their interval.
+async fn until(what: &str, done: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while !done() {
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        settle().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,11 +134,9 @@ async fn nodes_register_their_oldest_transaction() {
         found.map(|(_, (ts, ttl))| (Timestamp(*ts), *ttl))
     };
     let old = s.begin_timestamp().await.unwrap();
-    tokio::time::sleep(Duration::from_millis(250)).await;
-    assert_eq!(node(&fake), Some((old, 120)));
+    until("the registration", || node(&fake) == Some((old, 120))).await;
     s.unlock(old, None).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(250)).await;
-    assert!(node(&fake).unwrap().0 > old);
+    until("a later registration", || node(&fake).unwrap().0 > old).await;
     s.close().await.unwrap();
     assert_eq!(node(&fake), None);
 }
@@ -171,18 +178,26 @@ async fn rounds_are_shared_and_left_to_others() {
     let mut quick = eager();
     quick.gc = true;
     quick.gc_interval = Duration::from_millis(200);
+    let began = Instant::now();
     let mut nodes = Vec::new();
     for _ in 0..4 {
         nodes.push(fake.connect_with(quick.clone()).await);
     }
     tokio::time::sleep(Duration::from_millis(1500)).await;
+    until("two rounds", || fake.calls("UpdateGCSafePoint") >= 2).await;
     let rounds = fake.calls("UpdateGCSafePoint");
-    assert!((2..=8).contains(&rounds), "{rounds} rounds of four nodes");
-    // A TiDB comes along.
-    let now = nodes[0].timestamp().await.unwrap();
-    fake.world.lock().safe_point = now.0 + 1;
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    let rounds = fake.calls("UpdateGCSafePoint");
-    tokio::time::sleep(Duration::from_millis(800)).await;
-    assert_eq!(fake.calls("UpdateGCSafePoint"), rounds);
+    let at_most = began.elapsed().div_duration_f64(quick.gc_interval) as usize + 1;
+    assert!(rounds <= at_most, "{rounds} rounds of four nodes, not {at_most}");
+    // A TiDB comes along. More than once: a round that is under way takes the move for its own.
+    for _ in 0..5 {
+        let now = nodes[0].timestamp().await.unwrap();
+        fake.world.lock().safe_point = now.0 + 1;
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let rounds = fake.calls("UpdateGCSafePoint");
+        tokio::time::sleep(Duration::from_millis(800)).await;
+        if fake.calls("UpdateGCSafePoint") == rounds {
+            return;
+        }
+    }
+    panic!("the rounds go on beside a TiDB");
 }

@@ -1,7 +1,7 @@
 //! Ingest: refusals of each step, regions that change under it, and what is asked of the stores.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ilmenite_proto::errorpb;
 use ilmenite_store::conformance::{b, scan_all, write};
@@ -168,8 +168,11 @@ async fn without_a_store() -> (Fake, Arc<TikvStore>) {
     (fake, s)
 }
 
-async fn until_called(fake: &Fake, method: &'static str) {
-    while fake.calls(method) == 0 {
+/// Until more than `before` calls have arrived; one that is delayed counts from its arrival.
+pub(crate) async fn until_called(fake: &Fake, method: &'static str, before: usize) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while fake.calls(method) <= before {
+        assert!(Instant::now() < deadline, "{method} is not called");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -180,7 +183,7 @@ async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
     let (rows, ts) = (rows(20_000), s.ingest_timestamp().await.unwrap());
     fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(1500)));
     let first_commit = async {
-        until_called(&fake, "KvCommit").await;
+        until_called(&fake, "KvCommit", 0).await;
         let world = fake.world.lock();
         world.mvcc.keys.values().filter(|key| key.lock.is_some()).count()
     };
@@ -200,7 +203,7 @@ async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
     let (rows, ts) = (rows(10), s.ingest_timestamp().await.unwrap());
     fake.plan("KvCommit", 1, Trouble::Delay(Duration::from_millis(1200)));
     let statement = async {
-        until_called(&fake, "KvCommit").await;
+        until_called(&fake, "KvCommit", 0).await;
         let store: StoreRef = s.clone();
         let mut txn = Transaction::begin(&store, TxnMode::Pessimistic).await?;
         txn.lock(vec![b("row")], s.timestamp().await?, Duration::ZERO)

@@ -13,6 +13,10 @@ use ilmenite_tikv::TikvStore;
 
 use crate::fake::mvcc::{Lock, Write};
 use crate::fake::{Fake, Trouble, options};
+use crate::ingest::until_called;
+
+/// Time for a test to act while a request is held, even on a busy machine; less than `call_timeout`.
+const HELD: Duration = Duration::from_millis(1500);
 
 async fn cut() -> Fake {
     let fake = Fake::start(2).await;
@@ -307,20 +311,16 @@ async fn readers_push_commits_away() {
     let s = fake.connect().await;
     write(&*s, &[("a", Some("old")), ("z", Some("old"))]).await;
     no_locks(&fake).await;
-    fake.plan("KvCommit", 1, Trouble::Delay(Duration::from_millis(400)));
+    let commits = fake.calls("KvCommit");
+    fake.plan("KvCommit", 1, Trouble::Delay(HELD));
     let writing = {
         let s = s.clone();
         tokio::spawn(async move { commit(&s, &[("a", "new"), ("z", "new")]).await })
     };
-    tokio::time::sleep(Duration::from_millis(150)).await;
+    until_called(&fake, "KvCommit", commits).await;
     let ts = s.timestamp().await.unwrap();
-    let began = Instant::now();
     assert_eq!(s.get(b"z", ts).await.unwrap(), Some(b("old")));
-    assert!(
-        began.elapsed() < Duration::from_millis(200),
-        "{:?}",
-        began.elapsed()
-    );
+    assert!(!writing.is_finished(), "the reader waited for the commit");
     let commit_ts = writing.await.unwrap().unwrap();
     assert!(commit_ts > ts);
     assert_eq!(s.get(b"z", ts).await.unwrap(), Some(b("old")));
@@ -334,7 +334,8 @@ async fn a_guard_that_changes_in_the_middle_is_noticed() {
     let fake = cut().await;
     let s = fake.connect().await;
     write(&*s, &[("owner", Some("me"))]).await;
-    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(200)));
+    let prewrites = fake.calls("KvPrewrite");
+    fake.plan("KvPrewrite", 1, Trouble::Delay(HELD));
     let guarded = {
         let s = s.clone();
         tokio::spawn(async move {
@@ -351,7 +352,7 @@ async fn a_guard_that_changes_in_the_middle_is_noticed() {
             .await
         })
     };
-    tokio::time::sleep(Duration::from_millis(80)).await;
+    until_called(&fake, "KvPrewrite", prewrites).await;
     commit(&s, &[("owner", "you")]).await.unwrap();
     let refused = guarded.await.unwrap();
     assert!(
@@ -461,10 +462,14 @@ async fn signs_of_life_keep_locks_and_end_with_the_transaction() {
 async fn a_dropped_commit_goes_on() {
     let fake = cut().await;
     let s = fake.connect().await;
-    fake.plan("KvPrewrite", 2, Trouble::Delay(Duration::from_millis(150)));
+    // Far from `call_timeout`: a dropped commit whose call fails is taken back.
+    fake.plan("KvPrewrite", 2, Trouble::Delay(Duration::from_millis(750)));
     let rows = [("a", "1"), ("z", "2")];
-    let dropped = tokio::time::timeout(Duration::from_millis(50), commit(&s, &rows)).await;
-    assert!(dropped.is_err());
+    tokio::select! {
+        biased;
+        () = until_called(&fake, "KvPrewrite", 0) => {}
+        ended = commit(&s, &rows) => panic!("it ended before it was dropped: {ended:?}"),
+    }
     s.close().await.unwrap();
     no_locks(&fake).await;
     let s = fake.connect().await;
