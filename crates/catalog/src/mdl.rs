@@ -135,6 +135,15 @@ impl TransactionPins {
         pin.map(|pin| pin.table.clone())
     }
 
+    /// The same, for the table that has its rows under that id: itself, or a partition of it.
+    pub fn table_of(&self, physical: TableId) -> Option<TableRef> {
+        let holding = self.cell.holding.lock();
+        let mut tables = holding.pins.iter().map(|pin| &pin.table);
+        tables
+            .find(|table| table.physical_ids().any(|id| id == physical))
+            .cloned()
+    }
+
     /// What the transaction must commit with: the store refuses it once the node's lease has ended.
     /// Errors: `LeaseLost`, when it must roll back.
     pub fn commit_options(&self) -> Result<CommitOptions> {

@@ -22,7 +22,7 @@ pub use division::NewDivision;
 pub use foreign_key::{ForeignKey, ForeignKeys, KeyOf, KeyPath, ReferentialAction, Referral};
 pub use generated::{Generated, Present};
 pub use global::Global;
-pub use kept::KeptIndex;
+pub use kept::{KeptIndex, Undone};
 pub use obstacle::{Obstacle, Reach};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use sequence::SequenceInfo;
@@ -179,6 +179,13 @@ pub struct ColumnInfo {
     /// The type it is to have as soon as all rows are known to fit: until then what is written has to fit both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changing_type: Option<FieldType>,
+    /// The id that it had at first, where a change of its type has given it another.
+    #[serde(
+        rename = "ilmenite_first_id",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub first_id: Option<ColumnId>,
     #[serde(flatten)]
     pub generated: Generated,
     #[serde(flatten)]
@@ -199,6 +206,7 @@ impl ColumnInfo {
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            first_id: None,
             generated: Generated::default(),
             unknown: UnknownFields::default(),
         }
@@ -297,6 +305,8 @@ pub struct TableInfo {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub kept_indexes: Vec<KeptIndex>,
+    #[serde(rename = "ilmenite_undone", default, skip_serializing_if = "Undone::is_empty")]
+    pub undone: Undone,
     pub state: SchemaState,
     /// The primary key is one integer column, and its value is the row's handle.
     pub pk_is_handle: bool,
@@ -404,6 +414,7 @@ impl TableInfo {
         self.checks.list.retain(|check| is_public(check.state));
         self.foreign_keys.own.retain(|key| is_public(key.state));
         self.kept_indexes.clear();
+        self.undone = Undone::default();
         self.new_division = None;
         self
     }

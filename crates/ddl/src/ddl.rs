@@ -15,7 +15,9 @@ use crate::ids::JobId;
 use crate::import::MakeRows;
 use crate::job::{Job, JobState, Rows, Stage};
 use crate::pacer::{Pace, Pacer};
-use crate::statement::{AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, TableName, Undo};
+use crate::statement::{
+    AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, Reversible, TableName, Undo,
+};
 use crate::validate::ValidateKind;
 use crate::worker::Preview;
 use crate::worker::Worker;
@@ -297,18 +299,26 @@ impl Ddl {
         };
         // Of one whose row this node cannot read it does not even know the name.
         view.check_usable(table)?;
-        let changes = undo.changes.into_iter().rev().map(|change| Undo {
-            job: id,
-            table: table.id,
-            change,
-        });
-        Ok(DdlStatement::AlterTable {
-            table: TableName {
-                schema: schema.name.clone(),
-                table: table.name.clone(),
-            },
-            actions: changes.map(|undo| AlterAction::Undo(Box::new(undo))).collect(),
-        })
+        let name = TableName {
+            schema: schema.name.clone(),
+            table: table.name.clone(),
+        };
+        let mut actions = Vec::new();
+        for change in undo.changes.into_iter().rev() {
+            if let Reversible::RenameTable { from, to } = &change {
+                if *to != name {
+                    return refuse(format!("table '{to}' has been renamed since"));
+                }
+                if table.view.is_some() || table.sequence.is_some() {
+                    return Ok(DdlStatement::RenameTables {
+                        renames: vec![(name, from.clone())],
+                    });
+                }
+            }
+            let (job, table) = (id, table.id);
+            actions.push(AlterAction::Undo(Box::new(Undo { job, table, change })));
+        }
+        Ok(DdlStatement::AlterTable { table: name, actions })
     }
 
     async fn each(

@@ -40,8 +40,7 @@ pub use error::{CommentedObject, DdlError, Result};
 pub use events::Delays;
 pub use ids::JobId;
 pub use import::{
-    FileText, Found, ImportInto, MakeRows, OnDuplicate, Remarks, SourceFile, TakeRows, directory_of_files,
-    find_files,
+    FileText, Found, ImportInto, MakeRows, OnDuplicate, Remarks, SourceFile, TakeRows, find_files, local_path,
 };
 pub use job::{
     BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta,

@@ -29,6 +29,8 @@ pub struct JobRow {
     pub end_time: Option<Timestamp>,
     pub state: String,
     pub comments: String,
+    /// The same without errors, which may have values of rows, and without others' statements.
+    pub public_comments: String,
     pub query: String,
     /// Of running builds.
     pub progress: Option<JobProgress>,
@@ -250,7 +252,8 @@ impl Ddl {
             }
             _ => None,
         };
-        let comments = comments.join(", ");
+        let is_public = |part: &&str| !PRIVATE_COMMENTS.iter().any(|start| part.starts_with(start));
+        let public: Vec<&str> = comments.iter().map(String::as_str).filter(is_public).collect();
         let time = |ts: Timestamp| (ts != Timestamp::ZERO).then_some(ts);
         let parent = JobRow {
             job_id: job.id,
@@ -265,7 +268,8 @@ impl Ddl {
             start_time: time(job.real_start_ts),
             end_time: time(job.end_ts),
             state: job.state.as_str().to_owned(),
-            comments,
+            public_comments: public.join(", "),
+            comments: comments.join(", "),
             query: job.query.clone(),
             progress,
             bottleneck,
@@ -294,6 +298,7 @@ impl Ddl {
                 0
             },
             comments: String::new(),
+            public_comments: String::new(),
             progress: None,
             retry: None,
             is_subjob: true,
@@ -370,6 +375,12 @@ fn job_type(job: &Job, kind: JobType) -> String {
     format!("{}{how}", kind.as_str())
 }
 
+const LAST_ERROR: &str = "last error";
+const BLOCKED: &str = "blocked by connection";
+const ERROR: &str = "error";
+/// How those begin that not everybody may read.
+const PRIVATE_COMMENTS: [&str; 3] = [LAST_ERROR, BLOCKED, ERROR];
+
 /// TiDB's tokens first, then what is going on and what went wrong.
 fn comments(
     job: &Job,
@@ -409,7 +420,7 @@ fn comments(
     }
     if let Some(retry) = retry {
         parts.push(format!(
-            "last error: {} ({}), attempt {}, next try in {} s",
+            "{LAST_ERROR}: {} ({}), attempt {}, next try in {} s",
             retry.error.message,
             retry.error.class.as_str(),
             retry.attempts,
@@ -419,7 +430,7 @@ fn comments(
     for row in blockers.iter().filter(|b| b.job_id == job.id) {
         let b = &row.blocker;
         parts.push(format!(
-            "blocked by connection {} of node {} ({}) on {} for {} s: {}",
+            "{BLOCKED} {} of node {} ({}) on {} for {} s: {}",
             b.connection_id,
             b.node,
             b.user,
@@ -448,7 +459,7 @@ fn comments(
         } else {
             format!(" ({})", class.as_str())
         };
-        parts.push(format!("error {}: {error}{class}", error.code()));
+        parts.push(format!("{ERROR} {}: {error}{class}", error.code()));
     }
     parts
 }

@@ -150,6 +150,10 @@ impl Node {
         let port = args.port();
         let mut config = EngineConfig::new(store.clone(), data_dir);
         config.address = format!("{host}:{port}");
+        config.own_files.extend(args.tls_key.clone());
+        config
+            .own_files
+            .extend((!url.contains("://")).then(|| url.into()));
         config.service_scope = args.service_scope.clone().unwrap_or_default();
         if let Some(slots) = args.slots {
             config.slots = slots;

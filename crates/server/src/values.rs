@@ -308,7 +308,8 @@ fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
     if n >= 11 {
         micros = r.uint(4)?;
     }
-    if !matches!(n, 0 | 4 | 7 | 11) {
+    let offset_minutes = if n == 13 { Some(r.uint(2)? as i16) } else { None };
+    if !matches!(n, 0 | 4 | 7 | 11 | 13) {
         return Err(Malformed);
     }
     let fields = [date[0], date[1], date[2], clock[0], clock[1], clock[2]].map(|n| n as u16);
@@ -319,7 +320,15 @@ fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
     };
     let fsp = if micros != 0 { 6 } else { 0 };
     let time = Time::from_fields(kind, fields, micros as u32, fsp, DateFlags::ZEROS);
-    time.map(Datum::Time).map_err(|_| Malformed)
+    let time = time.map_err(|_| Malformed)?;
+    Ok(match offset_minutes {
+        None => Datum::Time(time),
+        // As a literal says it.
+        Some(minutes) => {
+            let (sign, minutes) = (if minutes < 0 { '-' } else { '+' }, minutes.unsigned_abs());
+            Datum::Bytes(format!("{time}{sign}{:02}:{:02}", minutes / 60, minutes % 60).into())
+        }
+    })
 }
 
 fn read_duration(r: &mut Reader) -> Result<Datum, Malformed> {

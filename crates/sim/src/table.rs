@@ -183,6 +183,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             columns,
             indexes: Vec::new(),
             kept_indexes: Vec::new(),
+            undone: Default::default(),
             state: SchemaState::None,
             pk_is_handle: false,
             is_common_handle: false,

@@ -4,6 +4,7 @@
 mod large;
 mod locked_row;
 mod merged_scan;
+mod snapshot;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -20,6 +21,7 @@ use ilmenite_base::RetryPolicy;
 use large::{Large, ROOM_BYTES};
 use locked_row::LockedRow;
 use merged_scan::MergedScan;
+use snapshot::Snapshot;
 
 use crate::{
     Check, CommitRequest, Durability, Error, KeyRange, LockRequest, Mutation, Precondition, Result, Scan,
@@ -83,7 +85,7 @@ pub struct Transaction {
     store: StoreRef,
     mode: TxnMode,
     start_ts: Timestamp,
-    read_ts: Timestamp,
+    snapshot: Option<Box<Snapshot>>,
     writes: BTreeMap<Bytes, Write>,
     preconditions: Vec<Precondition>,
     undo: Vec<Undo>,
@@ -109,7 +111,7 @@ impl Transaction {
             store: store.clone(),
             mode,
             start_ts,
-            read_ts: start_ts,
+            snapshot: None,
             writes: BTreeMap::new(),
             preconditions: Vec::new(),
             undo: Vec::new(),
@@ -129,14 +131,9 @@ impl Transaction {
         self.mode
     }
 
-    /// Its identity.
+    /// Its identity, and what it reads at by default.
     pub fn start_ts(&self) -> Timestamp {
         self.start_ts
-    }
-
-    /// What it reads at by default: its start.
-    pub fn read_ts(&self) -> Timestamp {
-        self.read_ts
     }
 
     pub fn store(&self) -> &StoreRef {
@@ -169,13 +166,13 @@ impl Transaction {
     }
 
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.get_at(key, self.read_ts).await
+        self.get_at(key, self.start_ts).await
     }
 
     /// `get`, with the snapshot at `ts` instead of the start (current reads of pessimistic transactions).
     pub async fn get_at(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        if let Some(write) = self.writes.get(key) {
-            return Ok(write.value.clone());
+        if let Some(value) = self.own(key, ts) {
+            return Ok(value);
         }
         match self.locked_value(key, ts) {
             Some(value) => Ok(value),
@@ -189,26 +186,29 @@ impl Transaction {
         }
     }
 
+    /// What it knows of the key without the store.
+    fn own(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
+        match self.writes.get(key) {
+            Some(write) => Some(write.value.clone()),
+            None => self.corrections(ts)?.get(key),
+        }
+    }
+
     pub async fn batch_get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        self.batch_get_at(keys, self.read_ts).await
+        self.batch_get_at(keys, self.start_ts).await
     }
 
     pub async fn batch_get_at(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        if self.writes.is_empty() {
+        if self.writes.is_empty() && self.corrections(ts).is_none() {
             return self.read(keys, ts).await;
         }
-        let missing: Vec<Bytes> = keys
-            .iter()
-            .filter(|key| !self.writes.contains_key(*key))
-            .cloned()
-            .collect();
+        let own: Vec<_> = keys.iter().map(|key| self.own(key, ts)).collect();
+        let missing = keys.iter().zip(&own).filter(|(_, own)| own.is_none());
+        let missing: Vec<Bytes> = missing.map(|(key, _)| key.clone()).collect();
         let mut read = self.read(&missing, ts).await?.into_iter();
-        Ok(keys
-            .iter()
-            .map(|key| match self.writes.get(key) {
-                Some(write) => write.value.clone(),
-                None => read.next().flatten(),
-            })
+        let values = own.into_iter();
+        Ok(values
+            .map(|own| own.unwrap_or_else(|| read.next().flatten()))
             .collect())
     }
 
@@ -222,7 +222,7 @@ impl Transaction {
 
     /// A scan of the snapshot with the transaction's writes as they are now; later ones do not show in it.
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Result<Box<dyn Scan>> {
-        self.scan_at(range, self.read_ts, options)
+        self.scan_at(range, self.start_ts, options)
     }
 
     pub fn scan_at(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
@@ -232,11 +232,13 @@ impl Transaction {
             Bound::Excluded(&range.end)
         };
         let mut own: Vec<(Bytes, Option<Bytes>)> = Vec::new();
-        if !self.writes.is_empty() && !range.is_empty() {
-            let within = self
-                .writes
-                .range::<Bytes, _>((Bound::Included(&range.start), end));
+        if !range.is_empty() {
+            let bounds = (Bound::Included(&range.start), end);
+            let within = self.writes.range::<Bytes, _>(bounds);
             own.extend(within.map(|(key, w)| (key.clone(), w.value.clone())));
+            if let Some(corrections) = self.corrections(ts) {
+                own = corrections.under(own, bounds);
+            }
         }
         let scan = |options| match &self.large.stage {
             Some(stage) => stage.scan(range.clone(), ts, options),
@@ -356,6 +358,9 @@ impl Transaction {
             self.make_room(self.bytes + added)?;
         }
         self.bytes += added;
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.note(&key);
+        }
         let epoch = self.epoch;
         match self.writes.entry(key) {
             Entry::Vacant(entry) => {
@@ -400,10 +405,16 @@ impl Transaction {
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
         if savepoint.times != self.large.times {
             self.undo_staged(savepoint);
+            if let Some(snapshot) = &mut self.snapshot {
+                snapshot.note_corrected();
+            }
         }
         while self.undo.len() > savepoint.undo
             && let Some(Undo { key, before }) = self.undo.pop()
         {
+            if let Some(snapshot) = &mut self.snapshot {
+                snapshot.note(&key);
+            }
             let noted = match &before {
                 // Its bytes stay counted: they go back to the buffer.
                 Some(_) => 0,

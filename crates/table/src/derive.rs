@@ -9,8 +9,10 @@ mod elements;
 mod extend;
 mod prove;
 
+use std::sync::LazyLock;
+
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
-use ilmenite_expr::{EvalContext, Expr, convert_for_column};
+use ilmenite_expr::{EvalContext, Expr, Op, convert_for_column};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
@@ -22,6 +24,8 @@ pub use elements::Elements;
 pub(crate) use elements::{array_of, array_text, cell_type};
 pub use extend::Extension;
 pub use prove::NewChecks;
+
+static FORGIVING: LazyLock<EvalContext> = LazyLock::new(EvalContext::for_tables);
 
 /// A column and what it is computed with.
 #[derive(Debug, Clone)]
@@ -37,6 +41,8 @@ struct DerivedColumn {
     elements: Option<Elements>,
     /// It is a column's, in another type.
     converts: bool,
+    /// Of an index on a number in a document: where there is none, it has 0, and the row is written all the same.
+    forgives: bool,
 }
 
 impl DerivedColumn {
@@ -50,6 +56,8 @@ impl DerivedColumn {
         let made = TableExpr::read_by(reader, &table.columns, expression, owner)?;
         let converts = made.is_column();
         let TableExpr { expr, reads, .. } = made;
+        let of_document = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
+        let forgives = column.generated.hidden && of_document && !column.field_type.is_string();
         Ok(DerivedColumn {
             position: column.offset,
             reads,
@@ -58,12 +66,16 @@ impl DerivedColumn {
             value: expr.into_assignment(&column.field_type),
             elements: Elements::of(table, column)?,
             converts,
+            forgives,
         })
     }
 
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
-        let value = self.value.eval_exact(row, context)?;
+        let value = match self.forgives {
+            true => self.value.eval_exact(row, &FORGIVING)?,
+            false => self.value.eval_exact(row, context)?,
+        };
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());
         }

@@ -21,7 +21,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
         "crates/sql/error/src/codes.rs",
-        904,
+        906,
         "one table: every error with its number and text",
     ),
     (
@@ -42,7 +42,7 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
     ),
     (
         "crates/task/tests/framework.rs",
-        700,
+        695,
         "a list of independent cases",
     ),
     (

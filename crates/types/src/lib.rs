@@ -22,7 +22,7 @@ pub use decimal::{Decimal, ParsedDecimal};
 pub use default::default_bytes;
 pub use error::{Error, Result};
 pub use field_type::{FieldFlags, FieldType, TypeCode};
-pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, PathLeg};
+pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg};
 pub use text::{format_double, format_double_within, format_float};
 pub use time::{DateFlags, Duration, ParsedDuration, ParsedTime, Time, TimeKind, offset_seconds, time_zone};
 

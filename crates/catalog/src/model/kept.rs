@@ -1,5 +1,7 @@
 //! Dropped indexes that can come back at once.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{IndexId, IndexInfo, TableInfo};
@@ -14,6 +16,42 @@ pub struct KeptIndex {
     pub job: i64,
     /// When it goes for good, in milliseconds since 1970 of the store's time.
     pub until_ms: u64,
+}
+
+/// The jobs of a table that cannot be undone any more, by their ids.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undone {
+    /// All before this one.
+    before: i64,
+    jobs: BTreeSet<i64>,
+}
+
+impl Undone {
+    /// Of more the oldest is forgotten, and none before it is undone.
+    const MAX_JOBS: usize = 64;
+
+    pub fn all_before(job: i64) -> Self {
+        Undone {
+            before: job,
+            jobs: BTreeSet::new(),
+        }
+    }
+
+    pub fn has(&self, job: i64) -> bool {
+        job < self.before || self.jobs.contains(&job)
+    }
+
+    pub fn add(&mut self, job: i64) {
+        self.jobs.insert(job);
+        if self.jobs.len() > Self::MAX_JOBS {
+            let oldest = self.jobs.pop_first();
+            self.before = self.before.max(oldest.unwrap_or(0) + 1);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Undone::default()
+    }
 }
 
 impl TableInfo {

@@ -81,6 +81,7 @@ fn column(id: ColumnId, name: &str, tp: TypeCode) -> ColumnInfo {
         origin_default: None,
         comment: String::new(),
         changing_type: None,
+        first_id: None,
         generated: Default::default(),
         unknown: Default::default(),
     }
@@ -128,6 +129,7 @@ fn table(id: TableId, name: &str) -> TableInfo {
         ],
         indexes: vec![index(1, "i1", 1), index(2, "i2", 2), index(3, "i3", 1)],
         kept_indexes: Vec::new(),
+        undone: Default::default(),
         state: SchemaState::Public,
         pk_is_handle: true,
         is_common_handle: false,

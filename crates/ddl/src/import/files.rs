@@ -73,7 +73,7 @@ fn split(uri: &str) -> Result<(StorageUri, String)> {
     let name_at = path[begin..].rfind('/').ok_or_else(no_file)? + begin + 1;
     let (directory, name) = path.split_at(name_at);
     let pattern = decoded(name)
-        .filter(|name| !name.is_empty())
+        .filter(|name| !name.is_empty() && !name.contains('/'))
         .ok_or_else(no_file)?;
     let directory = StorageUri::parse(&format!("{directory}{parameters}")).map_err(invalid)?;
     Ok((directory, pattern))
@@ -171,10 +171,13 @@ impl Source {
     }
 }
 
-/// The directory on this machine's disk that the URI names files of; `None`: they are elsewhere.
-pub fn directory_of_files(uri: &str) -> Result<Option<PathBuf>> {
+/// What the URI names on this machine's disk: the directory of its files, or the file with its credentials.
+pub fn local_path(uri: &str) -> Result<Option<PathBuf>> {
     let (directory, _) = split(uri)?;
-    Ok((directory.scheme == Scheme::File).then(|| directory.prefix.into()))
+    Ok(match directory.scheme {
+        Scheme::File => Some(directory.prefix.into()),
+        _ => directory.get("credentials-file").map(PathBuf::from),
+    })
 }
 
 /// The files that the URI names, by name. 8158, 8160; none is no error.

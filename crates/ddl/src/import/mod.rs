@@ -26,7 +26,7 @@ use ilmenite_catalog::TableId;
 use ilmenite_store::{EntryDigest, KvBatch};
 use serde::{Deserialize, Serialize};
 
-pub use files::{SourceFile, directory_of_files, find_files};
+pub use files::{SourceFile, find_files, local_path};
 pub use text::FileText;
 pub(crate) use text::READING_BYTES;
 

@@ -23,6 +23,7 @@ pub(super) fn table() -> TableInfo {
             columns: vec![column("id"), column("a"), column("b")],
             indexes: Vec::new(),
             kept_indexes: Vec::new(),
+            undone: Default::default(),
             state: SchemaState::None,
             pk_is_handle: false,
             is_common_handle: false,

@@ -156,6 +156,7 @@ pub(super) fn hide_expressions(
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            first_id: None,
             generated: Generated {
                 reads: names_read(&table.columns, &made)
                     .map(|name| (name, Present {}))

@@ -152,6 +152,7 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
             ..generated
         },
         changing_type: None,
+        first_id: None,
         unknown: Default::default(),
     };
     table.columns.push(copy.clone());
@@ -306,6 +307,7 @@ pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Re
             part.offset = own;
         }
     }
+    table.columns[own].first_id.get_or_insert(of);
     table.columns[own].id = table.columns[copy].id;
     table.columns[own].origin_default = None;
     table.columns[copy].id = of;

@@ -71,7 +71,7 @@ fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         let is_hidden = column.generated.hidden;
         Some(IndexPart {
             column: column.name.clone(),
-            column_id: (!is_hidden).then_some(column.id),
+            column_id: (!is_hidden).then_some(column.first_id.unwrap_or(column.id)),
             length: u32::try_from(part.length).ok(),
             expression: is_hidden.then(|| column.generated.expression.clone()),
             descending: part.descending,
@@ -93,12 +93,11 @@ fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
 /// The index as a statement would ask for it now; or why none can.
 fn by_present_names(spec: &IndexSpec, table: &TableInfo) -> std::result::Result<IndexSpec, String> {
     let mut spec = spec.clone();
+    spec.global &= table.partition.is_some();
     for part in &mut spec.columns {
         if let Some(id) = part.column_id.take() {
-            // One that was rewritten to another type has another id.
-            let column = table
-                .column_by_id(id)
-                .or_else(|| table.column(&part.column.lower));
+            let mut columns = table.public_columns();
+            let column = columns.find(|column| column.id == id || column.first_id == Some(id));
             let gone = || format!("column '{}' has gone since", part.column);
             part.column = column.ok_or_else(gone)?.name.clone();
         }
@@ -124,6 +123,11 @@ impl Undo {
         let refuse = |reason: String| DdlError::CannotUndo { id: self.job, reason };
         if table.id != self.table {
             return Err(refuse("its table has gone, or was emptied, since".into()));
+        }
+        if table.undone.has(self.job) {
+            return Err(refuse(
+                "it was undone already, or its table has been exchanged since".into(),
+            ));
         }
         let index = |id: IndexId| {
             let mut public = table.indexes.iter().filter(|i| i.state == SchemaState::Public);

@@ -15,6 +15,7 @@ use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::job::{DeleteRange, DroppedTable, Rows, delete_range_key, dropped_key};
+use crate::schema::{check_table_name, rename_constraints};
 use crate::statement::{JobWarning, TableName};
 
 impl Step<'_> {
@@ -85,7 +86,8 @@ impl Step<'_> {
         // Should somebody else decide about it meanwhile, this is not committed.
         self.txn.require(dropped.key.clone(), Some(dropped.raw));
         self.txn.delete(dropped.key, Check::None)?;
-        table.name = to.table;
+        check_table_name(&to.table.original)?;
+        let dropped_as = std::mem::replace(&mut table.name, to.table);
         for key in std::mem::take(&mut table.foreign_keys).own {
             // Rows of either side may have changed since.
             let note = Error::foreign_key_not_recovered(&key.name);
@@ -94,6 +96,7 @@ impl Step<'_> {
                 message: note.message,
             });
         }
+        rename_constraints(&mut table, &dropped_as);
         table.auto_inc_id = 0;
         table.update_ts = self.txn.start_ts().0;
         self.job.schema_id = schema.id;

@@ -17,6 +17,11 @@ impl Step<'_> {
         before: &TableInfo,
         table: &mut TableInfo,
     ) -> Result<()> {
+        if let DdlStatement::AlterTable { actions, .. } = &self.job.statement
+            && let Some(AlterAction::Undo(undo)) = actions.first()
+        {
+            table.undone.add(undo.job);
+        }
         if self.job.undo_seconds > 0 {
             let name = TableName {
                 schema: schema.name.clone(),

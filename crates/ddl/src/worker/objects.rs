@@ -136,6 +136,7 @@ impl Step<'_> {
             columns: Vec::new(),
             indexes: Vec::new(),
             kept_indexes: Vec::new(),
+            undone: Default::default(),
             state: SchemaState::Public,
             pk_is_handle: false,
             is_common_handle: false,

@@ -2,7 +2,7 @@
 //! for in one place by one node and written to another by the next.
 
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{IndexInfo, LockMode, Name, NewDivision, SchemaState, TableInfo};
+use ilmenite_catalog::{IndexInfo, LockMode, Meta, Name, NewDivision, SchemaState, TableInfo, Undone};
 use ilmenite_error::Error;
 use ilmenite_store::KeyRange;
 use ilmenite_table::{greatest_auto_id, ranges_only_in};
@@ -68,6 +68,8 @@ impl Step<'_> {
         for table in [&table, &other] {
             greatest = greatest.max(greatest_auto_id(store, table, now).await?);
         }
+        // Rows with greater ids may have left before.
+        greatest = greatest.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.names.locks.need(table.id, LockMode::Write);
@@ -80,6 +82,8 @@ impl Step<'_> {
         self.names.locks.table_gone(coming, Some(going));
         other.id = going;
         other.auto_inc_id = 0;
+        // Jobs know tables by their ids, and this one may have been another's.
+        other.undone = Undone::all_before(self.job.id);
         // To older snapshots each has rows of the other.
         let now = now.0;
         (table.rows_since, other.rows_since) = (now, now);

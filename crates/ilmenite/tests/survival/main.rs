@@ -5,6 +5,7 @@ mod support;
 
 mod accepted;
 mod access;
+mod around_rights;
 mod bounded;
 mod certificates;
 mod computing;

@@ -302,3 +302,23 @@ async fn read_only_holds_on_all_nodes_at_once() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_temporary_table_can_be_locked_and_flush_commits() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for text in [
+        "CREATE TABLE t (a INT)",
+        "CREATE TEMPORARY TABLE own (a INT)",
+        "LOCK TABLES own WRITE, t READ",
+        "INSERT INTO own SELECT * FROM t",
+        "UNLOCK TABLES",
+        "BEGIN",
+        "INSERT INTO t VALUES (1)",
+        "FLUSH TABLES",
+        "ROLLBACK",
+    ] {
+        run(&mut conn, text).await;
+    }
+    assert_eq!(super::number(&mut conn, "SELECT COUNT(*) FROM t").await, 1);
+}

@@ -325,6 +325,8 @@ codes! {
         "ADMIN SHOW DDL JOBS shows it; ADMIN CANCEL DDL JOBS ends it.";
     no_data() = 1329 b"02000" User "No data - zero rows fetched, selected, or processed",
         "Nothing was found; the variables keep their values.";
+    view_no_explain() = 1345 b"HY000" User "EXPLAIN/SHOW can not be issued; lacking privileges for underlying table",
+        "A plan shows what views are made of: it needs SHOW VIEW on them, and SELECT on their tables.";
     wrong_object(name, kind) = 1347 b"HY000" User "'{name}' is not {kind}",
         "Name an object of that kind.";
     column_not_updatable(column) = 1348 b"HY000" User "Column '{column}' is not updatable",

@@ -199,10 +199,10 @@ pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Resu
     let mut batch = Vec::new();
     while rows.len() < limit && executor.next(rt, &mut batch).await? {
         rt.env.statement.turn().await?;
+        batch.truncate(limit - rows.len());
         memory.grow(batch.iter().map(|row| row_bytes(row)).sum())?;
         rows.append(&mut batch);
     }
-    rows.truncate(limit);
     Ok((rows, memory))
 }
 

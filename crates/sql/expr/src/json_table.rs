@@ -264,6 +264,7 @@ pub(crate) fn typed(
         JsonKind::Int(n) => Datum::Int(n),
         JsonKind::UInt(n) => Datum::UInt(n),
         JsonKind::Double(n) if !ty.is_string() => Datum::Double(n),
+        JsonKind::Decimal(n) if !ty.is_string() => Datum::Decimal(n),
         JsonKind::Time(time) => Datum::Time(time),
         JsonKind::Duration(time) => Datum::Duration(time),
         // Digits and nothing else.

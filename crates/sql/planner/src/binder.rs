@@ -313,7 +313,7 @@ pub(crate) struct Origin {
     pub around: Option<usize>,
     pub ctes: Vec<CteDef>,
     pub views: Vec<OpenView>,
-    pub acting: Vec<Arc<dyn Rights + Send + Sync>>,
+    pub acting: Vec<Option<Arc<dyn Rights + Send + Sync>>>,
     pub joinable: Option<Joinable>,
     /// `query` is not what was planned any more.
     pub is_changed: bool,
@@ -462,5 +462,7 @@ impl Source {
 
 /// Identifiers compare without case.
 pub fn same_name(a: &str, b: &str) -> bool {
-    a.eq_ignore_ascii_case(b) || (!(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase())
+    let in_any_letters = || !(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase();
+    // What has no name is not found by any: so a view keeps its table's other columns from an INSERT.
+    !a.is_empty() && (a.eq_ignore_ascii_case(b) || in_any_letters())
 }

@@ -357,6 +357,16 @@ pub(crate) fn equality(
     ) {
         return None;
     }
+    sides_of(condition, left, right, sources)
+}
+
+/// The operands of a comparison, that of the `left` sources first, if the other is of the `right` ones.
+pub(crate) fn sides_of(
+    condition: &Expr,
+    left: u64,
+    right: u64,
+    sources: impl Fn(&Expr) -> u64,
+) -> Option<(&Expr, &Expr)> {
     let [a, b] = &condition.args[..] else { return None };
     let (a_set, b_set) = (sources(a), sources(b));
     if a_set == 0 || b_set == 0 {

@@ -42,6 +42,9 @@ pub trait PlanContext: Rights {
     /// 1049 or 1146 when there is none of that name. `in_view`: as a view names it, to which no table is the session's own.
     fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse>;
 
+    /// The user's rights within views, where no table is the session's own.
+    fn rights_in_views(&self) -> &dyn Rights;
+
     /// The virtual table of that name (information_schema and its like).
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
 
@@ -165,8 +168,8 @@ pub struct PlanEnv<'a> {
     pub(crate) variables: RefCell<UsedVariables>,
     /// User variables that the statement assigns to, each with the type of its last value so far.
     pub(crate) assigned: RefCell<Vec<(String, Option<FieldType>)>>,
-    /// While the query of a view is bound: whose rights count, the innermost last.
-    pub(crate) acting: RefCell<Vec<Arc<dyn Rights + Send + Sync>>>,
+    /// While the query of a view is bound: whose rights count, the innermost last; `None`: those of who names it.
+    pub(crate) acting: RefCell<Vec<Option<Arc<dyn Rights + Send + Sync>>>>,
     /// What each `*` stands for, by its place in the text.
     pub(crate) stars: RefCell<Vec<Star>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
@@ -215,9 +218,11 @@ impl<'a> PlanEnv<'a> {
 
     /// Asks whoever's rights count here.
     fn rights<T>(&self, ask: impl FnOnce(&dyn Rights) -> T) -> T {
-        match self.acting.borrow().last() {
+        let acting = self.acting.borrow();
+        match acting.iter().flatten().last() {
             Some(definer) => ask(&**definer),
-            None => ask(self.context),
+            None if acting.is_empty() => ask(self.context),
+            None => ask(self.context.rights_in_views()),
         }
     }
 
@@ -243,6 +248,20 @@ impl<'a> PlanEnv<'a> {
         columns.into_iter().try_for_each(|column| {
             let column = &table.info.columns[column].name.original;
             self.rights(|rights| rights.check_column(privilege, database, name, column))
+        })
+    }
+
+    /// 1142 unless the user may keep others from writing the table.
+    pub(crate) fn check_may_lock(&self, table: &TableUse) -> Result<()> {
+        let (database, name) = (&table.database, &table.info.name.original);
+        let enough = [Privilege::Update, Privilege::Delete, Privilege::LockTables];
+        if enough.iter().any(|one| self.extent(*one, database, name).is_ok()) {
+            return Ok(());
+        }
+        self.rights(|rights| {
+            let (user, host) = rights.user();
+            let what = "SELECT with locking clause";
+            Err(Error::table_access_denied(what, user, host, name))
         })
     }
 

@@ -164,8 +164,18 @@ fn replace(block: &mut Block, source: usize, indexed: &Indexed, expr: &mut Expr)
     }
 }
 
+/// A cast has the collation that is said behind it, or else the session's: which of them is of no account.
+fn past_collate(expr: &Expr) -> &Expr {
+    match (&expr.op, &expr.args[..]) {
+        (Op::Collate, [cast]) if matches!(cast.op, Op::Cast { .. }) => cast,
+        _ => expr,
+    }
+}
+
 /// Is it the same computation? Literals are of the session's collation, which matters where it decides the result's alone.
 pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr) -> bool {
+    let types = (indexed.field_type(), expr.field_type());
+    let (indexed, expr) = (past_collate(indexed), past_collate(expr));
     match (&indexed.op, &expr.op) {
         (Op::Column { slot: column, .. }, Op::Column { slot, .. }) => {
             block.owner(*slot) == Some((source, *column))
@@ -176,7 +186,7 @@ pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr)
             let args = indexed.args.iter().zip(&expr.args);
             a == b
                 && indexed.args.len() == expr.args.len()
-                && indexed.field_type() == expr.field_type()
+                && types.0 == types.1
                 && args.into_iter().all(|(a, b)| is_same(block, source, a, b))
         }
     }

@@ -1,12 +1,13 @@
 //! A block as `ExprBuilder` sees it: what names, subqueries, parameters and variables in its expressions are.
 
 use ilmenite_types::{Datum, FieldType, TypeCode};
-use sqlparser::ast::{Query, WindowSpec, WindowType};
+use sqlparser::ast::{Expr as Ast, LimitClause, Query, Value, WindowSpec, WindowType};
 
 use super::binder::{Binder, Clause, SourceKind, same_name};
+use crate::copy::copied;
 use crate::ops::project;
 use crate::window::whole_window;
-use crate::{Node, NodeKind, Wanted};
+use crate::{Extent, Node, NodeKind, Privilege, Wanted};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
     AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SubqueryId, SubqueryUse, UserVariable,
@@ -44,6 +45,23 @@ impl Binder<'_> {
         }
         Ok(Expr::param(index, ty))
     }
+}
+
+/// Mappers end EXISTS with `LIMIT 1`, which changes nothing and would keep it from being joined. `None`: it has no such end.
+fn without_limit(query: &Query) -> Option<Query> {
+    let Some(LimitClause::LimitOffset {
+        limit: Some(Ast::Value(limit)),
+        offset: None,
+        ..
+    }) = &query.limit_clause
+    else {
+        return None;
+    };
+    let is_some = matches!(&limit.value, Value::Number(n, _) if n.parse::<u64>().is_ok_and(|n| n > 0));
+    (is_some && query.locks.is_empty()).then(|| Query {
+        limit_clause: None,
+        ..copied(query)
+    })
 }
 
 fn type_of_variable(variable: &UserVariable) -> FieldType {
@@ -133,6 +151,12 @@ impl Scope for BlockScope<'_, '_> {
             .binder
             .find_in_block(self.level, name, self.clause())?
             .ok_or_else(|| self.unknown(name))?;
+        let named = &self.binder.blocks[self.level].sources[source];
+        if let (Extent::Columns, Some(table)) = (named.readable, named.named_table()) {
+            self.binder
+                .env
+                .check_columns(Privilege::Select, table, [column])?;
+        }
         let (source, column) = self.binder.blocks[self.level].behind(source, column);
         let info = match &self.binder.blocks[self.level].sources[source].kind {
             SourceKind::Table(table) => table.info.clone(),
@@ -148,6 +172,8 @@ impl Scope for BlockScope<'_, '_> {
             SubqueryUse::Scalar | SubqueryUse::Row(_) => Wanted::First(2),
             SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => Wanted::All,
         };
+        let unlimited = matches!(usage, SubqueryUse::Exists { .. }).then(|| without_limit(query));
+        let query = unlimited.as_ref().and_then(Option::as_ref).unwrap_or(query);
         self.binder.subquery(self.level, query, wanted)
     }
 

@@ -8,6 +8,7 @@ use ilmenite_expr::{AggregateCall, Coercibility, Comparer, Expr, JsonTable, Wind
 use ilmenite_types::{Datum, FieldType};
 
 use crate::context::VirtualTable;
+use crate::lock_mode::LockMode;
 use crate::partitions::PartitionedScan;
 use crate::ranges::ColumnBound;
 use crate::readers::Readers;
@@ -78,19 +79,6 @@ impl QueryPlan {
             has_limit: false,
         }
     }
-}
-
-/// What `FOR UPDATE` and its kin ask for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LockWait {
-    Wait,
-    Nowait,
-    SkipLocked,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LockMode {
-    pub wait: LockWait,
 }
 
 /// An operator with its inputs, and how many rows it is expected to give.

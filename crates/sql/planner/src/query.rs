@@ -1,6 +1,8 @@
 //! Whole queries: what stands after a query's body (ORDER BY, LIMIT, FOR UPDATE), whether that is a SELECT or one of `sets`.
 
-use sqlparser::ast::{Expr as Ast, LimitClause, NonBlock, ObjectName, OrderByKind, Query, SetExpr, Value};
+use sqlparser::ast::{
+    Expr as Ast, LimitClause, LockType, NonBlock, ObjectName, OrderByKind, Query, SetExpr, Value,
+};
 
 use super::binder::{Binder, Clause, Selected};
 use super::ops::{cut, limited, project, sort, sort_key};
@@ -124,6 +126,7 @@ impl Binder<'_> {
                     Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
                     None => LockWait::Wait,
                 },
+                is_for_update: query.locks.iter().any(|lock| lock.lock_type == LockType::Update),
             }),
         };
         let all = query.locks.iter().any(|lock| lock.of.is_none());

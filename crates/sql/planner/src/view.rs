@@ -47,10 +47,7 @@ impl Binder<'_> {
             checks_all,
         });
         let ctes = std::mem::take(&mut self.ctes);
-        let acts = use_.rights.clone();
-        if let Some(rights) = acts.clone() {
-            self.env.acting.borrow_mut().push(rights);
-        }
+        self.env.acting.borrow_mut().push(use_.rights.clone());
         let checked = checks_all || definition.check == ViewCheck::Local;
         let query = use_.query()?;
         let merged = match merged_select(query, definition.algorithm, self.changing == Some(level)) {
@@ -62,9 +59,7 @@ impl Binder<'_> {
                 .query_in_from(query, None)
                 .map(|(plan, origin)| Expanded::Rows(Box::new(plan), origin)),
         };
-        if acts.is_some() {
-            self.env.acting.borrow_mut().pop();
-        }
+        self.env.acting.borrow_mut().pop();
         self.ctes = ctes;
         self.views.pop();
         self.leave();

@@ -119,10 +119,7 @@ pub(crate) fn stopped(ctx: &SessionContext, error: ilmenite_table::Error) -> Err
 
 /// The table of that name and its database's name as it is written; 1146, 1046, 8200.
 pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<(String, TableRef)> {
-    let database = match &name.database {
-        Some(database) => database.as_str(),
-        None => ctx.current_database()?,
-    };
+    let database = ctx.database_of(name)?;
     let view = ctx.engine.catalog.view();
     match (view.schema(database), view.table(database, &name.name)) {
         (Some(schema), Some(table)) => {
@@ -349,12 +346,14 @@ pub(crate) async fn maintain(
             Some(names) => check_partitions_named(table, names, &shown),
             None => Ok(()),
         };
-        let found = find_table(ctx, name).and_then(|found| named(&found.1).map(|()| found));
+        let database = ctx.database_of(name)?;
+        ctx.check(Privilege::Select, database, &name.name)?;
+        if !matches!(kind, Maintenance::Check | Maintenance::Checksum) {
+            ctx.check(Privilege::Insert, database, &name.name)?;
+        }
+        let found = find_table(ctx, name).and_then(|(_, table)| named(&table).map(|()| table));
         let table = match found {
-            Ok((database, table)) => {
-                ctx.check(Privilege::Select, &database, &table.name.original)?;
-                table
-            }
+            Ok(table) => table,
             Err(error) => {
                 say("Error", &error.message);
                 say("status", "Operation failed");
@@ -403,10 +402,7 @@ async fn checksum_now(ctx: &SessionContext, table: &TableInfo) -> Result<TableCh
 }
 
 fn shown_name(ctx: &SessionContext, name: &TableName) -> Result<String> {
-    let database = match &name.database {
-        Some(database) => database.as_str(),
-        None => ctx.current_database()?,
-    };
+    let database = ctx.database_of(name)?;
     Ok(format!("{database}.{}", name.name))
 }
 

@@ -10,7 +10,7 @@ use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Backup, BackupOf, Moment, TableName, Transfer};
-use ilmenite_planner::Privilege;
+use ilmenite_planner::{Privilege, virtual_schema};
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Task, TaskState};
 use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
@@ -269,6 +269,7 @@ async fn restore(
     let chosen = manifest.and_then(|manifest| choose(manifest, &scope, backup.with_settings));
     let mut manifest = chosen.map_err(|error| failed(ctx, Transfer::Restore, error))?;
     rename(ctx, backup, &mut manifest)?;
+    check_restorable(ctx, &manifest)?;
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
 
     let old = Ids::in_keys_of(manifest.tables().map(|table| &table.info));
@@ -373,6 +374,24 @@ fn rename(ctx: &SessionContext, backup: &Backup, manifest: &mut Manifest) -> Res
         }
     } else {
         only.info.name = Name::new(&to.name);
+    }
+    Ok(())
+}
+
+/// Whoever can write a backup can make it say anything: a view gets another's rights only as CREATE VIEW would give them.
+fn check_restorable(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
+    let own = &ctx.privileges;
+    for database in &manifest.databases {
+        if virtual_schema(&database.info.name.lower).is_some() {
+            return Err(Error::db_access_denied(&ctx.user, &ctx.host, &database.info.name));
+        }
+        let mut views = database
+            .tables
+            .iter()
+            .filter_map(|table| table.info.view.as_ref());
+        if views.any(|view| (&view.definer.user, &view.definer.host) != (&own.user, &own.account_host)) {
+            ctx.check(Privilege::Super, "", "")?;
+        }
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use ilmenite_catalog::ReadOnly;
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
 use ilmenite_executor::{Settings, StatementContext, StatementEnv};
 use ilmenite_expr::{SqlMode, UserNames, UserVariable};
-use ilmenite_parser::{LexMode, Parsed};
+use ilmenite_parser::{LexMode, Parsed, TableName};
 use ilmenite_planner::{Privilege, Rights, virtual_schema};
 use ilmenite_types::Datum;
 
@@ -243,6 +243,14 @@ impl SessionContext {
     /// The current database, or 1046.
     pub(crate) fn current_database(&self) -> Result<&str> {
         self.database.as_deref().ok_or_else(Error::no_database_selected)
+    }
+
+    /// The database that a name says, or else the current one.
+    pub(crate) fn database_of<'a>(&'a self, table: &'a TableName) -> Result<&'a str> {
+        table
+            .database
+            .as_deref()
+            .map_or_else(|| self.current_database(), Ok)
     }
 }
 

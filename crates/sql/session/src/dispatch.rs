@@ -367,7 +367,7 @@ impl Session {
                 Box::pin(privilege::run_account(ctx, statement)).await
             }
             // There is nothing to flush: what is stored is what is gone by.
-            Statement::Flush(_) => Ok(StatementOutcome::default()),
+            Statement::Flush(_) => ctx.txn.commit().await.map(|()| StatementOutcome::default()),
             Statement::FlushWithReadLock(tables) => Box::pin(table_locks::flush(ctx, tables))
                 .await
                 .map(|()| StatementOutcome::default()),
@@ -433,6 +433,7 @@ impl Session {
     async fn complete(&mut self, said: Completion, ended: Characteristics) -> Result<StatementOutcome> {
         let ctx = &mut self.ctx;
         let unsaid = ctx.vars.completion;
+        ctx.txn.forget_next();
         if said.chain.or(unsaid.chain) == Some(true) {
             ctx.txn.set_next(ended);
             ctx.txn.begin(&ctx.vars, None, false, None).await?;

@@ -54,6 +54,8 @@ pub struct EngineConfig {
     pub store: StoreRef,
     /// For sorting without object storage, and for spilling.
     pub data_dir: PathBuf,
+    /// What statements may not name, besides `data_dir`: the store's directory, the key of TLS.
+    pub own_files: Vec<PathBuf>,
     /// Values of variables that only the start decides, such as `secure_file_priv`.
     pub fixed: Vec<(&'static str, String)>,
     /// `host:port` other nodes and people know this node by.
@@ -69,6 +71,7 @@ impl EngineConfig {
         EngineConfig {
             store,
             data_dir,
+            own_files: Vec::new(),
             fixed: Vec::new(),
             address: String::new(),
             service_scope: String::new(),
@@ -94,6 +97,7 @@ pub struct Engine {
     pub catalog: Arc<Catalog>,
     pub ddl: Arc<Ddl>,
     pub(crate) node: Node,
+    pub(crate) own_files: Vec<PathBuf>,
     secret: String,
     pub(crate) globals: Arc<Globals>,
     pub(crate) parses: ParseCache,
@@ -142,6 +146,7 @@ impl Engine {
     pub(crate) fn open(config: EngineConfig) -> BoxFuture<'static, Result<Arc<Engine>>> {
         Box::pin(async move {
             let globals = Arc::new(Globals::new(&fixed_variables(&config)));
+            let own_files = [config.own_files, vec![config.data_dir.clone(), "/proc".into()]].concat();
             let spill_dir = config.data_dir.join("tmp");
             std::fs::create_dir_all(&spill_dir)
                 .and_then(|()| crate::scratch::remove_left(&spill_dir))
@@ -181,6 +186,7 @@ impl Engine {
                 user_locks: Arc::default(),
                 own_tables: Arc::default(),
                 spill_dir,
+                own_files,
                 known: Mutex::default(),
                 accounts_generation: AtomicU64::new(0),
                 fast_auth: Arc::default(),

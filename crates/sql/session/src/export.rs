@@ -168,13 +168,20 @@ fn definitions(
     ctx: &SessionContext,
     found: &[(SchemaInfo, Vec<TableInfo>)],
 ) -> Result<Vec<(String, String)>> {
-    let mut files = Vec::new();
+    let (view, mut files) = (ctx.engine.catalog.view(), Vec::new());
     for (database, tables) in found {
         let (name, stem) = (&database.name.original, file_stem(&database.name.original));
         let create = create_database_text(name, &database.charset, &database.collate, true);
         files.push((format!("{stem}-schema-create.sql"), format!("{create};\n")));
         for table in tables {
             ctx.check(Privilege::Select, name, &table.name.original)?;
+            // Rights go by names, and this one was another table's then.
+            if view
+                .table(name, &table.name.lower)
+                .is_none_or(|now| now.id != table.id)
+            {
+                ctx.check(Privilege::BackupAdmin, "", "")?;
+            }
             let kind = match (&table.view, &table.sequence) {
                 (Some(_), _) => ctx
                     .check(Privilege::ShowView, name, &table.name.original)

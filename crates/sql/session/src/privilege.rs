@@ -10,6 +10,7 @@ mod roles;
 mod set;
 
 use crate::account::{Account, AccountKey, Accounts};
+use crate::engine::Engine;
 pub(crate) use accounts::{run_account, set_password};
 pub(crate) use grants::Grants;
 use ilmenite_error::{Error, Result};
@@ -31,6 +32,13 @@ impl Rights {
     /// Granted for this object by any level that covers it. `table` empty: the database as a whole.
     pub(crate) fn has(&self, privilege: Privilege, database: &str, table: &str) -> bool {
         self.0.iter().any(|grants| grants.has(privilege, database, table))
+    }
+
+    /// Granted on every database that a pattern stands for.
+    pub(crate) fn has_on_all(&self, privilege: Privilege, databases: &str) -> bool {
+        self.0
+            .iter()
+            .any(|grants| grants.has_on_all(privilege, databases))
     }
 
     /// Granted for this column of a table, or for all of them.
@@ -88,7 +96,7 @@ impl Rights {
                 && other
                     .databases
                     .iter()
-                    .all(|(database, set)| all(*set, database, ""))
+                    .all(|(databases, set)| set.iter().all(|p| self.has_on_all(p, databases)))
                 && other
                     .tables
                     .iter()
@@ -122,6 +130,22 @@ pub(crate) struct UserPrivileges {
 }
 
 impl UserPrivileges {
+    /// Of an account in whose name something is done without a session of its own.
+    pub(crate) fn of_definer(engine: &Engine, user: &str, host: &str) -> Option<Self> {
+        let accounts = engine.accounts();
+        let account = accounts.definer(user, host)?;
+        let roles = first_roles(engine, &accounts, account);
+        Some(UserPrivileges::new(&accounts, account, host, roles))
+    }
+
+    /// Of an account that is gone.
+    pub(crate) fn none() -> Self {
+        UserPrivileges {
+            grants: Rights::default(),
+            ..UserPrivileges::internal()
+        }
+    }
+
     /// Those of a client from `host` that was let in as `account`.
     pub(crate) fn new(accounts: &Accounts, account: &Account, host: &str, roles: Vec<AccountKey>) -> Self {
         UserPrivileges {

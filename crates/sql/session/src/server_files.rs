@@ -1,7 +1,6 @@
 //! Files and directories of the server's own machine that statements name.
 
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::Privilege;
@@ -17,29 +16,33 @@ pub(crate) fn check_file(ctx: &SessionContext, path: &Path) -> Result<()> {
     }
 }
 
-/// The only directory that may be used, where the path does not lead into it.
-pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<Arc<str>> {
+/// Why the path may not be used. Without `--secure-file-priv` all may but the server's own files, which have everybody's rows.
+pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<String> {
     let allowed = ctx.engine.globals.get("secure_file_priv");
-    (!allowed.is_empty() && !leads_below(path, Path::new(&*allowed))).then_some(allowed)
+    if allowed.is_empty() {
+        let mut own = ctx
+            .engine
+            .own_files
+            .iter()
+            .filter_map(|own| own.canonicalize().ok());
+        let is_own = real_path(path).is_none_or(|real| own.any(|own| real.starts_with(own)));
+        return is_own.then(|| "the server's own files and directories are not for statements".into());
+    }
+    let is_allowed = real_path(path).is_some_and(|real| real.starts_with(&*allowed));
+    (!is_allowed)
+        .then(|| format!("the server may use directories below --secure-file-priv alone, which is {allowed}"))
 }
 
-/// Whether the path is `directory` or in it, once links are followed as far as there is something.
-fn leads_below(path: &Path, directory: &Path) -> bool {
-    let mut missing = Vec::new();
-    let mut at = path;
+/// Where the path leads, once links are followed as far as there is something.
+fn real_path(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    let (mut at, mut missing) = (&*path, Vec::new());
     loop {
         if let Ok(real) = at.canonicalize() {
-            return missing
-                .iter()
-                .rev()
-                .fold(real, |path, name| path.join(name))
-                .starts_with(directory);
+            return Some(missing.iter().rev().fold(real, |path, name| path.join(name)));
         }
         // `..` after something that is not there has no name.
-        let (Some(name), Some(parent)) = (at.file_name(), at.parent()) else {
-            return false;
-        };
-        missing.push(name);
-        at = parent;
+        missing.push(at.file_name()?);
+        at = at.parent()?;
     }
 }

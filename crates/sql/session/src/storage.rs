@@ -25,12 +25,11 @@ pub(crate) async fn open_storage(
     refused: impl Fn(String) -> Error,
 ) -> Result<ObjectStorage> {
     let parsed = StorageUri::parse(uri).map_err(|e| refused(e.to_string()))?;
-    if parsed.scheme == Scheme::File {
+    let directory = (parsed.scheme == Scheme::File).then_some(&*parsed.prefix);
+    for path in directory.into_iter().chain(parsed.get("credentials-file")) {
         ctx.check(Privilege::File, "", "")?;
-        if let Some(allowed) = barred(ctx, Path::new(&parsed.prefix)) {
-            return Err(refused(format!(
-                "the server may use directories below --secure-file-priv alone, which is {allowed}"
-            )));
+        if let Some(why) = barred(ctx, Path::new(path)) {
+            return Err(refused(why));
         }
     }
     let storage = ObjectStorage::from_uri(uri).map_err(|e| refused(e.to_string()))?;

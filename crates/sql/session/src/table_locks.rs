@@ -65,10 +65,11 @@ pub(crate) async fn flush(ctx: &mut SessionContext, tables: &[ParsedName]) -> Re
 pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName, bool)]) -> Result<()> {
     let mut named = Vec::with_capacity(tables.len());
     for (table, write) in tables {
-        let database = match &table.database {
-            Some(database) => database.as_str(),
-            None => ctx.current_database()?,
-        };
+        let database = ctx.database_of(table)?;
+        if ctx.own_tables.find(database, &table.name).is_some() {
+            // Nobody else has it.
+            continue;
+        }
         ctx.check(Privilege::LockTables, database, "")?;
         ctx.check(Privilege::Select, database, &table.name)?;
         let mode = if *write { LockMode::Write } else { LockMode::Read };

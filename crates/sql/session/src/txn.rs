@@ -1,24 +1,29 @@
 //! A connection's transaction: when it begins, what it reads at, how a statement in it fails or is tried again, and which
 //! versions of tables it goes by.
 //!
-//! - REPEATABLE READ: plain reads see the snapshot of the first read; what writes (and FOR UPDATE) reads the newest, at a
+//! - REPEATABLE READ: plain reads see the snapshot of the first of them that reads a table; what writes (and FOR UPDATE) reads the newest, at a
 //!   `for_update_ts` of its own, and locks what it read.
 //! - READ COMMITTED (and READ UNCOMMITTED, which is the same here): every statement has a snapshot of its own.
 //! - SERIALIZABLE runs as REPEATABLE READ. A transaction that only read what another changed meanwhile is not refused
 //!   ("write skew"); one that writes a row it read without locking it overwrites the newest version, not the one it saw,
 //!   as in MySQL: read with FOR UPDATE what a write depends on.
 
+mod statement;
+
 use std::sync::Arc;
 
 use ilmenite_base::memory::Tracker;
 use ilmenite_catalog::{Catalog, Pinned, SchemaView, SessionId, TableId, TableRef, TransactionPins};
 use ilmenite_store::{CommitOptions, Savepoint, StoreRef, Timestamp, Transaction, TxnMode};
+use ilmenite_table::take_snapshot;
 use parking_lot::Mutex;
 
 use crate::variables::{Isolation, TypedVars};
 use crate::written_rows::WrittenRows;
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::{PinnedTables, ReadView};
+use ilmenite_executor::PinnedTables;
+pub(crate) use statement::{Access, StatementTxn};
+use statement::{Home, Slot};
 
 /// One per connection, in its context.
 pub(crate) struct SessionTxn {
@@ -79,6 +84,11 @@ impl SessionTxn {
     pub(crate) fn set_next(&mut self, asked: Characteristics) {
         self.next.isolation = asked.isolation.or(self.next.isolation);
         self.next.read_only = asked.read_only.or(self.next.read_only);
+    }
+
+    /// COMMIT and ROLLBACK end it though it has not begun.
+    pub(crate) fn forget_next(&mut self) {
+        self.next = Characteristics::default();
     }
 
     /// Of the open transaction, for another like it.
@@ -186,120 +196,6 @@ impl Drop for SessionTxn {
     }
 }
 
-/// Where a connection's transaction is between statements.
-type Slot = Arc<Mutex<Option<Transaction>>>;
-
-/// The transaction a statement works in: that of the connection, taken out of it until this is dropped, or one of its own.
-pub(crate) struct StatementTxn {
-    /// `None`: a plain read by itself, or a commit has taken it.
-    txn: Option<Transaction>,
-    /// Where it goes back to; `None`: it is the statement's own.
-    home: Option<Home>,
-    pub isolation: Isolation,
-    /// What plain reads read at. Of one by itself that is settled by `settle_read`, and later than anything until then.
-    pub read_ts: Timestamp,
-}
-
-struct Home {
-    slot: Slot,
-    /// The user has savepoints: what they kept stays.
-    has_savepoints: bool,
-}
-
-/// What a statement needs of its transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
-    Read,
-    /// Rows are locked, and not written.
-    Lock,
-    Write,
-}
-
-impl StatementTxn {
-    /// Of its own: it commits when the statement has succeeded.
-    pub(crate) fn is_own(&self) -> bool {
-        self.home.is_none()
-    }
-
-    /// Of its own, and nothing is to be locked or written.
-    pub(crate) fn is_plain_read(&self) -> bool {
-        self.is_own() && self.txn.is_none()
-    }
-
-    /// A plain read by itself sees what there is when it begins to read. `one_key`: it reads no other.
-    pub(crate) async fn settle_read(&mut self, store: &StoreRef, one_key: bool) -> Result<()> {
-        if self.is_plain_read() {
-            self.read_ts = match one_key {
-                true => store.timestamp_of_one().await?,
-                false => store.timestamp().await?,
-            };
-        }
-        Ok(())
-    }
-
-    /// For plain reads.
-    pub(crate) fn view<'a>(&'a self, store: &'a StoreRef) -> ReadView<'a> {
-        ReadView {
-            store,
-            txn: self.txn.as_ref(),
-            ts: self.read_ts,
-        }
-    }
-
-    pub(crate) fn transaction(&mut self) -> Result<&mut Transaction> {
-        self.txn
-            .as_mut()
-            .ok_or_else(|| Error::bug("a writing statement without a transaction"))
-    }
-
-    /// Undoes what the statement's own transaction has written, and keeps its locks. `false`: it has to begin again.
-    pub(crate) fn start_over(&mut self) -> bool {
-        self.txn.as_mut().is_some_and(Transaction::start_over)
-    }
-
-    /// Gives up the statement's own transaction for another, which locks.
-    pub(crate) async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
-        self.txn = None;
-        let txn = session.begin_own(TxnMode::Pessimistic).await?;
-        self.read_ts = txn.start_ts();
-        self.txn = Some(txn);
-        Ok(())
-    }
-
-    /// The statement has succeeded: its own transaction commits, the connection's goes on.
-    pub(crate) async fn commit(&mut self, session: &SessionTxn) -> Result<()> {
-        match self.home {
-            Some(_) => Ok(()),
-            None => match self.txn.take() {
-                Some(txn) => session.commit_one(txn).await,
-                None => Ok(()),
-            },
-        }
-    }
-
-    /// Ends the whole transaction: a deadlock's victim.
-    pub(crate) async fn abandon(mut self, session: &mut SessionTxn) {
-        if let Some(txn) = self.txn.take()
-            && let Err(e) = txn.rollback().await
-        {
-            tracing::warn!(error = %e, "rolling back a deadlock's victim failed");
-        }
-        session.open = None;
-        session.release_pins();
-    }
-}
-
-impl Drop for StatementTxn {
-    fn drop(&mut self) {
-        if let (Some(home), Some(mut txn)) = (&self.home, self.txn.take()) {
-            if !home.has_savepoints {
-                txn.forget_savepoints();
-            }
-            *home.slot.lock() = Some(txn);
-        }
-    }
-}
-
 fn mode_of(vars: &TypedVars, pessimistic: Option<bool>) -> TxnMode {
     if pessimistic.unwrap_or(vars.pessimistic) {
         TxnMode::Pessimistic
@@ -316,6 +212,28 @@ impl OpenTxn {
             Some(txn) => Ok(txn),
             None => Ok(Transaction::begin(store, self.mode).await?),
         }
+    }
+
+    /// Its plain reads go by one snapshot, and what it writes by the newest rows.
+    fn has_own_snapshot(&self) -> bool {
+        self.mode == TxnMode::Pessimistic && !self.reads_committed()
+    }
+
+    fn reads_committed(&self) -> bool {
+        matches!(
+            self.isolation,
+            Isolation::ReadCommitted | Isolation::ReadUncommitted
+        )
+    }
+
+    /// `take`, for a transaction that has not begun and whose snapshot is to be of now.
+    async fn take_with_snapshot(&self, store: &StoreRef) -> Result<Transaction> {
+        let mut txn = self.take(store).await?;
+        if self.has_own_snapshot() {
+            let start_ts = txn.start_ts();
+            take_snapshot(&mut txn, start_ts);
+        }
+        Ok(txn)
     }
 
     fn put_back(&self, txn: Transaction) {
@@ -346,8 +264,7 @@ impl SessionTxn {
         self.commit().await?;
         let open = self.new_open(vars, read_only, pessimistic);
         if consistent_snapshot {
-            let txn = open.take(&self.store).await?;
-            open.put_back(txn);
+            open.put_back(open.take_with_snapshot(&self.store).await?);
         }
         self.open = Some(open);
         Ok(())
@@ -434,6 +351,14 @@ impl SessionTxn {
 
     /// The transaction a statement works in.
     pub(crate) async fn statement(&mut self, vars: &TypedVars, access: Access) -> Result<StatementTxn> {
+        if access == Access::Nothing {
+            return Ok(StatementTxn {
+                txn: None,
+                home: None,
+                isolation: vars.isolation,
+                read_ts: Timestamp::ZERO,
+            });
+        }
         if self.open.is_none() && !vars.autocommit {
             self.open = Some(self.new_open(vars, None, None));
         }
@@ -445,14 +370,14 @@ impl SessionTxn {
         let Some(open) = &self.open else {
             return self.own_statement(vars, next, access).await;
         };
-        if access != Access::Read && open.read_only {
+        if !access.is_read_only() && open.read_only {
             return Err(Error::read_only_transaction());
         }
-        if access == Access::Read && !self.uses_tables() && open.txn.lock().is_none() {
-            // The snapshot is that of the first statement that reads a table, not of a pool's `SELECT 1` long before.
-            return self.own_statement(vars, next, access).await;
-        }
-        let mut txn = open.take(store).await?;
+        let begins_to_read = access == Access::Read && open.txn.lock().is_none();
+        let mut txn = match begins_to_read {
+            true => open.take_with_snapshot(store).await?,
+            false => open.take(store).await?,
+        };
         txn.count_memory(&self.memory);
         txn.set_has_savepoints(!open.savepoints.is_empty());
         let mut work = StatementTxn {
@@ -461,13 +386,13 @@ impl SessionTxn {
                 has_savepoints: !open.savepoints.is_empty(),
             }),
             isolation: open.isolation,
-            read_ts: txn.read_ts(),
+            read_ts: match txn.snapshot_ts() {
+                None if access == Access::Read && open.has_own_snapshot() => Timestamp::MAX,
+                snapshot => snapshot.unwrap_or(txn.start_ts()),
+            },
             txn: Some(txn),
         };
-        if matches!(
-            work.isolation,
-            Isolation::ReadCommitted | Isolation::ReadUncommitted
-        ) {
+        if open.reads_committed() {
             work.read_ts = store.timestamp().await?;
         }
         Ok(work)
@@ -487,14 +412,14 @@ impl SessionTxn {
         next: Characteristics,
         access: Access,
     ) -> Result<StatementTxn> {
-        if access != Access::Read && next.read_only.unwrap_or(vars.transaction_read_only) {
+        if !access.is_read_only() && next.read_only.unwrap_or(vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
         }
         let txn = match access {
-            Access::Read => None,
+            Access::Nothing | Access::Read => None,
             // First without locks: what nobody disturbs needs only the commit.
             Access::Write => Some(self.begin_own(TxnMode::Optimistic).await?),
-            Access::Lock => Some(self.begin_own(TxnMode::Pessimistic).await?),
+            Access::Share | Access::Lock => Some(self.begin_own(TxnMode::Pessimistic).await?),
         };
         let read_ts = match &txn {
             Some(txn) => txn.start_ts(),

@@ -3,8 +3,16 @@
 /// Whether `text` is one of those that `pattern` stands for. Letters are compared as they are. The time it takes is bounded
 /// by the product of both lengths.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
-    let pattern = parse(pattern);
-    let text: Vec<char> = text.chars().collect();
+    let text: Vec<Part> = text.chars().map(Part::Literal).collect();
+    stands_for(&parse(pattern), &text)
+}
+
+/// Whether `pattern` stands for every text that `other` does. Where that is not plain to see, as of `_%` and `%_`, it does not.
+pub(crate) fn covers(pattern: &str, other: &str) -> bool {
+    stands_for(&parse(pattern), &parse(other))
+}
+
+fn stands_for(pattern: &[Part], text: &[Part]) -> bool {
     let (mut at, mut here) = (0, 0);
     // Where the last `%` stands, and how much of the text it has taken.
     let mut last = None;
@@ -14,7 +22,7 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
                 last = Some((at, here));
                 at += 1;
             }
-            Some(part) if part.is(text[here]) => {
+            Some(part) if part.is(&text[here]) => {
                 at += 1;
                 here += 1;
             }
@@ -45,11 +53,11 @@ enum Part {
 }
 
 impl Part {
-    fn is(&self, c: char) -> bool {
-        match self {
-            Part::Literal(own) => *own == c,
-            Part::One => true,
-            Part::Any => false,
+    fn is(&self, other: &Part) -> bool {
+        match (self, other) {
+            (Part::Literal(own), Part::Literal(c)) => own == c,
+            (Part::One, Part::Literal(_) | Part::One) => true,
+            _ => false,
         }
     }
 }

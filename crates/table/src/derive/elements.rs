@@ -91,6 +91,7 @@ impl Elements {
             JsonKind::Int(n) => Datum::Int(n),
             JsonKind::UInt(n) => Datum::UInt(n),
             JsonKind::Double(n) => Datum::Double(n),
+            JsonKind::Decimal(n) => Datum::Decimal(n),
             // Whole numbers only: as a column's value it would be rounded.
             JsonKind::String(text) if self.ty.is_integer() => {
                 let signed = text.parse().map(Datum::Int);

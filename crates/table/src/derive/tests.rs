@@ -22,6 +22,7 @@ pub(crate) fn table(columns: &[&str]) -> TableInfo {
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            first_id: None,
             generated: Generated {
                 expression: expression.to_owned(),
                 stored: name.starts_with('s'),

@@ -103,7 +103,7 @@ impl TableWriter {
             return Ok(others.with(rows.keys.into_iter().zip(rows.values)));
         }
         // A transaction without locks sees one snapshot: what the statement has read of it is not read again.
-        if locks || options.for_update_ts != txn.read_ts() {
+        if locks || options.for_update_ts != txn.start_ts() {
             return read_current(txn, keys, options, locks).await;
         }
         read.sort_unstable();

@@ -1,25 +1,26 @@
 //! Documents from text and from values.
 
 use bytes::Bytes;
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::*;
 use crate::uvarint::write_uvarint;
-use crate::{Duration, Time, TimeKind, TypeCode};
+use crate::{Decimal, Duration, Time, TimeKind, TypeCode};
 
 impl Json {
     /// From JSON text. `Invalid` names the text's fault and its place.
     pub fn parse(text: &[u8]) -> Result<Json> {
-        let value: Value = serde_json::from_slice(text).map_err(|e| Error::Invalid {
-            what: "JSON",
-            value: e.to_string(),
-        })?;
-        Json::from_value(&value)
+        Json::from_tree(&serde_json::from_slice(text).map_err(invalid)?)
     }
 
-    pub fn from_value(value: &Value) -> Result<Json> {
-        let mut out = vec![kind_of(value)];
-        write_value(value, 0, &mut out)?;
+    pub fn from_value(value: &serde_json::Value) -> Result<Json> {
+        Json::from_tree(&JsonTree::deserialize(value).map_err(invalid)?)
+    }
+
+    /// Nesting deeper than `MAX_DEPTH` is refused.
+    pub fn from_tree(tree: &JsonTree) -> Result<Json> {
+        let mut out = vec![kind_of(tree)];
+        write_value(tree, 0, &mut out)?;
         Ok(Json(out.into()))
     }
 
@@ -52,6 +53,11 @@ impl Json {
             });
         }
         Ok(scalar(FLOAT64, &value.to_le_bytes()))
+    }
+
+    /// With all its digits.
+    pub fn decimal(value: &Decimal) -> Json {
+        Json::opaque(TypeCode::NewDecimal, value.to_string().as_bytes())
     }
 
     pub fn string(value: &str) -> Json {
@@ -119,10 +125,12 @@ impl Json {
         })?;
         checked_depth(Json(out.into()))
     }
+}
 
-    /// The document as a tree; values that JSON text does not have (dates, bytes) become strings.
-    pub fn to_value(&self) -> Value {
-        to_value(&self.root())
+fn invalid(error: serde_json::Error) -> Error {
+    Error::Invalid {
+        what: "JSON",
+        value: error.to_string(),
     }
 }
 
@@ -140,24 +148,6 @@ fn too_deep() -> Error {
     }
 }
 
-fn to_value(json: &JsonRef<'_>) -> Value {
-    match json.kind() {
-        JsonKind::Null => Value::Null,
-        JsonKind::Bool(b) => b.into(),
-        JsonKind::Int(n) => n.into(),
-        JsonKind::UInt(n) => n.into(),
-        JsonKind::Double(n) => n.into(),
-        JsonKind::String(s) => s.into(),
-        JsonKind::Array => json.elements().map(|e| to_value(&e)).collect(),
-        JsonKind::Object => json
-            .members()
-            .into_iter()
-            .map(|(k, v)| (k.to_string(), to_value(&v)))
-            .collect(),
-        JsonKind::Opaque(..) | JsonKind::Time(_) | JsonKind::Duration(_) => json.unquoted().into(),
-    }
-}
-
 fn scalar(kind: u8, payload: &[u8]) -> Json {
     let mut out = Vec::with_capacity(1 + payload.len());
     out.push(kind);
@@ -165,56 +155,46 @@ fn scalar(kind: u8, payload: &[u8]) -> Json {
     Json(out.into())
 }
 
-fn kind_of(value: &Value) -> u8 {
+fn kind_of(value: &JsonTree) -> u8 {
     match value {
-        Value::Null | Value::Bool(_) => LITERAL,
-        Value::Number(n) if n.is_i64() => INT64,
-        Value::Number(n) if n.is_u64() => UINT64,
-        Value::Number(_) => FLOAT64,
-        Value::String(_) => STRING,
-        Value::Array(_) => ARRAY,
-        Value::Object(_) => OBJECT,
+        JsonTree::Null | JsonTree::Bool(_) => LITERAL,
+        JsonTree::Int(_) => INT64,
+        JsonTree::UInt(_) => UINT64,
+        JsonTree::Double(_) => FLOAT64,
+        JsonTree::String(_) => STRING,
+        JsonTree::Typed(json) => json.root().kind,
+        JsonTree::Array(_) => ARRAY,
+        JsonTree::Object(_) => OBJECT,
     }
 }
 
 /// Appends a value's payload, without its type byte. `depth` is how many containers it is in.
-fn write_value(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+fn write_value(value: &JsonTree, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     if depth >= MAX_DEPTH {
         return Err(too_deep());
     }
     match value {
-        Value::Null => out.push(LITERAL_NULL),
-        Value::Bool(true) => out.push(LITERAL_TRUE),
-        Value::Bool(false) => out.push(LITERAL_FALSE),
-        Value::Number(n) => {
-            let word = if let Some(i) = n.as_i64() {
-                i as u64
-            } else if let Some(u) = n.as_u64() {
-                u
-            } else {
-                n.as_f64().unwrap_or(0.0).to_bits()
-            };
-            out.extend_from_slice(&word.to_le_bytes());
-        }
-        Value::String(s) => {
+        JsonTree::Null => out.push(LITERAL_NULL),
+        JsonTree::Bool(true) => out.push(LITERAL_TRUE),
+        JsonTree::Bool(false) => out.push(LITERAL_FALSE),
+        JsonTree::Int(n) => out.extend_from_slice(&n.to_le_bytes()),
+        JsonTree::UInt(n) => out.extend_from_slice(&n.to_le_bytes()),
+        JsonTree::Double(n) => out.extend_from_slice(&n.to_le_bytes()),
+        JsonTree::String(s) => {
             write_uvarint(s.len() as u64, out);
             out.extend_from_slice(s.as_bytes());
         }
-        Value::Array(elements) => {
+        JsonTree::Typed(json) => out.extend_from_slice(json.root().data),
+        JsonTree::Array(elements) => {
             write_container(None, elements.iter().map(kind_of), out, |i, out| {
                 write_value(&elements[i], depth + 1, out)
             })?;
         }
-        Value::Object(map) => {
-            let mut members: Vec<(&str, &Value)> = map.iter().map(|(k, v)| (k.as_str(), v)).collect();
-            members.sort_by(|a, b| a.0.cmp(b.0));
-            let keys: Vec<&str> = members.iter().map(|m| m.0).collect();
-            write_container(
-                Some(&keys),
-                members.iter().map(|m| kind_of(m.1)),
-                out,
-                |i, out| write_value(members[i].1, depth + 1, out),
-            )?;
+        JsonTree::Object(members) => {
+            let (keys, values): (Vec<&str>, Vec<_>) = members.iter().map(|(k, v)| (k.as_str(), v)).unzip();
+            write_container(Some(&keys), members.values().map(kind_of), out, |i, out| {
+                write_value(values[i], depth + 1, out)
+            })?;
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::{Decimal, TimeKind};
 fn rank(kind: &JsonKind<'_>) -> u8 {
     match kind {
         JsonKind::Null => 0,
-        JsonKind::Int(_) | JsonKind::UInt(_) | JsonKind::Double(_) => 1,
+        JsonKind::Int(_) | JsonKind::UInt(_) | JsonKind::Double(_) | JsonKind::Decimal(_) => 1,
         JsonKind::String(_) => 2,
         JsonKind::Object => 3,
         JsonKind::Array => 4,
@@ -52,6 +52,7 @@ impl JsonRef<'_> {
             JsonKind::Int(n) => text(n.to_string().as_bytes()),
             JsonKind::UInt(n) => text(n.to_string().as_bytes()),
             // 1 and 1.0 are equal.
+            JsonKind::Decimal(d) => text(d.normalized().to_string().as_bytes()),
             JsonKind::Double(d) => match Decimal::from_f64(d + 0.0) {
                 Ok(decimal) if decimal.scale() < crate::decimal::MAX_SCALE => {
                     text(decimal.normalized().to_string().as_bytes());
@@ -109,26 +110,26 @@ impl JsonRef<'_> {
 }
 
 fn compare_numbers(a: &JsonKind<'_>, b: &JsonKind<'_>) -> Ordering {
-    use JsonKind::{Double, Int, UInt};
-    match (*a, *b) {
-        (Int(a), Int(b)) => a.cmp(&b),
-        (UInt(a), UInt(b)) => a.cmp(&b),
-        (Int(a), UInt(b)) => u64::try_from(a).map_or(Ordering::Less, |a| a.cmp(&b)),
-        (UInt(a), Int(b)) => u64::try_from(b).map_or(Ordering::Greater, |b| a.cmp(&b)),
-        (Double(a), Double(b)) => a.partial_cmp(&b).unwrap_or(Ordering::Equal),
-        (Int(a), Double(b)) => integer_and_double(Decimal::from(a), b),
-        (UInt(a), Double(b)) => integer_and_double(Decimal::from(a), b),
-        (Double(a), Int(b)) => integer_and_double(Decimal::from(b), a).reverse(),
-        (Double(a), UInt(b)) => integer_and_double(Decimal::from(b), a).reverse(),
-        _ => Ordering::Equal,
+    let exact = |kind: &JsonKind<'_>| match *kind {
+        JsonKind::Int(n) => Decimal::from(n),
+        JsonKind::UInt(n) => Decimal::from(n),
+        JsonKind::Decimal(n) => n,
+        _ => Decimal::ZERO,
+    };
+    match (a, b) {
+        (JsonKind::Int(a), JsonKind::Int(b)) => a.cmp(b),
+        (JsonKind::Double(a), JsonKind::Double(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
+        (a, JsonKind::Double(b)) => exact_and_double(exact(a), *b),
+        (JsonKind::Double(a), b) => exact_and_double(exact(b), *a).reverse(),
+        (a, b) => exact(a).cmp(&exact(b)),
     }
 }
 
-/// Exactly, where a double would lose an integer's last digits.
-fn integer_and_double(integer: Decimal, double: f64) -> Ordering {
+/// Exactly, where a double would lose the other's last digits.
+fn exact_and_double(exact: Decimal, double: f64) -> Ordering {
     match Decimal::from_f64(double) {
-        Ok(decimal) if decimal.scale() < crate::decimal::MAX_SCALE => integer.cmp(&decimal),
+        Ok(decimal) if decimal.scale() < crate::decimal::MAX_SCALE => exact.cmp(&decimal),
         // Too large or too small for a decimal: doubles tell them apart.
-        _ => integer.to_f64().partial_cmp(&double).unwrap_or(Ordering::Equal),
+        _ => exact.to_f64().partial_cmp(&double).unwrap_or(Ordering::Equal),
     }
 }

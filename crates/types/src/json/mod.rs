@@ -11,13 +11,15 @@ mod path;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tree;
 
 use bytes::Bytes;
 
 pub use path::{ArrayIndex, JsonPath, PathLeg};
+pub use tree::JsonTree;
 
 use crate::uvarint::read_uvarint;
-use crate::{Error, Result};
+use crate::{Decimal, Error, Result, TypeCode};
 
 /// Deepest nesting allowed, as in MySQL.
 pub const MAX_DEPTH: usize = 100;
@@ -62,6 +64,8 @@ pub enum JsonKind<'a> {
     Int(i64),
     UInt(u64),
     Double(f64),
+    /// Stored as an opaque value of that type, whose bytes are its text.
+    Decimal(Decimal),
     String(&'a str),
     /// A value of another SQL type: its type code and bytes.
     Opaque(u8, &'a [u8]),
@@ -147,7 +151,12 @@ impl<'a> JsonRef<'a> {
             STRING => JsonKind::String(text_of(self.data)),
             OPAQUE => {
                 let (code, rest) = self.data.split_first().unwrap_or((&0, &[]));
-                JsonKind::Opaque(*code, prefixed(rest).unwrap_or(&[]))
+                let bytes = prefixed(rest).unwrap_or(&[]);
+                // TiDB keeps no decimals; what is no text of one stays opaque.
+                match (*code == TypeCode::NewDecimal as u8).then(|| Decimal::parse_prefix(bytes)) {
+                    Some(read) if read.complete => JsonKind::Decimal(read.value),
+                    _ => JsonKind::Opaque(*code, bytes),
+                }
             }
             DATE | DATETIME | TIMESTAMP => {
                 let kind = match self.kind {
@@ -180,11 +189,11 @@ impl<'a> JsonRef<'a> {
             JsonKind::Int(_) => "INTEGER",
             JsonKind::UInt(_) => "UNSIGNED INTEGER",
             JsonKind::Double(_) => "DOUBLE",
+            JsonKind::Decimal(_) => "DECIMAL",
             JsonKind::String(_) => "STRING",
             JsonKind::Opaque(code, _) => match code {
-                249..=252 => "BLOB",
+                15 | 249..=254 => "BLOB",
                 16 => "BIT",
-                246 => "DECIMAL",
                 _ => "OPAQUE",
             },
             JsonKind::Time(time) => match time.kind() {

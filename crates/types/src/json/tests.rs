@@ -190,7 +190,9 @@ proptest! {
     fn round_trip(value in any_value()) {
         let json = Json::from_value(&value).unwrap();
         let checked = Json::from_bytes(json.as_bytes().clone()).unwrap();
-        prop_assert_eq!(checked.to_value(), value);
+        prop_assert_eq!(serde_json::from_str::<serde_json::Value>(&checked.to_string()).unwrap(), value);
+        let again = Json::from_tree(&checked.root().into()).unwrap();
+        prop_assert_eq!(again.as_slice(), checked.as_slice());
         let again = Json::parse(json.to_string().as_bytes()).unwrap();
         prop_assert_eq!(again.root().compare(&json.root()), Ordering::Equal);
         prop_assert_eq!(encoded_len(json.as_slice()).unwrap(), json.as_slice().len());

@@ -29,6 +29,7 @@ impl fmt::Display for JsonRef<'_> {
                 }
                 f.write_str(&text)
             }
+            JsonKind::Decimal(n) => write!(f, "{n}"),
             JsonKind::String(s) => write_quoted(s, f),
             JsonKind::Opaque(..) | JsonKind::Time(_) | JsonKind::Duration(_) => {
                 write_quoted(&self.unquoted(), f)

@@ -61,7 +61,7 @@ impl Time {
     }
 
     /// Is there more to it than its packed form?
-    pub(crate) fn is_repeated(&self) -> bool {
+    pub fn is_repeated(&self) -> bool {
         self.is_repeated
     }
 

@@ -1,7 +1,7 @@
 //! Calls with a syntax of their own: CASE, CAST, EXTRACT, TRIM and the like.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::Datum;
+use ilmenite_types::{Collation, Datum};
 use sqlparser::ast::{
     CaseWhen, CeilFloorKind, DataType, DateTimeField, Expr as Ast, Interval, ObjectName, TrimWhereField,
 };
@@ -112,12 +112,7 @@ impl ExprBuilder<'_> {
 
     fn cast(&mut self, x: &Ast, data_type: &DataType) -> Result<Expr> {
         let x = self.operand(x)?;
-        let of_bytes = x.is_bytes();
-        let mut cast = cast::cast(x, data_type)?;
-        // Bytes become a text of the connection's collation.
-        if of_bytes && cast.ty.is_string() && cast.ty.charset() == self.options.collation.charset() {
-            cast.ty.collation = self.options.collation;
-        }
+        let cast = self.converted(x, Some(data_type), None)?;
         self.finish(cast)
     }
 
@@ -140,18 +135,14 @@ impl ExprBuilder<'_> {
                     Some(data_type) if collation.is_binary() => {
                         cast::using(cast::cast(x, data_type)?, collation)?
                     }
-                    Some(data_type) => {
-                        let plain = cast::cast(x.clone(), data_type)?;
-                        if plain.ty.collation.name() == collation.name() {
-                            // Said or not, it is that set.
-                            plain
-                        } else {
-                            // Bytes are the set's own before they are cut as characters.
-                            cast::cast(cast::using(x, collation)?, data_type)?
-                        }
-                    }
+                    Some(data_type) => cast_in(x, data_type, collation)?,
                     None => cast::using(x, collation)?,
                 }
+            }
+            (Some(text @ (DataType::Char(_) | DataType::Character(_))), None)
+                if self.options.casts_to_collation && !self.options.collation.is_binary() =>
+            {
+                cast_in(x, text, self.options.collation)?
             }
             (Some(data_type), None) => cast::cast(x, data_type)?,
             (None, None) => return Err(Error::syntax("CONVERT")),
@@ -212,4 +203,15 @@ pub(super) fn unit_of(interval: &Interval) -> Result<Unit> {
         Some(last) => Unit::from_name(&format!("{leading}_{last}")),
         None => Unit::from_ast(leading),
     }
+}
+
+/// A cast to a text of that collation.
+fn cast_in(x: Expr, data_type: &DataType, collation: Collation) -> Result<Expr> {
+    let mut plain = cast::cast(x.clone(), data_type)?;
+    if plain.ty.charset() == collation.charset() {
+        plain.ty.collation = collation;
+        return Ok(plain);
+    }
+    // Bytes are the set's own before they are cut as characters.
+    cast::cast(cast::using(x, collation)?, data_type)
 }

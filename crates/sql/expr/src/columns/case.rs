@@ -26,7 +26,7 @@ impl Expr {
             }
             let named: Vec<u32> = left.iter().map(|at| rows[*at]).collect();
             let piece = pieces.len() as u32;
-            let values = result.shown_values(batch, &named, ctx)?;
+            let values = result.values(batch, &named, ctx)?;
             let one = matches!(values, Values::One(_));
             pieces.push(values.into_column(if one { 1 } else { named.len() }));
             for (nth, at) in left.iter().enumerate() {

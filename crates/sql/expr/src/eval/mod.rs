@@ -176,18 +176,18 @@ impl Expr {
         let mut args = self.args.chunks_exact(2);
         for pair in args.by_ref() {
             if pair[0].eval_bool(row, ctx)? == Some(true) {
-                return pair[1].eval(row, ctx);
+                return pair[1].eval_exact(row, ctx);
             }
         }
         match args.remainder() {
-            [otherwise] => otherwise.eval(row, ctx),
+            [otherwise] => otherwise.eval_exact(row, ctx),
             _ => Ok(Datum::Null),
         }
     }
 
     fn coalesce(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         for arg in &self.args {
-            let value = arg.eval(row, ctx)?;
+            let value = arg.eval_exact(row, ctx)?;
             if value != Datum::Null {
                 return Ok(value);
             }
@@ -196,7 +196,7 @@ impl Expr {
     }
 
     fn null_if(&self, comparer: &Comparer, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
-        let value = self.args[0].eval(row, ctx)?;
+        let value = self.args[0].eval_exact(row, ctx)?;
         let other = self.args[1].eval_ref(row, ctx)?;
         match compare::compare(CmpOp::Eq, comparer, &value, &other, ctx)? {
             Some(true) => Ok(Datum::Null),

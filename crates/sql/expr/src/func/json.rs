@@ -3,8 +3,7 @@
 use ilmenite_base::memory::Held;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{ArrayIndex, Datum, Json, JsonKind, JsonPath, JsonRef, PathLeg, TypeCode};
-use serde_json::Value;
+use ilmenite_types::{ArrayIndex, Datum, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg, TypeCode};
 
 use super::args::{arg, int, text};
 use super::define::{MANY, Typed, pure, t_bool, t_int, t_json};
@@ -75,12 +74,12 @@ pub(super) fn document(a: &Args<'_>, at: usize) -> Result<Option<Json>> {
 }
 
 /// Argument `at` as a document to be changed, with the memory for it.
-fn nodes(a: &Args<'_>, at: usize) -> Result<Option<(Value, Option<Held>)>> {
+fn nodes(a: &Args<'_>, at: usize) -> Result<Option<(JsonTree, Option<Held>)>> {
     let Some(document) = document(a, at)? else {
         return Ok(None);
     };
     let room = json::room_for_nodes(document.as_slice(), false, a.ctx)?;
-    Ok(Some((document.to_value(), room)))
+    Ok(Some((document.root().into(), room)))
 }
 
 /// Argument `at` as a value to be put into a document: text is a JSON string.
@@ -228,9 +227,10 @@ fn length(a: &Args<'_>) -> Result<Datum> {
     if a.len() == 1 {
         return int(document.root().len() as i64);
     }
-    Ok(match &document.root().extract(&arg!(path(a, 1)))[..] {
+    let path = arg!(path(a, 1));
+    Ok(match &document.root().extract(&path)[..] {
         [] => Datum::Null,
-        [value] => Datum::Int(value.len() as i64),
+        [value] if !path.is_multiple() => Datum::Int(value.len() as i64),
         several => Datum::Int(several.len() as i64),
     })
 }
@@ -361,13 +361,13 @@ fn change(a: &Args<'_>, how: Change) -> Result<Datum> {
     let (mut value, _room) = arg!(nodes(a, 0));
     for at in (1..a.len()).step_by(2) {
         let path = arg!(plain_path(a, at));
-        put(&mut value, path.legs(), element(a, at + 1)?.to_value(), how);
+        put(&mut value, path.legs(), element(a, at + 1)?.root().into(), how);
     }
-    Ok(Datum::Json(Json::from_value(&value)?))
+    Ok(Datum::Json(Json::from_tree(&value)?))
 }
 
 /// Writes `new` where `legs` lead, if what stands there (or not) allows it.
-fn put(target: &mut Value, legs: &[PathLeg], new: Value, how: Change) {
+fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
     let Some((leg, rest)) = legs.split_first() else {
         if how != Change::Insert {
             *target = new;
@@ -376,7 +376,7 @@ fn put(target: &mut Value, legs: &[PathLeg], new: Value, how: Change) {
     };
     match leg {
         PathLeg::Member(key) => {
-            let Value::Object(members) = target else { return };
+            let JsonTree::Object(members) = target else { return };
             match members.get_mut(key) {
                 Some(member) => put(member, rest, new, how),
                 None if rest.is_empty() && how != Change::Replace => {
@@ -387,7 +387,10 @@ fn put(target: &mut Value, legs: &[PathLeg], new: Value, how: Change) {
         }
         PathLeg::Element(index) => {
             // Anything but an array counts as an array of itself.
-            let len = target.as_array().map_or(1, Vec::len);
+            let len = match target {
+                JsonTree::Array(elements) => elements.len(),
+                _ => 1,
+            };
             let Some(at) = index.resolve(len) else {
                 if rest.is_empty() && how != Change::Replace && matches!(index, ArrayIndex::FromEnd(_)) {
                     append(target, new, true);
@@ -395,8 +398,8 @@ fn put(target: &mut Value, legs: &[PathLeg], new: Value, how: Change) {
                 return;
             };
             match target {
-                Value::Array(elements) if at < len => put(&mut elements[at], rest, new, how),
-                Value::Array(elements) => {
+                JsonTree::Array(elements) if at < len => put(&mut elements[at], rest, new, how),
+                JsonTree::Array(elements) => {
                     if rest.is_empty() && how != Change::Replace {
                         elements.push(new);
                     }
@@ -414,11 +417,11 @@ fn put(target: &mut Value, legs: &[PathLeg], new: Value, how: Change) {
 }
 
 /// Adds `new` at the end (or the front) of an array; anything else becomes an array of itself first.
-fn append(target: &mut Value, new: Value, at_front: bool) {
-    if !target.is_array() {
-        *target = Value::Array(vec![target.take()]);
+fn append(target: &mut JsonTree, new: JsonTree, at_front: bool) {
+    if !matches!(target, JsonTree::Array(_)) {
+        *target = JsonTree::Array(vec![std::mem::take(target)]);
     }
-    if let Value::Array(elements) = target {
+    if let JsonTree::Array(elements) = target {
         let at = if at_front { 0 } else { elements.len() };
         elements.insert(at, new);
     }
@@ -437,13 +440,13 @@ fn replace(a: &Args<'_>) -> Result<Datum> {
 }
 
 /// The value at `legs`, to be changed.
-fn place<'v>(target: &'v mut Value, legs: &[PathLeg]) -> Option<&'v mut Value> {
+fn place<'v>(target: &'v mut JsonTree, legs: &[PathLeg]) -> Option<&'v mut JsonTree> {
     let Some((leg, rest)) = legs.split_first() else {
         return Some(target);
     };
     match (leg, target) {
-        (PathLeg::Member(key), Value::Object(members)) => place(members.get_mut(key)?, rest),
-        (PathLeg::Element(index), Value::Array(elements)) => {
+        (PathLeg::Member(key), JsonTree::Object(members)) => place(members.get_mut(key)?, rest),
+        (PathLeg::Element(index), JsonTree::Array(elements)) => {
             let at = index.resolve(elements.len())?;
             place(elements.get_mut(at)?, rest)
         }
@@ -460,10 +463,10 @@ fn remove(a: &Args<'_>) -> Result<Datum> {
             return Err(Error::json_path_is_root());
         };
         match (last, place(&mut value, parents)) {
-            (PathLeg::Member(key), Some(Value::Object(members))) => {
+            (PathLeg::Member(key), Some(JsonTree::Object(members))) => {
                 members.remove(key);
             }
-            (PathLeg::Element(index), Some(Value::Array(elements))) => {
+            (PathLeg::Element(index), Some(JsonTree::Array(elements))) => {
                 if let Some(at) = index.resolve(elements.len()).filter(|at| *at < elements.len()) {
                     elements.remove(at);
                 }
@@ -471,7 +474,7 @@ fn remove(a: &Args<'_>) -> Result<Datum> {
             _ => {}
         }
     }
-    Ok(Datum::Json(Json::from_value(&value)?))
+    Ok(Datum::Json(Json::from_tree(&value)?))
 }
 
 fn array_append(a: &Args<'_>) -> Result<Datum> {
@@ -481,12 +484,12 @@ fn array_append(a: &Args<'_>) -> Result<Datum> {
     let (mut value, _room) = arg!(nodes(a, 0));
     for at in (1..a.len()).step_by(2) {
         let path = arg!(plain_path(a, at));
-        let new = element(a, at + 1)?.to_value();
+        let new = element(a, at + 1)?.root().into();
         if let Some(target) = place(&mut value, path.legs()) {
             append(target, new, false);
         }
     }
-    Ok(Datum::Json(Json::from_value(&value)?))
+    Ok(Datum::Json(Json::from_tree(&value)?))
 }
 
 fn array_insert(a: &Args<'_>) -> Result<Datum> {
@@ -499,30 +502,30 @@ fn array_insert(a: &Args<'_>) -> Result<Datum> {
         let Some((PathLeg::Element(index), parents)) = path.legs().split_last() else {
             return Err(Error::json_path_is_no_cell());
         };
-        let new = element(a, at + 1)?.to_value();
-        if let Some(Value::Array(elements)) = place(&mut value, parents) {
+        let new = element(a, at + 1)?.root().into();
+        if let Some(JsonTree::Array(elements)) = place(&mut value, parents) {
             let at = index.resolve(elements.len()).unwrap_or(0).min(elements.len());
             elements.insert(at, new);
         }
     }
-    Ok(Datum::Json(Json::from_value(&value)?))
+    Ok(Datum::Json(Json::from_tree(&value)?))
 }
 
 fn merge_patch(a: &Args<'_>) -> Result<Datum> {
-    fn patch(target: &mut Value, change: Value) {
-        let Value::Object(changes) = change else {
+    fn patch(target: &mut JsonTree, change: JsonTree) {
+        let JsonTree::Object(changes) = change else {
             *target = change;
             return;
         };
-        if !target.is_object() {
-            *target = Value::Object(serde_json::Map::new());
+        if !matches!(target, JsonTree::Object(_)) {
+            *target = JsonTree::Object(Default::default());
         }
-        if let Value::Object(members) = target {
+        if let JsonTree::Object(members) = target {
             for (key, value) in changes {
-                if value.is_null() {
+                if matches!(value, JsonTree::Null) {
                     members.remove(&key);
                 } else {
-                    patch(members.entry(key).or_insert(Value::Null), value);
+                    patch(members.entry(key).or_default(), value);
                 }
             }
         }
@@ -531,7 +534,7 @@ fn merge_patch(a: &Args<'_>) -> Result<Datum> {
     for at in 1..a.len() {
         merged = match (merged, nodes(a, at)?) {
             // Members of an object need something to go into; all else takes the place of what was there, be that nothing.
-            (None, Some((change, _))) if change.is_object() => None,
+            (None, Some((JsonTree::Object(_), _))) => None,
             (None, change) | (_, change @ None) => change,
             (Some((mut target, room)), Some((change, _more))) => {
                 patch(&mut target, change);
@@ -540,15 +543,15 @@ fn merge_patch(a: &Args<'_>) -> Result<Datum> {
         };
     }
     match merged {
-        Some((value, _room)) => Ok(Datum::Json(Json::from_value(&value)?)),
+        Some((value, _room)) => Ok(Datum::Json(Json::from_tree(&value)?)),
         None => Ok(Datum::Null),
     }
 }
 
 fn merge_preserve(a: &Args<'_>) -> Result<Datum> {
-    fn merge(left: Value, right: Value) -> Value {
+    fn merge(left: JsonTree, right: JsonTree) -> JsonTree {
         match (left, right) {
-            (Value::Object(mut l), Value::Object(r)) => {
+            (JsonTree::Object(mut l), JsonTree::Object(r)) => {
                 for (key, value) in r {
                     let merged = match l.remove(&key) {
                         Some(own) => merge(own, value),
@@ -556,16 +559,16 @@ fn merge_preserve(a: &Args<'_>) -> Result<Datum> {
                     };
                     l.insert(key, merged);
                 }
-                Value::Object(l)
+                JsonTree::Object(l)
             }
             (l, r) => {
-                let list = |v: Value| match v {
-                    Value::Array(elements) => elements,
+                let list = |v: JsonTree| match v {
+                    JsonTree::Array(elements) => elements,
                     other => vec![other],
                 };
                 let mut elements = list(l);
                 elements.extend(list(r));
-                Value::Array(elements)
+                JsonTree::Array(elements)
             }
         }
     }
@@ -573,5 +576,5 @@ fn merge_preserve(a: &Args<'_>) -> Result<Datum> {
     for at in 1..a.len() {
         value = merge(value, arg!(nodes(a, at)).0);
     }
-    Ok(Datum::Json(Json::from_value(&value)?))
+    Ok(Datum::Json(Json::from_tree(&value)?))
 }

@@ -139,7 +139,7 @@ impl<'a> Pair<'a> {
             JsonKind::Null => name == "null",
             JsonKind::Bool(_) => name == "boolean",
             JsonKind::Int(_) | JsonKind::UInt(_) => name == "integer" || name == "number",
-            JsonKind::Double(_) => name == "number",
+            JsonKind::Double(_) | JsonKind::Decimal(_) => name == "number",
             JsonKind::Array => name == "array",
             JsonKind::Object => name == "object",
             _ => name == "string",
@@ -179,6 +179,7 @@ fn number(value: &JsonRef<'_>) -> Option<f64> {
         JsonKind::Int(n) => Some(n as f64),
         JsonKind::UInt(n) => Some(n as f64),
         JsonKind::Double(n) => Some(n),
+        JsonKind::Decimal(n) => Some(n.to_f64()),
         _ => None,
     }
 }
@@ -253,7 +254,9 @@ impl<'a> Check<'a> {
         match value.kind() {
             JsonKind::Object => self.object(pair)?,
             JsonKind::Array => self.array(pair)?,
-            JsonKind::Int(_) | JsonKind::UInt(_) | JsonKind::Double(_) => pair.number()?,
+            JsonKind::Int(_) | JsonKind::UInt(_) | JsonKind::Double(_) | JsonKind::Decimal(_) => {
+                pair.number()?
+            }
             JsonKind::String(text) => {
                 let length = text.chars().count();
                 pair.bound("minLength", |min| length >= min)?;

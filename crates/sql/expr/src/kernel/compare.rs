@@ -153,6 +153,14 @@ impl Comparer {
             (Datum::Null, Datum::Null) => Ok(Ordering::Equal),
             (Datum::Null, _) => Ok(Ordering::Less),
             (_, Datum::Null) => Ok(Ordering::Greater),
+            // In the hour that comes twice clocks do not tell what was first.
+            (Datum::Time(l), Datum::Time(r)) if l.is_repeated() != r.is_repeated() => {
+                let zone = &ctx.time_zone;
+                Ok(match (l.to_unix_micros(zone), r.to_unix_micros(zone)) {
+                    (Ok(l), Ok(r)) => l.cmp(&r),
+                    _ => l.cmp(r),
+                })
+            }
             _ => self.order(l, r, ctx),
         }
     }
@@ -196,10 +204,17 @@ enum Members {
         set: AHashSet<Bytes>,
         padded: bool,
     },
+    SortKeys(AHashSet<Vec<u8>>, Collation),
+}
+
+fn sort_key(text: &[u8], collation: Collation) -> Vec<u8> {
+    let mut key = Vec::with_capacity(2 * text.len());
+    collation.sort_key(text, &mut key);
+    key
 }
 
 impl InSet {
-    /// A set of the list's `constants`, if `comparers` are all of one kind for which equal values are equal bits.
+    /// A set of the list's `constants`, if `comparers` are all of one kind for which equal values have equal bits, or equal sort keys.
     pub(crate) fn build(constants: &[&Datum], comparers: &[Comparer]) -> Option<InSet> {
         const WORTH_IT: usize = 4;
         if constants.len() < WORTH_IT {
@@ -232,6 +247,14 @@ impl InSet {
                 set: known().map(|value| trimmed(&value)).collect::<Option<_>>()?,
                 padded: collation.is_pad_space(),
             }
+        } else if let [Comparer::Bytes(collation), others @ ..] = comparers
+            && others.iter().all(|other| *other == comparers[0])
+        {
+            let key = |value: &&Datum| match value {
+                Datum::Bytes(text) => Some(sort_key(text, *collation)),
+                _ => None,
+            };
+            Members::SortKeys(known().map(key).collect::<Option<_>>()?, *collation)
         } else {
             return None;
         };
@@ -251,6 +274,7 @@ impl InSet {
                 };
                 set.contains(&b[..len])
             }
+            (Members::SortKeys(set, collation), Datum::Bytes(b)) => set.contains(&sort_key(b, *collation)),
             _ => return None,
         };
         Some(if found {

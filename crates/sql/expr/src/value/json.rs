@@ -45,6 +45,21 @@ pub(crate) fn as_time(document: &Json, of_day: bool) -> Option<Datum> {
     }
 }
 
+/// What a document is to arithmetic: the value that it holds. `None`: null, a container, bytes.
+pub(crate) fn as_number(document: &Json) -> Option<Datum> {
+    Some(match document.root().kind() {
+        JsonKind::Bool(b) => Datum::Int(b.into()),
+        JsonKind::Int(n) => Datum::Int(n),
+        JsonKind::UInt(n) => Datum::UInt(n),
+        JsonKind::Double(n) => Datum::Double(n),
+        JsonKind::Decimal(n) => Datum::Decimal(n),
+        JsonKind::String(text) => Datum::Bytes(text.to_owned().into()),
+        JsonKind::Time(moment) => Datum::Time(moment),
+        JsonKind::Duration(time) => Datum::Duration(time),
+        JsonKind::Null | JsonKind::Opaque(..) | JsonKind::Array | JsonKind::Object => return None,
+    })
+}
+
 /// A value as a JSON scalar; texts become JSON strings, and JSON stays what it is.
 pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
     Ok(match value {
@@ -57,9 +72,9 @@ pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
         Datum::Decimal(d) if d.scale() == 0 => match (d.to_i64(), d.to_u64()) {
             (Ok(n), _) => Json::int(n),
             (_, Ok(n)) => Json::uint(n),
-            _ => Json::double(d.to_f64())?,
+            _ => Json::decimal(d),
         },
-        Datum::Decimal(d) => Json::double(d.to_f64())?,
+        Datum::Decimal(d) => Json::decimal(d),
         Datum::Bytes(b) => match std::str::from_utf8(b) {
             Ok(s) => Json::string(s),
             Err(_) => Json::opaque(TypeCode::Blob, b),

@@ -1,7 +1,7 @@
 //! Values as numbers and as conditions.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Datum, Decimal, Json, JsonKind, format_double};
+use ilmenite_types::{Datum, Decimal, Json, format_double};
 
 use super::json;
 use super::text::shown;
@@ -86,7 +86,7 @@ pub fn to_f64(value: &Datum, ctx: &EvalContext) -> Result<f64> {
         Datum::Bytes(b) => text_to_f64(b, ctx)?,
         Datum::Time(t) => t.to_decimal().to_f64(),
         Datum::Duration(d) => d.to_decimal().to_f64(),
-        Datum::Json(j) => json_to_f64(j, ctx)?,
+        Datum::Json(j) => to_f64(&number_in(j, ctx)?, ctx)?,
     })
 }
 
@@ -117,7 +117,7 @@ pub fn to_decimal(value: &Datum, ctx: &EvalContext) -> Result<Decimal> {
         }
         Datum::Time(t) => t.to_decimal(),
         Datum::Duration(d) => d.to_decimal(),
-        Datum::Json(j) => f64_to_decimal(json_to_f64(j, ctx)?, ctx)?,
+        Datum::Json(j) => to_decimal(&number_in(j, ctx)?, ctx)?,
     })
 }
 
@@ -162,7 +162,7 @@ pub fn to_i128(value: &Datum, ctx: &EvalContext) -> Result<i128> {
             Err(_) => i128::from(t.to_number()),
         },
         Datum::Duration(d) => i128::from(d.round_to_fsp(0).to_number()),
-        Datum::Json(j) => (round_f64(json_to_f64(j, ctx)?) as i128).clamp(-LIMIT, LIMIT),
+        Datum::Json(j) => to_i128(&number_in(j, ctx)?, ctx)?,
     })
 }
 
@@ -221,21 +221,9 @@ pub fn exact_number(text: &[u8]) -> Option<Datum> {
     })
 }
 
-fn json_to_f64(j: &Json, ctx: &EvalContext) -> Result<f64> {
-    Ok(match j.root().kind() {
-        JsonKind::Bool(b) => f64::from(u8::from(b)),
-        JsonKind::Int(n) => n as f64,
-        JsonKind::UInt(n) => n as f64,
-        JsonKind::Double(d) => d,
-        JsonKind::String(s) => text_to_f64(s.as_bytes(), ctx)?,
-        JsonKind::Time(t) => t.to_decimal().to_f64(),
-        JsonKind::Duration(d) => d.to_decimal().to_f64(),
-        _ => {
-            ctx.lossy(Error::truncated_wrong_value(
-                "DOUBLE",
-                shown(j.to_string().as_bytes()),
-            ))?;
-            0.0
-        }
-    })
+fn number_in(document: &Json, ctx: &EvalContext) -> Result<Datum> {
+    match json::as_number(document) {
+        Some(number) => Ok(number),
+        None => truncated("DOUBLE", document.to_string().as_bytes(), ctx).map(|()| Datum::Int(0)),
+    }
 }

@@ -63,12 +63,11 @@ fn target_rows(
     order_by: &[OrderByExpr],
     limit: Option<&Ast>,
 ) -> Result<Node> {
-    let mut conditions = Vec::new();
+    let mut conditions = std::mem::take(&mut binder.blocks[level].view_conditions);
     if let Some(selection) = selection {
         let condition = binder.expr(level, Clause::Where, selection)?;
         split_and(condition, &mut conditions);
     }
-    conditions.append(&mut binder.blocks[level].view_conditions);
     for item in order_by {
         // There is no list of columns that it could count in.
         if let Ast::Value(position) = &item.expr

@@ -58,6 +58,7 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
         alias,
         &names,
         &updated.collect::<Result<Vec<_>>>()?,
+        replace,
     )?;
     if replace && destination.hides_rows {
         // It must not delete what the view does not show.

@@ -20,12 +20,9 @@ impl Binder<'_> {
     /// Runs `f` with the rights that count within a view.
     fn within<T>(&self, view: &TableUse, f: impl FnOnce() -> Result<T>) -> Result<T> {
         let rights = view.view.as_ref().and_then(|view| view.rights.clone());
-        let acts = rights.is_some();
-        self.env.acting.borrow_mut().extend(rights);
+        self.env.acting.borrow_mut().push(rights);
         let result = f();
-        if acts {
-            self.env.acting.borrow_mut().pop();
-        }
+        self.env.acting.borrow_mut().pop();
         result
     }
 
@@ -103,9 +100,10 @@ impl Destination {
         alias: &str,
         given: &[&ObjectName],
         updated: &[&ObjectName],
+        replaces: bool,
     ) -> Result<Destination> {
         if table.info.view.is_some() {
-            return through(binder, table, alias, given, updated);
+            return through(binder, table, alias, given, updated, replaces);
         }
         Ok(Destination {
             table: table.clone(),
@@ -124,6 +122,7 @@ fn through(
     alias: &str,
     given: &[&ObjectName],
     updated: &[&ObjectName],
+    replaces: bool,
 ) -> Result<Destination> {
     let not_insertable = || Error::not_insertable(alias, "INSERT");
     let level = binder.open_block(None);
@@ -157,6 +156,9 @@ fn through(
     }
     for name in updated {
         binder.changed_column(level, Privilege::Update, top, own_column(view, alias, name)?)?;
+    }
+    if replaces {
+        binder.deleted_source(level, top)?;
     }
     let block = &binder.blocks[level];
     let base = base.ok_or_else(not_insertable)?;

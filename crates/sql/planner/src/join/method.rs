@@ -4,12 +4,13 @@ use super::graph::{Input, classes};
 use super::unit::Unit;
 use crate::binder::Binder;
 use crate::candidates::{Candidate, best_of};
-use crate::condition::{equality, walk};
+use crate::condition::{equality, sides_of, walk};
 use crate::cost::{hashed, looked_up, paired};
 use crate::from::FromTree;
 use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, cost};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
+use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// Two sides about to be joined.
 pub(super) struct Sides {
@@ -142,6 +143,12 @@ impl Binder<'_> {
         for condition in sides.on {
             let sources = |expr: &Expr| self.sources_of(level, expr);
             let Some((l, r)) = equality(&condition, sides.left_set, sides.right_set, sources) else {
+                keys.extend(null_safe_keys(
+                    &condition,
+                    sides.left_set,
+                    sides.right_set,
+                    sources,
+                ));
                 conditions.push(condition);
                 continue;
             };
@@ -167,6 +174,32 @@ impl Binder<'_> {
         };
         Node::new(sides.rows, NodeKind::Join(Box::new(join)))
     }
+}
+
+/// Of `l <=> r` between two of a kind: a key in which NULL is one value more. The condition still has to tell them apart.
+fn null_safe_keys(
+    condition: &Expr,
+    left: u64,
+    right: u64,
+    sources: impl Fn(&Expr) -> u64,
+) -> Option<(Expr, Expr, Comparer)> {
+    let comparer = match &condition.op {
+        Op::Compare(CmpOp::NullSafeEq, comparer) => comparer.clone(),
+        Op::CompareInt(CmpOp::NullSafeEq) => Comparer::Int,
+        _ => return None,
+    };
+    let (l, r) = sides_of(condition, left, right, sources)?;
+    let (of_l, of_r) = (l.field_type(), r.field_type());
+    let is_plain = |ty: &FieldType| ty.is_integer() || ty.tp == TypeCode::NewDecimal;
+    let is_text = |ty: &FieldType| matches!(ty.tp, TypeCode::Varchar | TypeCode::VarString);
+    let is_column = |side: &Expr| matches!(side.op, Op::Column { .. });
+    let of_a_kind = (is_plain(of_l) && is_plain(of_r)) || (is_text(of_l) && is_text(of_r));
+    let filled = |side: &Expr| {
+        let ty = side.field_type();
+        let instead = Expr::constant(Datum::instead_of_null(ty), ty.clone());
+        Expr::new(Op::Coalesce, vec![side.clone(), instead], ty.clone())
+    };
+    (of_a_kind && is_column(l) && is_column(r)).then(|| (filled(l), filled(r), comparer))
 }
 
 /// Such a condition needs the whole row, and is not for choosing a path by.

@@ -62,12 +62,12 @@ impl Binder<'_> {
         {
             tree.keep_order();
         }
-        let mut conditions = Vec::new();
+        // Those of views first: the others might warn of values in rows that they hide.
+        let mut conditions = std::mem::take(&mut self.blocks[level].view_conditions);
         if let Some(selection) = &select.selection {
             let condition = self.expr(level, Clause::Where, selection)?;
             split_and(condition, &mut conditions);
         }
-        conditions.append(&mut self.blocks[level].view_conditions);
         self.blocks[level].rollup = matches!(&select.group_by,
             GroupByExpr::Expressions(_, modifiers) if modifiers.contains(&GroupByWithModifier::Rollup));
         self.name_windows(level, &select.named_window)?;

@@ -54,8 +54,8 @@ impl Binder<'_> {
             .joinable(level, &clauses, &tail)
             .filter(|_| select.optimizer_hints.is_empty());
         self.check_columns_read(level)?;
-        if tail.lock.is_some() {
-            self.carry_keys(level, &tail.lock_of)?;
+        if let Some(lock) = tail.lock {
+            self.carry_keys(level, &tail.lock_of, lock.is_for_update)?;
         }
         self.blocks[level].may_lose_rows =
             tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
@@ -101,7 +101,7 @@ impl Binder<'_> {
     }
 
     /// The rows of tables carry their keys, to be locked by: of those named, or of all.
-    fn carry_keys(&mut self, level: usize, named: &[&ObjectName]) -> Result<()> {
+    fn carry_keys(&mut self, level: usize, named: &[&ObjectName], is_for_update: bool) -> Result<()> {
         let block = &mut self.blocks[level];
         let all = 0..block.sources.len();
         let sources: Vec<usize> = match named {
@@ -119,6 +119,13 @@ impl Binder<'_> {
             }
         };
         for source in sources {
+            let found = &block.sources[source];
+            if let Some(table) = found
+                .named_table()
+                .filter(|_| is_for_update && found.read_for.is_none())
+            {
+                self.env.check_may_lock(table)?;
+            }
             if block.sources[source].table().is_some() {
                 block.key_slot(source);
             }

@@ -27,6 +27,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         columns,
         indexes: Vec::new(),
         kept_indexes: Vec::new(),
+        undone: Default::default(),
         state: SchemaState::Public,
         pk_is_handle: false,
         is_common_handle: false,
@@ -184,6 +185,7 @@ fn column(def: &ColumnDef, offset: usize, default: Collation) -> ColumnInfo {
         origin_default: None,
         comment: String::new(),
         changing_type: None,
+        first_id: None,
         generated: Default::default(),
         unknown: Default::default(),
     }

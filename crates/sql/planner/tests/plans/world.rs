@@ -274,6 +274,10 @@ impl Rights for World {
 }
 
 impl PlanContext for World {
+    fn rights_in_views(&self) -> &dyn Rights {
+        self
+    }
+
     fn database(&self) -> Option<&str> {
         self.database.as_deref()
     }

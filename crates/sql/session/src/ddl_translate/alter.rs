@@ -177,7 +177,9 @@ impl Altering<'_> {
             AlterAction::DropDefault { column } => Action::DropDefault {
                 column: Name::new(column),
             },
-            AlterAction::AddIndex(index) => Action::AddIndex(index_spec(index)?),
+            AlterAction::AddIndex(index) => {
+                Action::AddIndex(index_spec(index, self.ctx.connection_collation)?)
+            }
             AlterAction::DropIndex { name, if_exists } => drop_index(name, *if_exists),
             AlterAction::DropPrimaryKey => Action::DropPrimaryKey,
             AlterAction::AddCheck(check) => Action::AddCheck(check_info(check)),

@@ -76,6 +76,7 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
         origin_default: None,
         comment: def.comment.clone(),
         changing_type: None,
+        first_id: None,
         generated,
         unknown: Default::default(),
     })

@@ -55,7 +55,7 @@ pub(super) fn create_table(
     let of_columns = indexes.len();
     for index in &create.indexes {
         clustered = clustered.or(index.clustered);
-        indexes.push(index_spec(index)?);
+        indexes.push(index_spec(index, ctx.connection_collation)?);
     }
     let primary: Vec<&IndexSpec> = indexes.iter().filter(|i| i.primary).collect();
     if primary.len() > 1 {

@@ -4,7 +4,9 @@ use ilmenite_catalog::Name;
 use ilmenite_ddl::{IndexPart, IndexSpec};
 
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef};
+use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef, parse_expression};
+use ilmenite_types::Collation;
+use sqlparser::ast::{DataType, Expr as Ast};
 
 /// The key a column's own definition asks for, and CLUSTERED or NONCLUSTERED when said.
 pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
@@ -46,7 +48,28 @@ pub(super) fn check_primary_parts<'d>(
     }
 }
 
-pub(super) fn index_spec(def: &IndexDef) -> Result<IndexSpec> {
+/// `CAST(… AS CHAR)` is of the connection's collation, in an index as in the queries that are to use it: so that is said.
+fn with_collation(text: &str, collation: Collation) -> Result<String> {
+    let is_cast = matches!(
+        parse_expression(text)?,
+        Ast::Cast {
+            data_type: DataType::Char(_) | DataType::Character(_),
+            ..
+        }
+    );
+    let is_said = is_cast && collation != Collation::UTF8MB4_BIN && !collation.is_binary();
+    Ok(match text.strip_suffix(')').filter(|_| is_said) {
+        Some(open) => format!(
+            "{open} CHARACTER SET {}) COLLATE {}",
+            collation.charset().name,
+            collation.name()
+        ),
+        None => text.to_owned(),
+    })
+}
+
+/// `collation`: the connection's.
+pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSpec> {
     match def.kind {
         IndexKind::Fulltext => return Err(Error::not_supported_yet("FULLTEXT indexes")),
         IndexKind::Spatial => return Err(Error::not_supported_yet("SPATIAL indexes")),
@@ -80,7 +103,7 @@ pub(super) fn index_spec(def: &IndexDef) -> Result<IndexSpec> {
                 column: Name::new(""),
                 column_id: None,
                 length: None,
-                expression: Some(text.clone()),
+                expression: Some(with_collation(text, collation)?),
                 descending: *descending,
             }),
         }

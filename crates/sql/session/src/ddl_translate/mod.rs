@@ -12,6 +12,7 @@ mod names;
 mod partition;
 mod preview;
 mod progress;
+mod rights;
 mod run;
 mod sequence;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub(crate) struct TranslateContext<'a> {
     pub server_collation: Collation,
     /// `default_collation_for_utf8mb4`.
     pub utf8mb4_collation: Collation,
+    pub connection_collation: Collation,
     pub dates: DateFlags,
     pub now: jiff::Timestamp,
     pub time_zone: &'a TimeZone,
@@ -176,7 +178,7 @@ pub(crate) fn translate(
             check_online(online, false, warnings)?;
             DdlStatement::AlterTable {
                 table: ctx.target(table)?,
-                actions: vec![Action::AddIndex(index_spec(index)?)],
+                actions: vec![Action::AddIndex(index_spec(index, ctx.connection_collation)?)],
             }
         }
         Ddl::DropIndex {

@@ -12,7 +12,8 @@ use ilmenite_planner::Privilege;
 use serde::Serialize;
 
 use super::in_turn::{after, turns};
-use super::run::{check_rights, job_settings, translated};
+use super::rights::check_rights;
+use super::run::{job_settings, translated};
 use super::view::create_view;
 use crate::context::SessionContext;
 use crate::statement::changed_plans;
@@ -107,10 +108,7 @@ fn is_of_temporary_table(ctx: &SessionContext, ddl: &Ddl) -> Result<bool> {
         _ => Vec::new(),
     };
     for table in tables {
-        let database = match &table.database {
-            Some(database) => database.as_str(),
-            None => ctx.current_database()?,
-        };
+        let database = ctx.database_of(table)?;
         if ctx.own_tables.find(database, &table.name).is_some() {
             return Ok(true);
         }

@@ -1,4 +1,4 @@
-//! Running a schema change: rights, submission, the wait, and what the client is told.
+//! Running a schema change: submission, the wait, and what the client is told.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use ilmenite_types::{Collation, DateFlags, Datum, FieldFlags};
 
 use super::create::create_table;
 use super::progress::{beside, follow, report};
+use super::rights::check_rights;
 use super::view::create_view;
 use super::{TranslateContext, in_turn, translate};
 use crate::context::{SessionContext, Warnings};
@@ -24,8 +25,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::StopReason;
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::SqlMode;
-use ilmenite_parser::{AlterAction, CreateTable, Ddl, PartitionChange, Recover, TableName};
-use ilmenite_planner::{Privilege, virtual_schema};
+use ilmenite_parser::{AlterAction, CreateTable, Ddl};
 
 /// Which irregular dates defaults may have.
 pub(super) fn date_flags(mode: SqlMode) -> DateFlags {
@@ -200,6 +200,7 @@ fn in_context<T>(
         server_collation: Collation::by_name(&server_collation)
             .ok_or_else(|| Error::unknown_collation(&server_collation))?,
         utf8mb4_collation: ctx.vars.utf8mb4_collation,
+        connection_collation: ctx.vars.collation_connection,
         dates: date_flags(ctx.vars.sql_mode),
         now: ctx.statement.now,
         time_zone: &ctx.vars.time_zone,
@@ -286,151 +287,6 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
     for warning in outcome?.warnings {
         ctx.warnings
             .push(WarningLevel::Note, warning.code, warning.message);
-    }
-    Ok(())
-}
-
-/// Of both tables that EXCHANGE PARTITION names.
-const TO_EXCHANGE: [Privilege; 4] = [
-    Privilege::Alter,
-    Privilege::Insert,
-    Privilege::Create,
-    Privilege::Drop,
-];
-
-pub(super) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
-    let on_database = |privilege: Privilege, name: &str| -> Result<()> {
-        refuse_virtual(ctx, name)?;
-        ctx.check(privilege, name, "")
-    };
-    let on_table = |privilege: Privilege, table: &TableName| -> Result<()> {
-        let database = match &table.database {
-            Some(database) => database.as_str(),
-            None => ctx.current_database()?,
-        };
-        refuse_virtual(ctx, database)?;
-        if ctx.own_tables.find(database, &table.name).is_some() {
-            return Ok(());
-        }
-        ctx.check(privilege, database, &table.name)
-    };
-    match ddl {
-        Ddl::CreateDatabase { name, .. } => on_database(Privilege::Create, name),
-        Ddl::AlterDatabase { name, .. } => match name {
-            Some(name) => on_database(Privilege::Alter, name),
-            None => on_database(Privilege::Alter, ctx.current_database()?),
-        },
-        Ddl::DropDatabase { name, .. } => on_database(Privilege::Drop, name),
-        Ddl::CreateTable(create) => {
-            if create.temporary {
-                let database = match &create.table.database {
-                    Some(database) => database.as_str(),
-                    None => ctx.current_database()?,
-                };
-                on_database(Privilege::CreateTemporaryTables, database)?;
-            } else {
-                on_table(Privilege::Create, &create.table)?;
-                if create.select.is_some() {
-                    on_table(Privilege::Insert, &create.table)?;
-                }
-            }
-            match &create.like {
-                Some(like) => on_table(Privilege::Select, like),
-                None => Ok(()),
-            }
-        }
-        Ddl::CreateView(create) => {
-            on_table(Privilege::CreateView, &create.view)?;
-            match create.replace || create.alter {
-                true => on_table(Privilege::Drop, &create.view),
-                false => Ok(()),
-            }
-        }
-        Ddl::DropTables { tables, .. }
-        | Ddl::DropViews { views: tables, .. }
-        | Ddl::DropSequences {
-            sequences: tables, ..
-        } => tables.iter().try_for_each(|t| on_table(Privilege::Drop, t)),
-        Ddl::Sequence(def) => {
-            let privilege = if def.alter {
-                Privilege::Alter
-            } else {
-                Privilege::Create
-            };
-            on_table(privilege, &def.name)
-        }
-        Ddl::Truncate(table) => on_table(Privilege::Drop, table),
-        Ddl::Recover(recover) => check_recover(ctx, &on_table, recover),
-        Ddl::RenameTables(renames) => renames
-            .iter()
-            .try_for_each(|(from, to)| check_rename(&on_table, from, to)),
-        Ddl::AlterTable { table, actions, .. } => {
-            on_table(Privilege::Alter, table)?;
-            for action in actions {
-                match action {
-                    AlterAction::AddIndex(_) | AlterAction::DropIndex { .. } => {
-                        on_table(Privilege::Index, table)?;
-                    }
-                    AlterAction::Partitions(PartitionChange::Exchange { with, .. }) => {
-                        for of in [table, with] {
-                            for privilege in TO_EXCHANGE {
-                                on_table(privilege, of)?;
-                            }
-                        }
-                    }
-                    AlterAction::Partitions(
-                        PartitionChange::Drop(_) | PartitionChange::First(_) | PartitionChange::Truncate(_),
-                    ) => {
-                        on_table(Privilege::Drop, table)?;
-                    }
-                    AlterAction::RenameTable(to) => {
-                        let mut to = to.clone();
-                        if to.database.is_none() {
-                            to.database.clone_from(&table.database);
-                        }
-                        check_rename(&on_table, table, &to)?;
-                    }
-                    _ => {}
-                }
-            }
-            Ok(())
-        }
-        Ddl::CreateIndex { table, .. } | Ddl::DropIndex { table, .. } => on_table(Privilege::Index, table),
-    }
-}
-
-/// The old name needs ALTER and DROP, the new one CREATE and INSERT.
-fn check_rename(
-    on_table: &dyn Fn(Privilege, &TableName) -> Result<()>,
-    from: &TableName,
-    to: &TableName,
-) -> Result<()> {
-    on_table(Privilege::Alter, from)?;
-    on_table(Privilege::Drop, from)?;
-    on_table(Privilege::Create, to)?;
-    on_table(Privilege::Insert, to)
-}
-
-/// It comes back with its rows, perhaps under a name that gives others a right to them.
-fn check_recover(
-    ctx: &SessionContext,
-    on_table: &dyn Fn(Privilege, &TableName) -> Result<()>,
-    recover: &Recover,
-) -> Result<()> {
-    match recover {
-        Recover::OfJob(_) => ctx.check(Privilege::Super, "", ""),
-        Recover::Table { table, to } => {
-            let mut target = table.clone();
-            target.name = to.clone().unwrap_or(target.name);
-            check_rename(on_table, table, &target)
-        }
-    }
-}
-
-/// information_schema and its like belong to the server: 1044, whoever asks.
-fn refuse_virtual(ctx: &SessionContext, database: &str) -> Result<()> {
-    if virtual_schema(database).is_some() && !database.eq_ignore_ascii_case("mysql") {
-        return Err(Error::db_access_denied(&ctx.user, &ctx.host, database));
     }
     Ok(())
 }

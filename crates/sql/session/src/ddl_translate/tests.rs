@@ -13,6 +13,7 @@ fn run(text: &str) -> Result<(DdlStatement, Warnings)> {
         view: &SchemaView::empty(),
         server_collation: Collation::UTF8MB4_BIN,
         utf8mb4_collation: Collation::UTF8MB4_BIN,
+        connection_collation: Collation::UTF8MB4_BIN,
         dates: DateFlags::STRICT,
         now: jiff::Timestamp::UNIX_EPOCH,
         time_zone: &TimeZone::UTC,

@@ -7,7 +7,7 @@ use std::ops::{ControlFlow, Range};
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 use ilmenite_ddl::{CreateView as NewView, DdlStatement};
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{self as parser, AccountName, CreateView, Statement as Parsed, parse_single};
+use ilmenite_parser::{self as parser, CreateView, Statement as Parsed, parse_single};
 use ilmenite_planner::{PlannedKind, Privilege, ResultColumn, Star, is_updatable, same_name};
 use sqlparser::ast::{ObjectName, Query, Statement, Visit, Visitor, visit_relations};
 
@@ -57,7 +57,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
     }
     let view = ViewInfo {
         algorithm,
-        definer: definer(ctx, create.definer.as_ref())?,
+        definer: definer(ctx, create, &database)?,
         security: match create.invoker {
             true => ViewSecurity::Invoker,
             false => ViewSecurity::Definer,
@@ -125,11 +125,13 @@ fn column_names(create: &CreateView, columns: &[ResultColumn]) -> Result<Vec<Nam
     }
 }
 
-/// Whose rights the view has. Only administrators name others; one that does not exist is noted.
-fn definer(ctx: &mut SessionContext, said: Option<&AccountName>) -> Result<Definer> {
-    let own = &ctx.privileges;
-    let (user, host) = match said {
-        Some(name) if !name.current => (name.user.clone(), name.host.clone()),
+/// Whose rights the view has: ALTER VIEW leaves them. Only administrators have others'; one that does not exist is noted.
+fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Result<Definer> {
+    let (own, schema) = (&ctx.privileges, ctx.engine.catalog.view());
+    let altered = schema.table(database, &create.view.name).filter(|_| create.alter);
+    let (user, host) = match (&create.definer, altered.and_then(|table| table.view.as_ref())) {
+        (Some(name), _) if !name.current => (name.user.clone(), name.host.clone()),
+        (None, Some(view)) => (view.definer.user.clone(), view.definer.host.clone()),
         _ => (own.user.clone(), own.account_host.clone()),
     };
     if (&user, &host) != (&own.user, &own.account_host) {

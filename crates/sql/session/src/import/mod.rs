@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_ddl::{
     DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName, Verify,
-    directory_of_files, find_files,
+    find_files, local_path,
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
@@ -56,7 +56,7 @@ pub(crate) async fn import_into(
     }
     // Until the job has ended.
     let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
-    if let Some(directory) = directory_of_files(&uri)?.filter(|_| scratch.is_none()) {
+    if let Some(directory) = local_path(&uri)?.filter(|_| scratch.is_none()) {
         check_file(ctx, &directory)?;
     }
     let name = match import.source {
@@ -95,9 +95,7 @@ pub(crate) async fn job_of(
         table,
         source,
         files: files?,
-        only_at: directory_of_files(&uri)?
-            .map(|_| local_id())
-            .filter(|id| !id.is_empty()),
+        only_at: local_path(&uri)?.map(|_| local_id()).filter(|id| !id.is_empty()),
         uri,
         reading: serde_json::Value::Null,
         user: ctx.users.account.clone(),

@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use ilmenite_ddl::{BuildCost, JobRow};
+use ilmenite_ddl::{BlockerRow, BuildCost, JobRow};
 use ilmenite_store::Timestamp;
 use ilmenite_types::{Datum, Time, TimeKind};
 
@@ -223,15 +223,32 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
                 && filter.admits("TABLE_NAME", &job.table_name)
                 && sees(ctx, &job.db_name, &job.table_name)
         };
-        let rows = jobs.into_iter().filter(admitted).map(|job| {
+        let rows = jobs.into_iter().filter(admitted).map(|mut job| {
+            let blockers = blockers.iter().filter(|b| b.job_id == job.job_id);
+            let is_others = |b: &BlockerRow| ctx.only_of().is_some_and(|user| user != b.blocker.user);
             let waits_for: Vec<String> = blockers
-                .iter()
-                .filter(|b| b.job_id == job.job_id)
-                .map(|b| {
-                    let b = &b.blocker;
-                    format!("connection {} ({}): {}", b.connection_id, b.user, b.statement)
+                .clone()
+                .map(|row| match (&row.blocker, is_others(row)) {
+                    (_, true) => "a connection of another user".into(),
+                    (b, false) => format!("connection {} ({}): {}", b.connection_id, b.user, b.statement),
                 })
                 .collect();
+            let sees_values = ctx
+                .privileges
+                .grants
+                .has(Privilege::Select, &job.db_name, &job.table_name);
+            if !sees_values || blockers.into_iter().any(is_others) {
+                job.comments = std::mem::take(&mut job.public_comments);
+            }
+            if !sees_values {
+                let errors = job
+                    .error
+                    .iter_mut()
+                    .chain(job.retry.iter_mut().map(|r| &mut r.error.message));
+                errors.for_each(|error| {
+                    *error = "(shown with SELECT on the table: it may have values of rows)".into()
+                });
+            }
             let blocked_by = (!waits_for.is_empty()).then(|| waits_for.join("; "));
             job_row(ctx, job, blocked_by)
         });

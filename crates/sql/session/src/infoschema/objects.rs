@@ -95,6 +95,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            first_id: None,
             generated: Default::default(),
             unknown: Default::default(),
         }
@@ -109,6 +110,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         columns,
         indexes: Vec::new(),
         kept_indexes: Vec::new(),
+        undone: Default::default(),
         state: SchemaState::Public,
         pk_is_handle: false,
         is_common_handle: false,
@@ -240,10 +242,7 @@ fn is_visible(ctx: &SessionContext, table: &TableLike) -> bool {
 
 /// The table a SHOW names: 1046, 1142, 1049 or 1146 when there is none to show.
 pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<TableLike> {
-    let schema = match &name.database {
-        Some(database) => database.as_str(),
-        None => ctx.current_database()?,
-    };
+    let schema = ctx.database_of(name)?;
     if let Some(own) = own_table(ctx, schema, &name.name) {
         return Ok(own);
     }

@@ -8,12 +8,14 @@ use ilmenite_ddl::{AlterAction as Action, DdlStatement};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{CreateTable, Ddl, TableName};
+use ilmenite_types::FieldFlags;
 
-use super::select::{copy_rows, create_with_rows};
+use super::select::{copy_rows, create_like, create_with_rows};
 use crate::context::SessionContext;
 use crate::ddl_translate::{run, translated};
-use crate::quote::identifier;
+use crate::quote::{identifier, quoted};
 use crate::statement::Discard;
+use crate::variables::Scope;
 
 /// Where a table is while it is filled: no name that a statement says.
 pub(super) const BEING_FILLED: &str = "#filled";
@@ -28,7 +30,10 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
                 create_temporary(ctx, create).await?;
                 done
             }
-            None => None,
+            None => match create.like.as_ref().map(|like| own(ctx, like)).transpose()? {
+                Some(Some((_, like))) => Some(create_like(ctx, create, &like).await?),
+                _ => None,
+            },
         },
         Ddl::DropTables {
             tables,
@@ -37,9 +42,10 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
             global: false,
         } => drop_tables(ctx, tables, *if_exists, *temporary).await?,
         Ddl::Truncate(table) => match own(ctx, table)? {
-            Some((database, info)) => {
+            Some((database, mut info)) => {
+                info.auto_inc_id = 0;
                 ctx.add_own(&database, BEING_FILLED, info).await?;
-                take_place(ctx, &database, &table.name, &table.name).await;
+                take_place(ctx, &database, &table.name, (&database, &table.name)).await;
                 done
             }
             None => None,
@@ -54,28 +60,22 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
     })
 }
 
-pub(super) fn database_of(ctx: &SessionContext, table: &TableName) -> Result<String> {
-    Ok(match &table.database {
-        Some(database) => database.clone(),
-        None => ctx.current_database()?.to_owned(),
-    })
-}
-
 /// The session's own table of that name, and its database.
 fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(String, TableInfo)>> {
     if ctx.own_tables.tables.is_empty() {
         return Ok(None);
     }
-    let database = database_of(ctx, table)?;
+    let database = ctx.database_of(table)?.to_owned();
     let found = ctx.own_tables.find(&database, &table.name);
     Ok(found.map(|info| (database, TableInfo::clone(info))))
 }
 
 /// The table that was filled stands for the name from now on.
-pub(super) async fn take_place(ctx: &mut SessionContext, database: &str, before: &str, name: &str) {
+pub(super) async fn take_place(ctx: &mut SessionContext, database: &str, before: &str, to: (&str, &str)) {
     ctx.drop_own(database, before).await;
     if let Some(at) = ctx.own_tables.position(database, BEING_FILLED) {
-        ctx.own_tables.tables[at].name = name.to_owned();
+        let table = &mut ctx.own_tables.tables[at];
+        (table.database, table.name) = (to.0.to_owned(), to.1.to_owned());
     }
 }
 
@@ -93,7 +93,7 @@ pub(super) fn is_there(ctx: &mut SessionContext, exists: bool, create: &CreateTa
 }
 
 async fn create_temporary(ctx: &mut SessionContext, create: &CreateTable) -> Result<()> {
-    let database = database_of(ctx, &create.table)?;
+    let database = ctx.database_of(&create.table)?.to_owned();
     let exists = ctx.own_tables.find(&database, &create.table.name).is_some();
     if is_there(ctx, exists, create)? {
         return Ok(());
@@ -132,7 +132,7 @@ async fn drop_tables(
     let mut others = Vec::new();
     let mut owned = Vec::new();
     for table in tables {
-        let database = database_of(ctx, table)?;
+        let database = ctx.database_of(table)?.to_owned();
         match ctx.own_tables.find(&database, &table.name) {
             Some(_) => owned.push((database, table)),
             None => others.push(table.clone()),
@@ -144,7 +144,7 @@ async fn drop_tables(
     if temporary && !others.is_empty() {
         let mut names = Vec::with_capacity(others.len());
         for table in &others {
-            names.push(format!("{}.{}", database_of(ctx, table)?, table.name));
+            names.push(format!("{}.{}", ctx.database_of(table)?, table.name));
         }
         let missing = Error::unknown_table_drop(names.join(","));
         if !if_exists {
@@ -191,11 +191,15 @@ async fn alter(
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());
     }
-    let mut renamed = name.to_owned();
+    let (mut moved, mut renamed) = (database.to_owned(), name.to_owned());
     for action in &actions {
         match action {
             Action::RenameTable(to) => {
-                if ctx.own_tables.find(database, &to.table.original).is_some() {
+                moved.clone_from(&to.schema.original);
+                if ctx.engine.catalog.view().schema(&moved).is_none() {
+                    return Err(Error::unknown_database(moved));
+                }
+                if ctx.own_tables.find(&moved, &to.table.original).is_some() {
                     return Err(Error::table_exists(&to.table));
                 }
                 renamed.clone_from(&to.table.original);
@@ -210,12 +214,20 @@ async fn alter(
         let mut copies = subjobs.iter().filter(|subjob| subjob.added_column() == Some(id));
         copies.find_map(|copy| copy.stands_in_for).unwrap_or(id)
     };
-    let kept = new.public_columns().filter_map(|column| {
-        let before = old.column_by_id(id_before(column.id))?;
-        Some((
-            identifier(&column.name.original),
-            identifier(&before.name.original),
-        ))
+    let stored = new.public_columns().filter(|c| c.generated.expression.is_empty());
+    let kept = stored.filter_map(|column| {
+        let value = match old.column_by_id(id_before(column.id)) {
+            Some(before) => identifier(&before.name.original),
+            None if column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) => return None,
+            // Of NOT NULL without a default: what rows of any table would read as.
+            None => quoted(
+                column
+                    .origin_default
+                    .as_ref()
+                    .filter(|_| column.default.is_none())?,
+            ),
+        };
+        Some((identifier(&column.name.original), value))
     });
     let (to, from): (Vec<String>, Vec<String>) = kept.unzip();
     ctx.add_own(database, BEING_FILLED, new).await?;
@@ -225,7 +237,12 @@ async fn alter(
         identifier(database),
         identifier(name)
     );
+    // Ids stay what they are, 0 too, and none of them is the session's last.
+    let (vars, last_insert_id) = (ctx.vars.clone(), ctx.last_insert_id);
+    let mode = format!("{},NO_AUTO_VALUE_ON_ZERO", ctx.variable("sql_mode", Scope::Any)?);
+    ctx.vars.set_by_name("sql_mode", mode.trim_start_matches(','));
     let copied = copy_rows(ctx, database, &to, &from).await;
+    (ctx.vars, ctx.last_insert_id) = (vars, last_insert_id);
     let copied = match copied {
         Ok(_) => ctx.txn.commit().await,
         Err(error) => Err(error),
@@ -234,6 +251,6 @@ async fn alter(
         ctx.drop_own(database, BEING_FILLED).await;
         return Err(error);
     }
-    take_place(ctx, database, name, &renamed).await;
+    take_place(ctx, database, name, (&moved, &renamed)).await;
     Ok(StatementOutcome::default())
 }

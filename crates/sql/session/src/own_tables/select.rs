@@ -1,7 +1,8 @@
 //! CREATE TABLE … SELECT. The table is the session's own until its rows are there; then it becomes visible with all of them, or,
 //! where anything fails, nothing was.
 
-use ilmenite_catalog::Name;
+use ilmenite_catalog::{Name, TableInfo};
+use ilmenite_ddl::schema::copy_table;
 use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
@@ -9,7 +10,7 @@ use ilmenite_parser::{CreateTable, LexMode, OnDuplicate, Statement as Parsed, pa
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{Query, Statement};
 
-use super::change::{BEING_FILLED, database_of, is_there, take_place};
+use super::change::{BEING_FILLED, is_there, take_place};
 use crate::context::SessionContext;
 use crate::ddl_translate::{submit_and_wait, table_with};
 use crate::quote::identifier;
@@ -20,7 +21,7 @@ pub(super) async fn create_with_rows(
     create: &CreateTable,
     text: &str,
 ) -> Result<StatementOutcome> {
-    let database = database_of(ctx, &create.table)?;
+    let database = ctx.database_of(&create.table)?.to_owned();
     let name = &create.table.name;
     let view = ctx.engine.catalog.view();
     let exists = match create.temporary {
@@ -51,7 +52,7 @@ pub(super) async fn create_with_rows(
     let filled = fill(ctx, &database, &columns, query, create.on_duplicate).await;
     let published = match filled {
         Ok(outcome) if create.temporary => {
-            take_place(ctx, &database, name, name).await;
+            take_place(ctx, &database, name, (&database, name)).await;
             return Ok(outcome);
         }
         // Without autocommit the rows are in a transaction that this ends, as any DDL would.
@@ -65,6 +66,25 @@ pub(super) async fn create_with_rows(
         ctx.drop_own(&database, BEING_FILLED).await;
     }
     published
+}
+
+/// A table of the schema, like one of the session's own: it is made as one that was filled with nothing.
+pub(super) async fn create_like(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    like: &TableInfo,
+) -> Result<StatementOutcome> {
+    let database = ctx.database_of(&create.table)?.to_owned();
+    let view = ctx.engine.catalog.view();
+    if !is_there(ctx, view.table(&database, &create.table.name).is_some(), create)? {
+        let info = copy_table(like, &Name::new(&create.table.name))?;
+        ctx.add_own(&database, BEING_FILLED, info).await?;
+        if let Err(error) = publish(ctx, &database).await {
+            ctx.drop_own(&database, BEING_FILLED).await;
+            return Err(error);
+        }
+    }
+    Ok(StatementOutcome::default())
 }
 
 /// The table that was filled becomes one of the schema.

@@ -110,7 +110,11 @@ fn check_granter(ctx: &SessionContext, level: &Level, named: &Named) -> Result<(
     let has_column = |(column, set): (&String, &PrivilegeSet)| {
         set.iter().all(|p| grants.has_column(p, database, table, column))
     };
-    if needed.all(|p| grants.has(p, database, table)) && columns.all(has_column) {
+    let has = |privilege| match level {
+        Level::Database(pattern) => grants.has_on_all(privilege, pattern),
+        _ => grants.has(privilege, database, table),
+    };
+    if needed.all(has) && columns.all(has_column) {
         return Ok(());
     }
     Err(match level {

@@ -87,11 +87,19 @@ impl Grants {
     /// What is granted on a database, its name in lower case, as a whole. Where several patterns match, the most specific
     /// one counts, as in MySQL.
     fn on_database(&self, database: &str) -> PrivilegeSet {
+        self.most_specific(|pattern| wildcard::matches(pattern, database))
+    }
+
+    /// Granted on every database that a pattern stands for.
+    pub(crate) fn has_on_all(&self, privilege: Privilege, databases: &str) -> bool {
+        let databases = databases.to_lowercase();
+        let held = self.most_specific(|pattern| wildcard::covers(pattern, &databases));
+        self.has(privilege, "", "") || held.has(privilege)
+    }
+
+    fn most_specific(&self, fits: impl Fn(&str) -> bool) -> PrivilegeSet {
         let specific = |pattern: &str| wildcard::literal_chars(pattern).unwrap_or(usize::MAX);
-        let matching = self
-            .databases
-            .iter()
-            .filter(|(pattern, _)| wildcard::matches(pattern, database));
+        let matching = self.databases.iter().filter(|(pattern, _)| fits(pattern));
         matching
             .max_by_key(|(pattern, _)| (specific(pattern), pattern.len()))
             .map_or(PrivilegeSet::NONE, |(_, set)| *set)

@@ -20,6 +20,18 @@ use ilmenite_planner::{Privilege, virtual_schema};
 
 pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowSet> {
     let found = find_table(ctx, name)?;
+    if let TableLike::Stored(_, info) = &found
+        && !ctx.own_tables.has(info.id)
+        && !ctx.privileges.grants.sees_all_of(found.schema(), found.name())
+    {
+        let user = &ctx.privileges;
+        return Err(Error::table_access_denied(
+            "SHOW",
+            &user.user,
+            &user.host,
+            found.name(),
+        ));
+    }
     let (info, next) = match &found {
         TableLike::View(schema, table) => return view(ctx, &schema.name.original, table),
         TableLike::Stored(_, info) if info.sequence.is_some() => return sequence(ctx, name),

@@ -11,6 +11,7 @@ use crate::quote::key_text;
 use crate::rowset::RowSet;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::TableName;
+use ilmenite_planner::Privilege;
 
 const COLUMNS: &[(&str, &str)] = &[
     ("REGION_ID", "bigint unsigned"),
@@ -29,6 +30,8 @@ const COLUMNS: &[(&str, &str)] = &[
 ];
 
 pub(super) async fn rows(ctx: &SessionContext, name: &TableName, index: Option<&str>) -> Result<RowSet> {
+    // Their bounds are keys of rows.
+    ctx.check(Privilege::Select, ctx.database_of(name)?, &name.name)?;
     let TableLike::Stored(_, table) = find_table(ctx, name)? else {
         return Err(Error::wrong_object(&name.name, "BASE TABLE"));
     };

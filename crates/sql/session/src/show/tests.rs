@@ -27,6 +27,7 @@ fn table(text: &str) -> TableInfo {
         view: &ilmenite_catalog::SchemaView::empty(),
         server_collation: ilmenite_types::Collation::UTF8MB4_BIN,
         utf8mb4_collation: ilmenite_types::Collation::UTF8MB4_BIN,
+        connection_collation: ilmenite_types::Collation::UTF8MB4_BIN,
         dates: DateFlags::STRICT,
         now: jiff::Timestamp::UNIX_EPOCH,
         time_zone: &TimeZone::UTC,

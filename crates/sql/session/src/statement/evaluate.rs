@@ -12,7 +12,6 @@ use super::kept::Kept;
 use super::run::run_planned;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
-use crate::txn::Access;
 
 /// Columns are unknown to it (1054); subqueries, functions and variables are not.
 pub(crate) async fn evaluate(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<Datum> {
@@ -36,7 +35,7 @@ pub(crate) async fn evaluate_variable(
 
 async fn compute(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<UserVariable> {
     let tables = StatementTables::of_expr(ctx, expr).await?;
-    let work = ctx.txn.statement(&ctx.vars, Access::Read).await?;
+    let work = ctx.txn.statement(&ctx.vars, tables.to_read()).await?;
     let eval = eval_context(ctx, false, params);
     let view = PlanView::new(ctx, &tables);
     let env = PlanEnv::new(

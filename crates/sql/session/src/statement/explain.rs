@@ -105,6 +105,7 @@ async fn explain_inner(
         ..PlanMode::default()
     };
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
+    check_views_shown(ctx, &tables)?;
     let mut rows = ilmenite_planner::explain(&planned, &eval);
     let mut profile = None;
     if analyze {
@@ -118,6 +119,18 @@ async fn explain_inner(
         profile = Some((ran, outcome.affected));
     }
     shown(rows, profile, format)
+}
+
+/// A plan shows what its views are made of.
+fn check_views_shown(ctx: &SessionContext, tables: &StatementTables) -> Result<()> {
+    for named in tables.used() {
+        let has = |privilege| ctx.check(privilege, &named.database, &named.name).is_ok();
+        let is_hidden = named.found.view.is_some() && !has(Privilege::ShowView);
+        if is_hidden || (named.access.in_view && !named.access.tied && !has(Privilege::Select)) {
+            return Err(Error::view_no_explain());
+        }
+    }
+    Ok(())
 }
 
 /// The plan that a connection of this node runs; none while it runs no query and no change of rows.

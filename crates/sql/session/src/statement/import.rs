@@ -16,6 +16,7 @@ use super::load::{gives_numbers, plan, tables_of};
 use super::records::{Piece, Records};
 use crate::context::SessionContext;
 use crate::engine::Engine;
+use crate::privilege::UserPrivileges;
 use crate::session::Session;
 use crate::variables::Scope;
 
@@ -142,6 +143,10 @@ pub(crate) async fn make_rows(
     for (name, value) in &reading.variables {
         session.ctx.vars.set_by_name(name, value);
     }
+    // All else was looked at when the job was submitted; rights on sequences only are when a value is taken.
+    let (user, host) = reading.users[1].rsplit_once('@').unwrap_or_default();
+    let rights = UserPrivileges::of_definer(engine, user, host).unwrap_or_else(UserPrivileges::none);
+    session.ctx.sequences.act_as(Arc::new(rights));
     session.ctx.database = Some(import.table.schema.original.clone());
     let place = match text.part().start {
         0 => format!("file '{}'", text.file().name),

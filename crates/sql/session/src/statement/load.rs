@@ -148,10 +148,7 @@ pub(super) async fn tables_of(
     statement: &LoadData,
     writes: bool,
 ) -> Result<StatementTables> {
-    let database = match &statement.table.database {
-        Some(database) => database.as_str(),
-        None => ctx.current_database()?,
-    };
+    let database = ctx.database_of(&statement.table)?;
     let mut tables = StatementTables::default();
     tables.add(ctx, database, &statement.table.name, writes).await?;
     Ok(tables)

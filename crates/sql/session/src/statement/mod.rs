@@ -73,7 +73,10 @@ async fn run_fresh(
     if is_dml(statement) {
         ctx.check_writable()?;
     }
-    let work = ctx.txn.statement(&ctx.vars, access(ctx, statement)).await?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
     let eval = eval_context(ctx, is_dml(statement), params);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);

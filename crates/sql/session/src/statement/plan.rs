@@ -5,7 +5,7 @@ use ilmenite_executor::{LONG_BYTES, compute_aside};
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{PlanEnv, PlanMode, Planned};
 use ilmenite_store::Timestamp;
-use sqlparser::ast::Statement;
+use sqlparser::ast::{LockType, Statement};
 
 use super::eval_context::build_options;
 use super::tables::{PlanView, StatementTables};
@@ -14,15 +14,17 @@ use crate::txn::Access;
 
 /// What the statement needs of its transaction. FOR UPDATE locks nothing for longer than its statement when that is a
 /// transaction by itself: it is a plain read then, but for one that is told what to do about the locks of others.
-pub(super) fn access(ctx: &SessionContext, statement: &Statement) -> Access {
+pub(super) fn access(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Access {
     let Statement::Query(query) = statement else {
         return Access::Write;
     };
     let lasting = ctx.txn.in_transaction() || !ctx.vars.autocommit;
-    if query.locks.iter().any(|lock| lasting || lock.nonblock.is_some()) {
-        Access::Lock
+    if !query.locks.iter().any(|lock| lasting || lock.nonblock.is_some()) || tables.is_empty() {
+        tables.to_read()
+    } else if query.locks.iter().all(|lock| lock.lock_type == LockType::Share) {
+        Access::Share
     } else {
-        Access::Read
+        Access::Lock
     }
 }
 

@@ -16,7 +16,7 @@ use super::run::run_planned;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::summary::DigestedPlan;
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{PlanMode, Planned, PlannedKind, ResultColumn, Switches};
@@ -176,7 +176,12 @@ async fn run_inner(
     if is_dml(statement) {
         ctx.check_writable()?;
     }
-    let work = ctx.txn.statement(&ctx.vars, access(ctx, statement)).await?;
+    let named = tables.as_ref().or(kept.as_ref().map(|cached| &cached.tables));
+    let named = named.ok_or_else(|| Error::bug("a statement without its tables"))?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, named))
+        .await?;
     let plan = plan_again(ctx, statement, kept, tables, &eval, work.read_ts).await?;
     let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;

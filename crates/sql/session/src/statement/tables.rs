@@ -21,6 +21,7 @@ use super::views::ViewSource;
 use crate::context::SessionContext;
 use crate::infoschema;
 use crate::privilege::UserPrivileges;
+use crate::txn;
 
 /// What a statement's names stand for.
 #[derive(Debug, Default)]
@@ -320,6 +321,18 @@ impl StatementTables {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
+    /// What reading them needs of a transaction.
+    pub(super) fn to_read(&self) -> txn::Access {
+        match self.is_empty() {
+            true => txn::Access::Nothing,
+            false => txn::Access::Read,
+        }
+    }
+
     /// What a cached plan was made for.
     pub(super) fn used(&self) -> impl Iterator<Item = &NamedTable> {
         self.tables.iter()
@@ -391,6 +404,10 @@ impl PlanContext for PlanView<'_> {
 
     fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse> {
         self.tables.find(database, table, in_view || self.of_view)
+    }
+
+    fn rights_in_views(&self) -> &dyn Rights {
+        self.rights
     }
 
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>> {

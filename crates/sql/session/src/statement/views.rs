@@ -16,7 +16,7 @@ use super::definitions::column_definitions;
 use super::eval_context::{build_options, eval_context};
 use super::tables::{Access, PlanView, StatementTables, names_in};
 use crate::context::{SessionContext, lex_mode};
-use crate::privilege::{UserPrivileges, first_roles};
+use crate::privilege::UserPrivileges;
 
 /// The bits of `sql_mode` that say how a view's text is read.
 pub(crate) const TEXT_MODES: u64 =
@@ -52,16 +52,9 @@ impl ViewSource<'_> {
                 Some(own.clone())
             }
             ViewSecurity::Definer => {
-                let accounts = ctx.engine.accounts();
-                let account = accounts.definer(&definer.user, &definer.host);
-                let account = account.ok_or_else(|| Error::no_such_definer(&definer.user, &definer.host))?;
-                let roles = first_roles(&ctx.engine, &accounts, account);
-                Some(Arc::new(UserPrivileges::new(
-                    &accounts,
-                    account,
-                    &definer.host,
-                    roles,
-                )))
+                let rights = UserPrivileges::of_definer(&ctx.engine, &definer.user, &definer.host);
+                let gone = || Error::no_such_definer(&definer.user, &definer.host);
+                Some(Arc::new(rights.ok_or_else(gone)?))
             }
         };
         Ok(ViewUse {

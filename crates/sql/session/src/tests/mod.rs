@@ -23,6 +23,7 @@ mod pruning;
 mod random;
 mod select;
 mod slt;
+mod snapshots;
 mod transactions;
 mod undo;
 mod unusable;

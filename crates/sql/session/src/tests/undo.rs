@@ -130,7 +130,7 @@ async fn what_is_undone_is_found_by_its_id() {
     assert_eq!(undo_of(a, &renamed).await, "successful");
     assert_eq!(indexes(a).await, "i_k,i_ks,u_s");
     let again = undo_of(a, &renamed).await;
-    assert!(again.contains("index 'i_k' has been changed since"), "{again}");
+    assert!(again.contains("undone already"), "{again}");
 
     ok(a, "ALTER TABLE t RENAME INDEX i_ks TO i_last").await;
     assert_eq!(undo_of(a, &added).await, "successful");
@@ -295,5 +295,89 @@ async fn a_table_comes_back_with_its_partitions_and_without_its_foreign_keys() {
         fails(a, "ALTER TABLE c ADD FOREIGN KEY (id) REFERENCES p (id)").await,
         1452
     );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_changes_nothing_but_what_its_job_did() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(a, "CREATE DATABASE other").await;
+    let exchange = |with| format!("ALTER TABLE p EXCHANGE PARTITION p0 WITH TABLE {with}");
+    for (job, since, refusal) in [
+        (
+            "ALTER TABLE t ALTER a SET DEFAULT 1",
+            vec!["undo", "ALTER TABLE t ALTER a SET DEFAULT 1"],
+            "undone already",
+        ),
+        (
+            "ALTER TABLE t DROP INDEX k",
+            vec!["undo", "ALTER TABLE t RENAME INDEX k TO l"],
+            "undone already",
+        ),
+        (
+            "RENAME TABLE t TO u",
+            vec!["RENAME TABLE u TO other.u"],
+            "renamed since",
+        ),
+        (
+            "ALTER TABLE t DROP INDEX k",
+            vec!["ALTER TABLE t DROP a", "ALTER TABLE t RENAME COLUMN b TO a"],
+            "has gone",
+        ),
+        (
+            "ALTER TABLE t ALTER a SET DEFAULT 1",
+            vec![
+                "CREATE TABLE p (id INT, a INT, b INT, UNIQUE k (a)) PARTITION BY HASH (a) PARTITIONS 1",
+                "CREATE TABLE like_t LIKE t",
+                &exchange("t"),
+                &exchange("like_t"),
+            ],
+            "exchanged since",
+        ),
+    ] {
+        ok(a, "CREATE TABLE t (id INT, a INT, b INT, UNIQUE k (a))").await;
+        ok(a, job).await;
+        let id = last_job(a).await;
+        for text in since {
+            match text {
+                "undo" => assert_eq!(undo_of(a, &id).await, "successful"),
+                _ => drop(ok(a, text).await),
+            }
+        }
+        let said = undo_of(a, &id).await;
+        assert!(said.contains(refusal), "{job}: {said}");
+        ok(a, "DROP TABLE IF EXISTS t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_finds_a_column_of_another_type_and_name_and_a_view() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(
+        a,
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, UNIQUE k (a))",
+    )
+    .await;
+    ok(a, "DROP INDEX k ON t").await;
+    let id = last_job(a).await;
+    for change in [
+        "MODIFY a VARCHAR(10)",
+        "RENAME COLUMN a TO old",
+        "RENAME COLUMN b TO a",
+    ] {
+        ok(a, &format!("ALTER TABLE t {change}")).await;
+    }
+    assert_eq!(undo_of(a, &id).await, "successful");
+    let column = "SELECT column_name FROM information_schema.statistics WHERE index_name = 'k'";
+    assert_eq!(rows(a, column).await, ["old"]);
+    ok(a, "CREATE VIEW v AS SELECT 1").await;
+    ok(a, "RENAME TABLE v TO w").await;
+    assert_eq!(undo(a).await, "successful");
+    assert_eq!(rows(a, "SELECT * FROM v").await, ["1"]);
+    ok(a, "TRUNCATE t").await;
+    assert_eq!(fails(a, "FLASHBACK TABLE t TO `x `").await, 1103);
     node.stop().await;
 }

@@ -247,6 +247,10 @@ async fn variable(
     if def.name == "tidb_mem_quota_query" && quota(&text) > quota(&ctx.engine.globals.get(def.name)) {
         ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
     }
+    if def.name == "sql_require_primary_key" && &*text == "OFF" && &*ctx.engine.globals.get(def.name) == "ON"
+    {
+        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
+    }
     if matches!(def.name, "last_insert_id" | "identity") {
         changes.push(Change::LastInsertId(text.parse().unwrap_or(0)));
         return Ok(());

@@ -1,0 +1,217 @@
+//! Ways by which an account came to what it has no right to. MySQL 8.0 refuses those that it has.
+
+use super::support::{Server, rows, run, wait_until};
+use super::{connect_as, refused};
+
+const SCHEMA: [&str; 9] = [
+    "CREATE DATABASE mine",
+    "CREATE TABLE s (id INT PRIMARY KEY, secret VARCHAR(20) DEFAULT 'hidden', n INT, KEY (secret))",
+    "INSERT INTO s VALUES (1, 'one', 5), (2, 'two', 6)",
+    "CREATE VIEW narrow AS SELECT id, n FROM s",
+    "CREATE VIEW few AS SELECT id, secret FROM s WHERE n = 5",
+    "CREATE SQL SECURITY INVOKER VIEW mine.invoked AS SELECT * FROM test.s",
+    "CREATE SQL SECURITY INVOKER VIEW mine.nested AS SELECT * FROM mine.invoked",
+    "CREATE TABLE mine.p LIKE s",
+    "ALTER TABLE mine.p PARTITION BY HASH (id) PARTITIONS 1",
+];
+
+const SHADOW: &str = "CREATE TEMPORARY TABLE test.s (a INT)";
+
+/// What is granted besides all on `mine`; what the account may run first; what it may not then.
+type Case = (&'static str, &'static str, &'static [(&'static str, u16)]);
+
+const CASES: [Case; 8] = [
+    (
+        "CREATE TEMPORARY TABLES ON test.*",
+        SHADOW,
+        &[
+            ("RENAME TABLE test.s TO mine.x", 1142),
+            ("ALTER TABLE mine.p EXCHANGE PARTITION p0 WITH TABLE test.s", 1142),
+            ("CREATE OR REPLACE VIEW test.s AS SELECT 1", 1142),
+            ("DROP VIEW test.s", 1142),
+            ("CREATE TABLE test.s (a INT)", 1142),
+            ("ALTER TABLE mine.p RENAME TO test.s", 1142),
+            ("SELECT * FROM mine.invoked", 1356),
+            ("SELECT * FROM mine.nested", 1356),
+            ("DELETE FROM mine.invoked", 1356),
+        ],
+    ),
+    (
+        "SELECT, INSERT, UPDATE ON test.narrow",
+        "SELECT * FROM test.narrow",
+        &[
+            (
+                "INSERT test.narrow VALUES (1, 0) ON DUPLICATE KEY UPDATE n = LENGTH(``)",
+                1054,
+            ),
+            (
+                "INSERT test.narrow VALUES (1, 0) ON DUPLICATE KEY UPDATE `` = 'x'",
+                1054,
+            ),
+            ("EXPLAIN SELECT * FROM test.narrow", 1345),
+        ],
+    ),
+    (
+        "SELECT, INSERT ON test.s",
+        "SELECT * FROM test.s FOR SHARE",
+        &[
+            ("REPLACE mine.invoked VALUES (1, 'gone', 1)", 1142),
+            ("SELECT * FROM test.s FOR UPDATE", 1142),
+            (
+                "CREATE TABLE mine.c (a VARCHAR(20), FOREIGN KEY (a) REFERENCES test.s (secret))",
+                1142,
+            ),
+            (
+                "ALTER TABLE mine.p ADD FOREIGN KEY (secret) REFERENCES test.s (secret)",
+                1142,
+            ),
+        ],
+    ),
+    (
+        "SELECT (id) ON test.s",
+        "SELECT id FROM test.s",
+        &[
+            ("SHOW CREATE TABLE test.s", 1142),
+            ("SELECT DEFAULT(secret) FROM test.s", 1143),
+            ("CHECK TABLE test.nothing", 1142),
+        ],
+    ),
+    (
+        "SELECT ON test.s",
+        "CHECK TABLE test.s",
+        &[
+            ("ANALYZE TABLE test.s", 1142),
+            ("ALTER VIEW mine.nested AS SELECT 1", 1227),
+        ],
+    ),
+    (
+        "INSERT, INDEX ON test.s",
+        "EXPLAIN CREATE INDEX z ON test.s (n)",
+        &[
+            ("SHOW TABLE test.s REGIONS", 1142),
+            ("EXPLAIN CREATE INDEX z ON test.s (n) WHERE secret = 'one'", 1142),
+        ],
+    ),
+    (
+        "SELECT, GRANT OPTION ON `t_`.*",
+        "GRANT SELECT ON tx.* TO u",
+        &[("GRANT SELECT ON `t%`.* TO u", 1044)],
+    ),
+    (
+        "SELECT, GRANT OPTION ON `te\\_t`.*",
+        "GRANT SELECT ON `te\\_t`.* TO u",
+        &[("GRANT SELECT ON te_t.* TO u", 1044)],
+    ),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_statement_leads_around_a_missing_right() {
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    for text in SCHEMA {
+        run(&mut root, text).await;
+    }
+    let mut with = async |granted: &str| {
+        for text in [
+            "DROP USER IF EXISTS u",
+            "CREATE USER u",
+            "GRANT ALL ON mine.* TO u",
+        ] {
+            run(&mut root, text).await;
+        }
+        run(&mut root, &format!("GRANT {granted} TO u")).await;
+        connect_as(&server, "u").await
+    };
+    for (granted, allowed, others) in CASES {
+        let mut user = with(granted).await;
+        run(&mut user, allowed).await;
+        for (text, number) in others {
+            assert_eq!(refused(&mut user, text).await, *number, "{text}");
+        }
+    }
+    let mut user = with("CREATE TEMPORARY TABLES ON test.*").await;
+    run(&mut user, SHADOW).await;
+    run(&mut user, "CREATE TABLE mine.copy LIKE test.s").await;
+    assert_eq!(rows(&mut user, "SHOW COLUMNS FROM mine.copy").await.len(), 1);
+    let mut user = with("SELECT ON test.few").await;
+    run(&mut user, "SELECT * FROM test.few WHERE secret + 0").await;
+    let warnings = format!("{:?}", rows(&mut user, "SHOW WARNINGS").await);
+    assert!(
+        warnings.contains("one") && !warnings.contains("two"),
+        "{warnings}"
+    );
+    run(
+        &mut with("ALTER ON test.s").await,
+        "ALTER TABLE test.s ADD INDEX (n)",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_show_nobody_the_values_and_statements_of_others() {
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    for text in [
+        "CREATE TABLE t (id INT, secret VARCHAR(20))",
+        "INSERT INTO t VALUES (1, 'hidden'), (2, 'hidden')",
+        "CREATE USER u",
+        "GRANT SELECT (id), ALTER ON t TO u",
+    ] {
+        run(&mut root, text).await;
+    }
+    assert_eq!(
+        refused(&mut root, "ALTER TABLE t ADD UNIQUE (secret)").await,
+        1062
+    );
+    run(&mut root, "BEGIN").await;
+    run(&mut root, "UPDATE t SET id = 3 WHERE secret = 'hidden'").await;
+    let mut user = connect_as(&server, "u").await;
+    run(&mut user, "SET ilmenite_ddl_async = ON").await;
+    run(&mut user, "ALTER TABLE test.t ADD c INT").await;
+    let jobs = "SELECT error, comments, blocked_by FROM information_schema.ddl_jobs";
+    wait_until(30, "the job is blocked", || async {
+        let shown = rows(&mut server.connect().await, jobs).await;
+        format!("{shown:?}").contains("blocked by")
+    })
+    .await;
+    let shown = format!("{:?}", rows(&mut user, jobs).await);
+    assert!(shown.contains("another user"), "{shown}");
+    assert!(!shown.contains("hidden"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_and_backups_give_no_other_rights() {
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    let backup = tempfile::tempdir().expect("a directory");
+    let backup = format!("'file://{}'", backup.path().display());
+    for text in [
+        "CREATE DATABASE mine",
+        "CREATE SEQUENCE s",
+        "CREATE TABLE mine.t (a TEXT, b BIGINT DEFAULT (NEXTVAL(test.s)))",
+        "CREATE VIEW mine.v AS SELECT 1",
+        &format!("BACKUP DATABASE mine TO {backup}"),
+        "CREATE USER u",
+        "GRANT ALL ON mine.* TO u",
+        "GRANT FILE, RESTORE_ADMIN ON *.* TO u",
+    ] {
+        run(&mut root, text).await;
+    }
+    let own = &rows(&mut root, "SELECT @@datadir").await[0][0];
+    let mut user = connect_as(&server, "u").await;
+    for (text, number) in [
+        (format!("RESTORE TABLE mine.v TO mine.w FROM {backup}"), 1227),
+        (format!("RESTORE TABLE mine.t TO mysql.t FROM {backup}"), 1044),
+        (
+            format!("LOAD DATA INFILE '{own}/any' INTO TABLE mine.t (a)"),
+            1290,
+        ),
+        (
+            "LOAD DATA INFILE '/proc/self/environ' INTO TABLE mine.t (a)".into(),
+            1290,
+        ),
+        ("IMPORT INTO mine.t (a) FROM (SELECT 1)".into(), 1142),
+    ] {
+        assert_eq!(refused(&mut user, &text).await, number, "{text}");
+    }
+}

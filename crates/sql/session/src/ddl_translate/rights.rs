@@ -1,0 +1,162 @@
+//! Who may make which schema change.
+
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::{AlterAction, CreateTable, Ddl, ForeignKeyDef, PartitionChange, Recover, TableName};
+use ilmenite_planner::{Privilege, same_name, virtual_schema};
+
+use crate::context::SessionContext;
+
+/// Of both tables that EXCHANGE PARTITION names.
+const TO_EXCHANGE: [Privilege; 4] = [
+    Privilege::Alter,
+    Privilege::Insert,
+    Privilege::Create,
+    Privilege::Drop,
+];
+
+/// A temporary table needs no rights. That holds only where `run_own` takes the name for it: everywhere else the name is that of
+/// the table behind it.
+pub(super) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
+    let unless_own = |privilege: Privilege, table: &TableName| match is_own(ctx, table)? {
+        true => Ok(()),
+        false => on_table(ctx, privilege, table),
+    };
+    match ddl {
+        Ddl::CreateDatabase { name, .. } => on_database(ctx, Privilege::Create, name),
+        Ddl::AlterDatabase { name, .. } => match name {
+            Some(name) => on_database(ctx, Privilege::Alter, name),
+            None => on_database(ctx, Privilege::Alter, ctx.current_database()?),
+        },
+        Ddl::DropDatabase { name, .. } => on_database(ctx, Privilege::Drop, name),
+        Ddl::CreateTable(create) => check_create(ctx, create),
+        Ddl::CreateView(create) => {
+            on_table(ctx, Privilege::CreateView, &create.view)?;
+            match create.replace || create.alter {
+                true => on_table(ctx, Privilege::Drop, &create.view),
+                false => Ok(()),
+            }
+        }
+        Ddl::DropTables {
+            tables,
+            global: false,
+            ..
+        } => tables.iter().try_for_each(|t| unless_own(Privilege::Drop, t)),
+        Ddl::DropTables { tables, .. }
+        | Ddl::DropViews { views: tables, .. }
+        | Ddl::DropSequences {
+            sequences: tables, ..
+        } => tables.iter().try_for_each(|t| on_table(ctx, Privilege::Drop, t)),
+        Ddl::Sequence(def) if def.alter => on_table(ctx, Privilege::Alter, &def.name),
+        Ddl::Sequence(def) => on_table(ctx, Privilege::Create, &def.name),
+        Ddl::Truncate(table) => unless_own(Privilege::Drop, table),
+        Ddl::Recover(Recover::OfJob(_)) => ctx.check(Privilege::Super, "", ""),
+        // It comes back with its rows, perhaps under a name that gives others a right to them.
+        Ddl::Recover(Recover::Table { table, to }) => {
+            let mut target = table.clone();
+            target.name = to.clone().unwrap_or(target.name);
+            check_rename(ctx, table, &target)
+        }
+        Ddl::RenameTables(renames) => renames
+            .iter()
+            .try_for_each(|(from, to)| check_rename(ctx, from, to)),
+        Ddl::AlterTable { table, .. } if is_own(ctx, table)? => Ok(()),
+        Ddl::AlterTable { table, actions, .. } => {
+            on_table(ctx, Privilege::Alter, table)?;
+            actions
+                .iter()
+                .try_for_each(|action| check_action(ctx, table, action))
+        }
+        Ddl::CreateIndex { table, index, .. } if index.condition.is_some() => {
+            unless_own(Privilege::Index, table).and(unless_own(Privilege::Select, table))
+        }
+        Ddl::CreateIndex { table, .. } | Ddl::DropIndex { table, .. } => unless_own(Privilege::Index, table),
+    }
+}
+
+fn check_create(ctx: &SessionContext, create: &CreateTable) -> Result<()> {
+    if create.temporary {
+        let database = ctx.database_of(&create.table)?;
+        on_database(ctx, Privilege::CreateTemporaryTables, database)?;
+    } else {
+        on_table(ctx, Privilege::Create, &create.table)?;
+        if create.select.is_some() {
+            on_table(ctx, Privilege::Insert, &create.table)?;
+        }
+        for key in &create.foreign_keys {
+            check_references(ctx, &create.table, key)?;
+        }
+    }
+    match &create.like {
+        Some(like) if !is_own(ctx, like)? => on_table(ctx, Privilege::Select, like),
+        _ => Ok(()),
+    }
+}
+
+/// What it needs besides ALTER.
+fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -> Result<()> {
+    match action {
+        // Its size tells how many rows meet the condition.
+        AlterAction::AddIndex(index) if index.condition.is_some() => on_table(ctx, Privilege::Select, table),
+        AlterAction::AddForeignKey(key) => check_references(ctx, table, key),
+        AlterAction::Partitions(PartitionChange::Exchange { with, .. }) => {
+            let on_both = |privilege| on_table(ctx, privilege, table).and(on_table(ctx, privilege, with));
+            TO_EXCHANGE.into_iter().try_for_each(on_both)
+        }
+        AlterAction::Partitions(
+            PartitionChange::Drop(_) | PartitionChange::First(_) | PartitionChange::Truncate(_),
+        ) => on_table(ctx, Privilege::Drop, table),
+        AlterAction::RenameTable(to) => check_rename(ctx, table, &beside(table, to)),
+        _ => Ok(()),
+    }
+}
+
+/// A foreign key tells which values its parent has, and keeps them from being deleted.
+fn check_references(ctx: &SessionContext, table: &TableName, key: &ForeignKeyDef) -> Result<()> {
+    let parent = beside(table, &key.ref_table);
+    let is_itself =
+        same_name(ctx.database_of(&parent)?, ctx.database_of(table)?) && same_name(&parent.name, &table.name);
+    match is_itself {
+        true => Ok(()),
+        false => on_table(ctx, Privilege::References, &parent),
+    }
+}
+
+/// The old name needs ALTER and DROP, the new one CREATE and INSERT.
+fn check_rename(ctx: &SessionContext, from: &TableName, to: &TableName) -> Result<()> {
+    on_table(ctx, Privilege::Alter, from)?;
+    on_table(ctx, Privilege::Drop, from)?;
+    on_table(ctx, Privilege::Create, to)?;
+    on_table(ctx, Privilege::Insert, to)
+}
+
+/// `name`, in the database of `table` unless it says another.
+fn beside(table: &TableName, name: &TableName) -> TableName {
+    TableName {
+        database: name.database.clone().or_else(|| table.database.clone()),
+        name: name.name.clone(),
+    }
+}
+
+fn is_own(ctx: &SessionContext, table: &TableName) -> Result<bool> {
+    let database = ctx.database_of(table)?;
+    Ok(ctx.own_tables.find(database, &table.name).is_some())
+}
+
+fn on_database(ctx: &SessionContext, privilege: Privilege, database: &str) -> Result<()> {
+    refuse_virtual(ctx, database)?;
+    ctx.check(privilege, database, "")
+}
+
+fn on_table(ctx: &SessionContext, privilege: Privilege, table: &TableName) -> Result<()> {
+    let database = ctx.database_of(table)?;
+    refuse_virtual(ctx, database)?;
+    ctx.check(privilege, database, &table.name)
+}
+
+/// information_schema and its like belong to the server: 1044, whoever asks.
+fn refuse_virtual(ctx: &SessionContext, database: &str) -> Result<()> {
+    if virtual_schema(database).is_some() && !database.eq_ignore_ascii_case("mysql") {
+        return Err(Error::db_access_denied(&ctx.user, &ctx.host, database));
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! Rows that a transaction has written after another had changed them since its snapshot. It reads its own version of them, and the
+//! snapshot's of all others: through every index alike.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ilmenite_catalog::{IndexId, IndexInfo, SchemaState, TableId, TableInfo, TableRef};
+use ilmenite_codec::IndexEncoder;
+use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_id, decode_table_key};
+use ilmenite_store::{Timestamp, Transaction};
+
+use crate::derive::Extension;
+use crate::encoding::IndexCodec;
+use crate::error::Result;
+
+/// Rows that are looked at at once.
+const BATCH_ROWS: usize = 1024;
+
+/// From now on the transaction's plain reads are at `ts`.
+pub fn take_snapshot(txn: &mut Transaction, ts: Timestamp) {
+    txn.set_snapshot(ts, |key| {
+        matches!(decode_table_key(key), Ok(TableKey::Record { .. }))
+    });
+}
+
+/// Before a read at the snapshot: sets right what the indexes show of rows that were written since the last one. `table_of`: the
+/// table of that id or partition, as the transaction goes by it.
+pub async fn correct_snapshot(
+    txn: &mut Transaction,
+    table_of: impl Fn(TableId) -> Option<TableRef>,
+) -> Result<()> {
+    let (rows, Some(ts)) = (txn.uncorrected_rows(), txn.snapshot_ts()) else {
+        return Ok(());
+    };
+    let mut corrected = Vec::new();
+    let place = |key: &Bytes| decode_table_id(key).unwrap_or_default();
+    for rows in rows.chunk_by(|a, b| place(a) == place(b)) {
+        let place = place(&rows[0]);
+        let Some(table) = table_of(place).filter(|table| table.rows_since <= ts.0) else {
+            continue;
+        };
+        let Some(mut indexes) = Indexes::readable(&table, place, ts)? else {
+            continue;
+        };
+        for rows in rows.chunks(BATCH_ROWS) {
+            let then = txn.store().batch_get(rows, ts).await?;
+            let own = txn.batch_get_at(rows, ts).await?;
+            // What has to differ from the snapshot, by the place of its row.
+            let mut wanted = Vec::new();
+            for (at, row) in rows.iter().enumerate() {
+                let mut then = indexes.entries(row, then[at].as_ref())?;
+                for (key, value) in indexes.entries(row, own[at].as_ref())? {
+                    if then.remove(&key).as_ref() != Some(&value) {
+                        wanted.push((at, (key, Some(value))));
+                    }
+                }
+                wanted.extend(then.into_keys().map(|key| (at, (key, None))));
+            }
+            // Where nobody came in between, the transaction has written just that.
+            let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _))| key.clone()).collect();
+            let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
+            wanted.retain(|(_, (_, value))| seen.next().as_ref() != Some(value));
+            for of_row in wanted.chunk_by(|a, b| a.0 == b.0) {
+                let entries = of_row.iter().map(|(_, entry)| entry.clone());
+                corrected.push((rows[of_row[0].0].clone(), entries.collect()));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+    txn.correct(corrected);
+    Ok(())
+}
+
+struct Indexes {
+    extension: Extension,
+    encoders: Vec<IndexEncoder>,
+}
+
+impl Indexes {
+    /// Those that can be read at `ts`, for rows of that table or partition. `None`: there are none.
+    fn readable(table: &TableInfo, place: TableId, ts: Timestamp) -> Result<Option<Indexes>> {
+        let is_readable = |i: &&IndexInfo| i.state == SchemaState::Public && i.readable_since <= ts.0;
+        let indexes: Vec<&IndexInfo> = table.maintained_indexes().filter(is_readable).collect();
+        if indexes.is_empty() {
+            return Ok(None);
+        }
+        let mut encoders = Vec::with_capacity(indexes.len());
+        for index in &indexes {
+            let mut encoder = IndexCodec::new(table, index)?.encoder()?;
+            encoder.set_table(place);
+            encoders.push(encoder);
+        }
+        let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
+        let extension = Extension::for_indexes(table, &ids)?;
+        Ok(Some(Indexes { extension, encoders }))
+    }
+
+    /// Of a version of the row with that key.
+    fn entries(&mut self, row: &[u8], stored: Option<&Bytes>) -> Result<BTreeMap<Bytes, Bytes>> {
+        let mut all = BTreeMap::new();
+        let Some(stored) = stored else {
+            return Ok(all);
+        };
+        let (handle, mut extended) = (decode_record_handle(row)?, Vec::new());
+        let stored = self.extension.extend(stored, handle, &mut extended)?;
+        let (mut key, mut value) = (Vec::new(), Vec::new());
+        for (at, encoder) in self.encoders.iter_mut().enumerate() {
+            if !self.extension.has(at) {
+                continue;
+            }
+            let mut entries = encoder.entries(stored, handle)?;
+            while entries.next(&mut key, &mut value)?.is_some() {
+                all.insert(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value));
+            }
+        }
+        Ok(all)
+    }
+}
