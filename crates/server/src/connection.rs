@@ -409,7 +409,6 @@ impl Connection {
         if prepared.types.len() != n {
             return Err(Error::malformed_packet());
         }
-        let charset = self.session.client_charset();
         let mut params = Vec::with_capacity(n);
         for i in 0..n {
             let datum = if let Some(data) = prepared.long_data.remove(&(i as u16)) {
@@ -419,13 +418,10 @@ impl Connection {
             } else {
                 read_param(r, prepared.types[i]).map_err(malformed)?
             };
-            params.push(match datum {
-                Datum::Bytes(text) if !charset.is_kept() && prepared.types[i].is_text() => {
-                    Datum::Bytes(charset.decode(&text).into_owned().into())
-                }
-                other => other,
-            });
+            params.push(datum);
         }
+        self.session
+            .decode_params(&mut params, |at| prepared.types[at].is_text());
         prepared.reset();
         Ok((id, params))
     }

@@ -152,10 +152,15 @@ impl Client<'_> {
             )
         });
         // Where the rows were by the table's old definition, they may be deleted by now if the node slept: one is not found, or its
-        // key seems to be free.
+        // key seems to be free. Or its snapshot has one whose partition has been emptied since.
+        let key = (number, change.id());
         let doubtful = match outcome {
             RowOutcome::Duplicate { .. } | RowOutcome::Missing => true,
-            RowOutcome::Written => matches!(change, Change::Insert(..)),
+            RowOutcome::Written if matches!(change, Change::Insert(..)) => true,
+            RowOutcome::Written => {
+                let is_own = self.intent.lock().writes.contains_key(&key);
+                !is_own && sim.oracle.possible(key).iter().all(Option::is_none)
+            }
             _ => false,
         };
         if doubtful && (node.catalog.confirm_lease().await.is_err() || self.pins.lease_was_lost()) {
@@ -166,7 +171,6 @@ impl Client<'_> {
             // It cannot commit, and what it read may be gone by now: the session says 8027 here, too.
             return false;
         }
-        let key = (number, change.id());
         if !self.judge_outcome(key, &table, &change, &outcome) {
             return false;
         }

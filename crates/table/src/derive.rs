@@ -9,9 +9,8 @@ mod elements;
 mod extend;
 mod prove;
 
-use std::sync::LazyLock;
-
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
+use ilmenite_error::code;
 use ilmenite_expr::{EvalContext, Expr, Op, convert_for_column};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use jiff::tz::TimeZone;
@@ -24,8 +23,6 @@ pub use elements::Elements;
 pub(crate) use elements::{array_of, array_text, cell_type};
 pub use extend::Extension;
 pub use prove::NewChecks;
-
-static FORGIVING: LazyLock<EvalContext> = LazyLock::new(EvalContext::for_tables);
 
 /// A column and what it is computed with.
 #[derive(Debug, Clone)]
@@ -72,9 +69,11 @@ impl DerivedColumn {
 
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
-        let value = match self.forgives {
-            true => self.value.eval_exact(row, &FORGIVING)?,
-            false => self.value.eval_exact(row, context)?,
+        let value = match self.value.eval_exact(row, context) {
+            Err(error) if self.forgives && error.code == code::truncated_wrong_value => {
+                self.value.eval_exact(row, &EvalContext::for_tables())?
+            }
+            value => value?,
         };
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());

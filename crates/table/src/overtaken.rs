@@ -64,7 +64,10 @@ pub async fn correct_snapshot(
                 let entries = of_row.iter().map(|(_, entry)| entry.clone());
                 corrected.push((rows[of_row[0].0].clone(), entries.collect()));
             }
-            tokio::task::coop::consume_budget().await;
+            if rows.len() == BATCH_ROWS {
+                // Reads from memory are always ready: others get their turn, and it can be given up.
+                tokio::task::yield_now().await;
+            }
         }
     }
     txn.correct(corrected);

@@ -18,7 +18,7 @@ async fn clients_write_and_read_in_their_character_sets() {
         run(&mut conn, "SET NAMES latin1").await;
         let insert = b"INSERT INTO s VALUES (1, '\xe9', '\xe9', '\xe9'), (2, '\x80', '\x80', _binary'\xff\x00')";
         conn.query_drop(&insert[..]).await.expect("in latin1");
-        let params = (&b"\xe9\xe8"[..], &b"\xe9\xe8"[..], &b"ab"[..]);
+        let params = (&b"\xe9\xe8"[..], &b"\xe9\xe8"[..], &b"\x80\xff"[..]);
         conn.exec_drop("INSERT INTO s VALUES (3, ?, ?, ?)", params).await.expect("in latin1");
         run(&mut conn, "SET NAMES gbk").await;
         // The second byte of the first character is a backslash, and the last byte is none.
@@ -29,26 +29,26 @@ async fn clients_write_and_read_in_their_character_sets() {
             ("utf8mb4", [
                 ["é".as_bytes(), "é".as_bytes(), b"\xe9"],
                 ["€".as_bytes(), "€".as_bytes(), b"\xff\x00"],
-                ["éè".as_bytes(), "éè".as_bytes(), b"ab"],
+                ["éè".as_bytes(), "éè".as_bytes(), b"\x80\xff"],
                 ["昞".as_bytes(), b"a", b"\xff"],
             ]),
             ("latin1", [
                 [b"\xe9", b"\xe9", b"\xe9"],
                 [b"\x80", b"\x80", b"\xff\x00"],
-                [b"\xe9\xe8", b"\xe9\xe8", b"ab"],
+                [b"\xe9\xe8", b"\xe9\xe8", b"\x80\xff"],
                 [b"?", b"a", b"\xff"],
             ]),
             ("utf16", [
                 [b"\x00\xe9", b"\x00\xe9", b"\xe9"],
                 [b"\x20\xac", b"\x20\xac", b"\xff\x00"],
-                [b"\x00\xe9\x00\xe8", b"\x00\xe9\x00\xe8", b"ab"],
+                [b"\x00\xe9\x00\xe8", b"\x00\xe9\x00\xe8", b"\x80\xff"],
                 [b"\x66\x1e", b"\x00a", b"\xff"],
             ]),
             // Each column's own.
             ("NULL", [
                 ["é".as_bytes(), b"\xe9", b"\xe9"],
                 ["€".as_bytes(), b"\x80", b"\xff\x00"],
-                ["éè".as_bytes(), b"\xe9\xe8", b"ab"],
+                ["éè".as_bytes(), b"\xe9\xe8", b"\x80\xff"],
                 ["昞".as_bytes(), b"a", b"\xff"],
             ]),
         ];

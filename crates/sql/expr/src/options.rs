@@ -15,12 +15,10 @@ pub struct BuildOptions {
     pub sql_mode: SqlMode,
     /// For 1305.
     pub database: Option<String>,
-    /// `collation_connection`: that of string literals.
+    /// `collation_connection`: that of string literals, and of casts to CHAR.
     pub collation: Collation,
     /// `default_collation_for_utf8mb4`
     pub utf8mb4_collation: Collation,
-    /// `CAST(… AS CHAR)` has `collation`. Otherwise it keeps that of a text, as in the expressions of tables, which know no session.
-    pub casts_to_collation: bool,
     pub div_precision_increment: u8,
     pub max_allowed_packet: u64,
     /// What the client holds; large constants are of it.
@@ -42,7 +40,6 @@ impl Default for BuildOptions {
             database: None,
             collation: types::DEFAULT_COLLATION,
             utf8mb4_collation: types::DEFAULT_COLLATION,
-            casts_to_collation: false,
             div_precision_increment: 4,
             max_allowed_packet: 64 << 20,
             memory: Arc::default(),

@@ -50,6 +50,11 @@ pub trait PlanContext: Rights {
 
     fn user_variable(&self, name: &str) -> Option<&UserVariable>;
 
+    /// Is the parameter known to be a text of the connection's character set?
+    fn is_decoded(&self, _parameter: usize) -> bool {
+        false
+    }
+
     /// 1193 when there is none of that name.
     fn system_variable_type(&self, name: &str) -> Result<FieldType>;
 }

@@ -39,8 +39,9 @@ impl Binder<'_> {
             .ok_or_else(|| Error::wrong_arguments("EXECUTE"))?;
         let mut ty = type_of_value(value);
         let collation = self.env.options.collation;
-        // In other character sets bytes that are no text could not be told from text.
-        if matches!(value, Datum::Bytes(_)) && collation.charset().is_kept() {
+        // In other character sets bytes that are no text would be converted as if they were.
+        let is_text = collation.charset().is_kept() || self.env.context.is_decoded(index);
+        if matches!(value, Datum::Bytes(_)) && is_text {
             ty.collation = collation;
         }
         Ok(Expr::param(index, ty))

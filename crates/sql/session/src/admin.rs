@@ -347,6 +347,10 @@ pub(crate) async fn maintain(
             None => Ok(()),
         };
         let database = ctx.database_of(name)?;
+        if ctx.own_tables.find(database, &name.name).is_some() {
+            say("note", &format!("A temporary table doesn't support {op}"));
+            continue;
+        }
         ctx.check(Privilege::Select, database, &name.name)?;
         if !matches!(kind, Maintenance::Check | Maintenance::Checksum) {
             ctx.check(Privilege::Insert, database, &name.name)?;

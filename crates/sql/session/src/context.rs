@@ -36,6 +36,8 @@ pub(crate) struct SessionContext {
     pub txn: SessionTxn,
     pub warnings: Warnings,
     pub last_insert_id: u64,
+    /// Which parameters of this statement are texts of the connection's character set, where that is not kept as it is; ascending.
+    pub decoded_params: Vec<usize>,
     /// What ROW_COUNT() answers; -1 after a statement that returned rows.
     pub row_count: i64,
     /// What FOUND_ROWS() answers.
@@ -93,6 +95,7 @@ impl SessionContext {
             txn,
             warnings: Warnings::default(),
             last_insert_id: 0,
+            decoded_params: Vec::new(),
             row_count: 0,
             found_rows: 0,
             user_vars: HashMap::new(),

@@ -137,6 +137,24 @@ impl Session {
         Ok(PreparedInfo { id, params, columns })
     }
 
+    /// For the next `execute_prepared`: parameters that were sent as texts of the client's character set become texts as they are
+    /// kept. That they were is remembered: a BLOB gets the bytes that were sent.
+    pub fn decode_params(&mut self, params: &mut [Datum], is_text: impl Fn(usize) -> bool) {
+        let charset = self.client_charset();
+        self.ctx.decoded_params.clear();
+        if charset.is_kept() {
+            return;
+        }
+        for (at, param) in params.iter_mut().enumerate().filter(|(at, _)| is_text(*at)) {
+            if let Datum::Bytes(text) = param {
+                *text = charset.decode(text).into_owned().into();
+                if charset == self.ctx.vars.collation_connection.charset() {
+                    self.ctx.decoded_params.push(at);
+                }
+            }
+        }
+    }
+
     pub async fn execute_prepared(
         &mut self,
         id: u32,
@@ -148,6 +166,7 @@ impl Session {
         };
         self.swap_database(&mut prepared);
         let result = self.run_prepared(&mut prepared, params, sink).await;
+        self.ctx.decoded_params.clear();
         self.swap_database(&mut prepared);
         self.prepared.by_id.insert(id, prepared);
         result

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use super::Transaction;
 use crate::Timestamp;
 
-/// Rows that are noted between two reads at most. Of more the entries may be off.
-const MAX_NOTED: usize = 1 << 20;
+/// What the keys take that are noted between two reads, at most: about a million. Of more rows the entries may be off.
+const MAX_NOTED_BYTES: usize = 64 << 20;
 
 /// A key, and its value or that it has none.
 type Correction = (Bytes, Option<Bytes>);
@@ -22,6 +22,7 @@ pub(super) struct Snapshot {
     ts: Timestamp,
     is_row: fn(&[u8]) -> bool,
     noted: Vec<Bytes>,
+    noted_bytes: usize,
     by_row: BTreeMap<Bytes, Vec<Correction>>,
     /// A unique key may be both: one row had it, and another has it.
     shown: BTreeMap<Bytes, Bytes>,
@@ -29,9 +30,11 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn note(&mut self, key: &Bytes) {
-        if self.noted.len() < MAX_NOTED && (self.is_row)(key) {
-            self.noted.push(key.clone());
+    pub(super) fn note(&mut self, key: &[u8]) {
+        if self.noted_bytes < MAX_NOTED_BYTES && (self.is_row)(key) {
+            // A copy: the key is part of a batch, which is to be freed when the buffer is put down.
+            self.noted.push(Bytes::copy_from_slice(key));
+            self.noted_bytes += size_of::<Bytes>() + key.len();
         }
     }
 
@@ -84,6 +87,7 @@ impl Transaction {
             ts,
             is_row,
             noted: Vec::new(),
+            noted_bytes: 0,
             by_row: BTreeMap::new(),
             shown: BTreeMap::new(),
             hidden: BTreeSet::new(),
@@ -117,7 +121,7 @@ impl Transaction {
         let Some(snapshot) = &mut self.snapshot else {
             return;
         };
-        snapshot.noted = Vec::new();
+        (snapshot.noted, snapshot.noted_bytes) = (Vec::new(), 0);
         for (row, corrections) in rows {
             for (key, value) in corrections.iter().cloned() {
                 match value {

@@ -140,7 +140,7 @@ impl ExprBuilder<'_> {
                 }
             }
             (Some(text @ (DataType::Char(_) | DataType::Character(_))), None)
-                if self.options.casts_to_collation && !self.options.collation.is_binary() =>
+                if !self.options.collation.is_binary() =>
             {
                 cast_in(x, text, self.options.collation)?
             }

@@ -50,21 +50,18 @@ pub(super) fn check_primary_parts<'d>(
 
 /// `CAST(… AS CHAR)` is of the connection's collation, in an index as in the queries that are to use it: so that is said.
 fn with_collation(text: &str, collation: Collation) -> Result<String> {
-    let is_cast = matches!(
-        parse_expression(text)?,
-        Ast::Cast {
-            data_type: DataType::Char(_) | DataType::Character(_),
+    let is_cast = match parse_expression(text)? {
+        // As the text is kept, it names a character set.
+        Ast::Convert {
+            data_type: Some(DataType::Char(_) | DataType::Character(_)),
+            charset: Some(charset),
             ..
-        }
-    );
-    let is_said = is_cast && collation != Collation::UTF8MB4_BIN && !collation.is_binary();
-    Ok(match text.strip_suffix(')').filter(|_| is_said) {
-        Some(open) => format!(
-            "{open} CHARACTER SET {}) COLLATE {}",
-            collation.charset().name,
-            collation.name()
-        ),
-        None => text.to_owned(),
+        } => charset.to_string() == collation.charset().name,
+        _ => false,
+    };
+    Ok(match is_cast && collation != Collation::UTF8MB4_BIN {
+        true => format!("({text} collate {})", collation.name()),
+        false => text.to_owned(),
     })
 }
 

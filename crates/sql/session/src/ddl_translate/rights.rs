@@ -37,6 +37,11 @@ pub(super) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
             }
         }
         Ddl::DropTables {
+            temporary: true,
+            global: false,
+            ..
+        } => Ok(()),
+        Ddl::DropTables {
             tables,
             global: false,
             ..

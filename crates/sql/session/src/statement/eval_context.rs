@@ -95,7 +95,6 @@ pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
         database: ctx.database.clone(),
         collation: ctx.vars.collation_connection,
         utf8mb4_collation: ctx.vars.utf8mb4_collation,
-        casts_to_collation: true,
         div_precision_increment: ctx.vars.div_precision_increment,
         max_allowed_packet: ctx.vars.max_allowed_packet,
         memory: ctx.memory.clone(),

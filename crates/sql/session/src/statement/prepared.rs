@@ -71,6 +71,7 @@ struct Settings {
     switches: Switches,
     collation: Collation,
     utf8mb4_collation: Collation,
+    decoded_params: Vec<usize>,
     /// Views are read with the rights of others.
     accounts: u64,
     user: Arc<crate::privilege::UserPrivileges>,
@@ -86,6 +87,7 @@ impl Settings {
             div_precision_increment: ctx.vars.div_precision_increment,
             collation: ctx.vars.collation_connection,
             utf8mb4_collation: ctx.vars.utf8mb4_collation,
+            decoded_params: ctx.decoded_params.clone(),
             accounts: ctx.engine.accounts_generation(),
             user: ctx.privileges.clone(),
         }
@@ -99,6 +101,7 @@ impl Settings {
             && self.div_precision_increment == ctx.vars.div_precision_increment
             && self.collation == ctx.vars.collation_connection
             && self.utf8mb4_collation == ctx.vars.utf8mb4_collation
+            && self.decoded_params == ctx.decoded_params
             && self.accounts == ctx.engine.accounts_generation()
             && (Arc::ptr_eq(&self.user, &ctx.privileges) || self.user == ctx.privileges)
     }

@@ -40,7 +40,8 @@ pub(super) async fn run_planned(
     }
     match &planned.kind {
         PlannedKind::Query { plan, .. } if plan.lock.is_none() && !locks_within || work.is_plain_read() => {
-            work.settle_read(&ctx.txn, planned.reads_one_key()).await?;
+            work.settle_read(&ctx.txn, &ctx.statement, planned.reads_one_key())
+                .await?;
             let read_ts = work.read_ts;
             let result = {
                 let env = ctx.statement_env();

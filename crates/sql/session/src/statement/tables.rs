@@ -418,6 +418,10 @@ impl PlanContext for PlanView<'_> {
         self.ctx.user_vars.get(name)
     }
 
+    fn is_decoded(&self, parameter: usize) -> bool {
+        self.ctx.decoded_params.binary_search(&parameter).is_ok()
+    }
+
     fn system_variable_type(&self, name: &str) -> Result<FieldType> {
         variable_type(name)
     }

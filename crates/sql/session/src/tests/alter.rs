@@ -122,3 +122,25 @@ async fn readers_of_a_column_follow_it_while_rows_are_written() {
     )
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_on_a_cast_serves_sessions_of_its_collation() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci").await;
+    ok(
+        s,
+        "CREATE TABLE c (j JSON, KEY k ((CAST(j->>'$.n' AS CHAR(20)))))",
+    )
+    .await;
+    for (collation, is_used) in [("utf8mb4_general_ci", true), ("utf8mb4_bin", false)] {
+        ok(s, &format!("SET NAMES utf8mb4 COLLATE {collation}")).await;
+        let plan = super::rows(
+            s,
+            "EXPLAIN SELECT * FROM c WHERE CAST(j->>'$.n' AS CHAR(20)) = 'a'",
+        )
+        .await;
+        assert_eq!(plan.concat().contains("index:k"), is_used, "{plan:?}");
+    }
+    node.stop().await;
+}

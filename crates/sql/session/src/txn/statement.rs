@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::ReadView;
+use ilmenite_executor::{ReadView, StatementContext};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_table::{correct_snapshot, take_snapshot};
 use parking_lot::Mutex;
@@ -62,7 +62,12 @@ impl StatementTxn {
     }
 
     /// Before a plain read. Without a snapshot it sees what there is now. `one_key`: it reads no other.
-    pub(crate) async fn settle_read(&mut self, session: &SessionTxn, one_key: bool) -> Result<()> {
+    pub(crate) async fn settle_read(
+        &mut self,
+        session: &SessionTxn,
+        statement: &StatementContext,
+        one_key: bool,
+    ) -> Result<()> {
         let is_open = self.read_ts == Timestamp::MAX;
         match &mut self.txn {
             None if is_open && one_key => self.read_ts = session.store.timestamp_of_one().await?,
@@ -75,7 +80,9 @@ impl StatementTxn {
             Some(txn) if txn.has_uncorrected_rows() => {
                 let table_of = |id| session.pins.lock().table_of(id);
                 // On the heap: others do not have room for it.
-                Box::pin(correct_snapshot(txn, table_of)).await?;
+                let correcting = Box::pin(correct_snapshot(txn, table_of));
+                let corrected = statement.cancel.run_until_cancelled(correcting).await;
+                corrected.ok_or_else(|| statement.stop_error())??;
             }
             Some(_) => {}
         }
