@@ -77,10 +77,21 @@ pub struct SchemaChange {
 impl SchemaChange {
     /// May anyone go by this version now?
     pub fn allows(&self, held: Option<&TableInfo>) -> bool {
-        let outline_of = |table: Option<&TableInfo>| table.map(outline);
-        let held = outline_of(held);
-        held == outline_of(self.now.as_ref()) || held == outline_of(self.before.as_ref())
+        let is = |version: &Option<TableInfo>| held.map(outline) == version.as_ref().map(outline);
+        let was_before_job = held
+            .zip(self.now.as_ref())
+            .is_some_and(|(held, now)| only_keeps_more(held, now));
+        is(&self.now) || is(&self.before) || was_before_job
     }
+}
+
+/// A job that goes back at once leaves the table as it was, but for the kept indexes that it has forgotten. Who still writes these
+/// does no harm: they are deleted after it, and what is left over is looked for in the end.
+fn only_keeps_more(held: &TableInfo, now: &TableInfo) -> bool {
+    let mut held = held.clone();
+    held.kept_indexes
+        .retain(|kept| now.kept_index(kept.index.id).is_some());
+    outline(&held) == outline(now)
 }
 
 /// Where a table's id begins, if it is the key of a table's definition. Locks on tables name them, too.
@@ -260,7 +271,9 @@ impl Core {
         let versions = self.tables.get(&table.id).map_or(&[][..], |v| v);
         let held = outline(table);
         let mut recent = versions.iter().rev().take(2);
+        let newest = versions.last().and_then(Option::as_ref);
         recent.any(|v| v.as_ref().is_some_and(|v| outline(v) == held))
+            || newest.is_some_and(|now| only_keeps_more(table, now))
     }
 
     /// Takes all locks, or says whom to wait for.

@@ -159,7 +159,7 @@ impl Scheduler {
     /// One decision. True when it wrote something.
     async fn advance(&self, task: Stored<Task>) -> Result<bool> {
         let subtasks = self.rows.subtasks(&task.value).await?;
-        fail::fail_point!("task::decision::read");
+        fail::fail_point!("task::decide::before");
         let nodes = self
             .rows
             .catalog

@@ -94,7 +94,7 @@ async fn what_changes_during_a_decision_does_not_wait_for_the_poll() {
     let _alone = fail::FailScenario::setup();
     // The subtask ends while a decision that has seen it running is still under way.
     let slow = || tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(600)));
-    fail::cfg_callback("task::decision::read", slow).unwrap();
+    fail::cfg_callback("task::decide::before", slow).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let (_catalog, tasks, id) = counting(dir.path(), Counts { up_to: 2 }, Duration::from_secs(3600)).await;
     let began = Instant::now();

@@ -31,7 +31,9 @@ const FOUND: [&str; 1] = [
 ];
 
 /// Points that are not of the matrix.
-const ELSEWHERE: [&str; 3] = [
+const ELSEWHERE: [&str; 4] = [
+    // It cannot fail, only take long: `task` has its test.
+    "task::decide::before",
     // Of one node among several: leases and owners are the simulation's.
     "catalog::renew::before",
     "catalog::campaign::before",

@@ -201,7 +201,7 @@ async fn files_and_backups_give_no_other_rights() {
     let mut user = connect_as(&server, "u").await;
     for (text, number) in [
         (format!("RESTORE TABLE mine.v TO mine.w FROM {backup}"), 1227),
-        (format!("RESTORE TABLE mine.t TO mysql.t FROM {backup}"), 1044),
+        (format!("RESTORE TABLE mine.t TO sys.t FROM {backup}"), 1044),
         (
             format!("LOAD DATA INFILE '{own}/any' INTO TABLE mine.t (a)"),
             1290,

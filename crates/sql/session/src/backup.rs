@@ -382,7 +382,8 @@ fn rename(ctx: &SessionContext, backup: &Backup, manifest: &mut Manifest) -> Res
 fn check_restorable(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     let own = &ctx.privileges;
     for database in &manifest.databases {
-        if virtual_schema(&database.info.name.lower).is_some() {
+        // As for CREATE TABLE, `mysql` is a database like others.
+        if virtual_schema(&database.info.name.lower).is_some_and(|name| name != "mysql") {
             return Err(Error::db_access_denied(&ctx.user, &ctx.host, &database.info.name));
         }
         let mut views = database

@@ -10,7 +10,6 @@ mod roles;
 mod set;
 
 use crate::account::{Account, AccountKey, Accounts};
-use crate::engine::Engine;
 pub(crate) use accounts::{run_account, set_password};
 pub(crate) use grants::Grants;
 use ilmenite_error::{Error, Result};
@@ -130,14 +129,6 @@ pub(crate) struct UserPrivileges {
 }
 
 impl UserPrivileges {
-    /// Of an account in whose name something is done without a session of its own.
-    pub(crate) fn of_definer(engine: &Engine, user: &str, host: &str) -> Option<Self> {
-        let accounts = engine.accounts();
-        let account = accounts.definer(user, host)?;
-        let roles = first_roles(engine, &accounts, account);
-        Some(UserPrivileges::new(&accounts, account, host, roles))
-    }
-
     /// Of an account that is gone.
     pub(crate) fn none() -> Self {
         UserPrivileges {

@@ -16,21 +16,23 @@ pub(crate) fn check_file(ctx: &SessionContext, path: &Path) -> Result<()> {
     }
 }
 
-/// Why the path may not be used. Without `--secure-file-priv` all may but the server's own files, which have everybody's rows.
+/// Why the path may not be used. The server's own files have everybody's rows: of them only what `--secure-file-priv` leads into is.
 pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<String> {
     let allowed = ctx.engine.globals.get("secure_file_priv");
-    if allowed.is_empty() {
-        let mut own = ctx
-            .engine
-            .own_files
-            .iter()
-            .filter_map(|own| own.canonicalize().ok());
-        let is_own = real_path(path).is_none_or(|real| own.any(|own| real.starts_with(own)));
-        return is_own.then(|| "the server's own files and directories are not for statements".into());
-    }
-    let is_allowed = real_path(path).is_some_and(|real| real.starts_with(&*allowed));
-    (!is_allowed)
-        .then(|| format!("the server may use directories below --secure-file-priv alone, which is {allowed}"))
+    // Every path begins with the empty one.
+    let Some(real) = real_path(path).filter(|real| real.starts_with(&*allowed)) else {
+        return Some(match &*allowed {
+            "" => "the path leads nowhere".into(),
+            _ => format!("the server may use directories below --secure-file-priv alone, which is {allowed}"),
+        });
+    };
+    let mut own = ctx
+        .engine
+        .own_files
+        .iter()
+        .filter_map(|own| own.canonicalize().ok());
+    let is_own = own.any(|own| real.starts_with(&own) && !Path::new(&*allowed).starts_with(&own));
+    is_own.then(|| "the server's own files and directories are not for statements".into())
 }
 
 /// Where the path leads, once links are followed as far as there is something.

@@ -9,6 +9,16 @@ use crate::quote::{authorization, grantee};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};
 
+impl UserPrivileges {
+    /// Of an account in whose name something is done without a session of its own.
+    pub(crate) fn of_definer(engine: &Engine, user: &str, host: &str) -> Option<Self> {
+        let accounts = engine.accounts();
+        let account = accounts.definer(user, host)?;
+        let roles = first_roles(engine, &accounts, account);
+        Some(UserPrivileges::new(&accounts, account, host, roles))
+    }
+}
+
 /// The roles that are active after a login.
 pub(crate) fn first_roles(engine: &Engine, accounts: &Accounts, account: &Account) -> Vec<AccountKey> {
     let mut roles = accounts.roles_of(account);

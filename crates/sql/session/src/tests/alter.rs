@@ -137,10 +137,10 @@ async fn an_index_on_a_cast_serves_sessions_of_its_collation() {
         ok(s, &format!("SET NAMES utf8mb4 COLLATE {collation}")).await;
         let plan = super::rows(
             s,
-            "EXPLAIN SELECT * FROM c WHERE CAST(j->>'$.n' AS CHAR(20)) = 'a'",
+            "EXPLAIN SELECT * FROM c FORCE INDEX (k) WHERE CAST(j->>'$.n' AS CHAR(20)) = 'a'",
         )
         .await;
-        assert_eq!(plan.concat().contains("index:k"), is_used, "{plan:?}");
+        assert_eq!(plan.concat().contains("IndexRangeScan"), is_used, "{plan:?}");
     }
     node.stop().await;
 }

@@ -137,6 +137,12 @@ async fn what_is_undone_is_found_by_its_id() {
     assert_eq!(indexes(a).await, "i_k,u_s");
     ok(a, "CREATE INDEX i_ks ON t (s)").await;
     let gone = undo_of(a, &added).await;
+    assert!(gone.contains("undone already"), "{gone}");
+    ok(a, "CREATE INDEX brief ON t (k, s)").await;
+    let brief = last_job(a).await;
+    ok(a, "DROP INDEX brief ON t").await;
+    ok(a, "CREATE INDEX brief ON t (s, k)").await;
+    let gone = undo_of(a, &brief).await;
     assert!(gone.contains("its index has gone since"), "{gone}");
     node.stop().await;
 }
