@@ -74,7 +74,7 @@ pub(crate) struct ServerArgs {
     pub temp_dir: Option<PathBuf>,
 
     /// The one directory that `tidb_cloud_storage_uri = 'file://…'` may name, or one below it; made when missing [default:
-    /// who has the privilege FILE may name any]
+    /// who has the privilege FILE may name any but the server's own]
     #[arg(long, env = "ILMENITE_SECURE_FILE_PRIV", value_name = "DIR")]
     pub secure_file_priv: Option<PathBuf>,
 

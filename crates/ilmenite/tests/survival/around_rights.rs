@@ -20,7 +20,7 @@ const SHADOW: &str = "CREATE TEMPORARY TABLE test.s (a INT)";
 /// What is granted besides all on `mine`; what the account may run first; what it may not then.
 type Case = (&'static str, &'static str, &'static [(&'static str, u16)]);
 
-const CASES: [Case; 8] = [
+const CASES: [Case; 9] = [
     (
         "CREATE TEMPORARY TABLES ON test.*",
         SHADOW,
@@ -31,10 +31,16 @@ const CASES: [Case; 8] = [
             ("DROP VIEW test.s", 1142),
             ("CREATE TABLE test.s (a INT)", 1142),
             ("ALTER TABLE mine.p RENAME TO test.s", 1142),
+            ("ALTER TABLE test.s RENAME TO mysql.user", 1044),
             ("SELECT * FROM mine.invoked", 1356),
             ("SELECT * FROM mine.nested", 1356),
             ("DELETE FROM mine.invoked", 1356),
         ],
+    ),
+    (
+        "CREATE TEMPORARY TABLES ON mysql.*",
+        "CREATE TEMPORARY TABLE mysql.user (a INT)",
+        &[("SELECT * FROM mysql.user", 1142)],
     ),
     (
         "SELECT, INSERT, UPDATE ON test.narrow",

@@ -64,7 +64,16 @@ pub(super) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
         Ddl::RenameTables(renames) => renames
             .iter()
             .try_for_each(|(from, to)| check_rename(ctx, from, to)),
-        Ddl::AlterTable { table, .. } if is_own(ctx, table)? => Ok(()),
+        Ddl::AlterTable { table, actions, .. } if is_own(ctx, table)? => {
+            actions.iter().try_for_each(|action| match action {
+                // Where it goes, it could as well have been made.
+                AlterAction::RenameTable(to) => {
+                    let to = beside(table, to);
+                    on_database(ctx, Privilege::CreateTemporaryTables, ctx.database_of(&to)?)
+                }
+                _ => Ok(()),
+            })
+        }
         Ddl::AlterTable { table, actions, .. } => {
             on_table(ctx, Privilege::Alter, table)?;
             actions

@@ -365,7 +365,10 @@ impl<'a> PlanView<'a> {
 impl PlanView<'_> {
     /// With a table of its own the session may do anything.
     fn is_own(&self, database: &str, table: &str) -> bool {
-        !self.of_view && self.ctx.own_tables.find(database, table).is_some()
+        // In the schemas of virtual tables a name is never taken for one of its own.
+        !self.of_view
+            && self.ctx.own_tables.find(database, table).is_some()
+            && virtual_schema(database).is_none()
     }
 }
 
