@@ -6,6 +6,7 @@
 mod aside;
 pub mod background;
 pub mod clock;
+pub mod descriptors;
 mod error_class;
 pub mod lanes;
 pub mod memory;

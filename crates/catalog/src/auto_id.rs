@@ -413,7 +413,7 @@ impl AutoIdTable {
 
     /// All the ids that a session's own table can have, from its AUTO_INCREMENT = n on.
     pub(crate) fn put_private(&self, table: &TableInfo) {
-        let first = u64::try_from(table.auto_inc_id).unwrap_or(1).max(1);
+        let first = (table.auto_inc_id as u64).max(1);
         let mut ids = self.ids.lock();
         for (counter, next, end) in [
             (Counter::AutoIncrement, first, greatest_of(table)),

@@ -13,6 +13,7 @@ const WAITS: &str = "i/mdl/";
 const REPORTS: &str = "i/sync/";
 const CALLS: &str = "i/call/";
 const PRIVATE: &str = "i/private/";
+const USER_LOCKS: &str = "i/user_lock/";
 /// The number that was given to a node last.
 pub(crate) const NODE_NUMBER: &[u8] = b"i/node_number";
 
@@ -62,6 +63,14 @@ pub(crate) fn all_reports() -> KeyRange {
 /// Whose a table is that no schema knows.
 pub(crate) fn private(table: i64) -> Bytes {
     format!("{PRIVATE}{table}").into()
+}
+
+pub(crate) fn user_lock(name: &str) -> Bytes {
+    format!("{USER_LOCKS}{name}").into()
+}
+
+pub(crate) fn user_locks() -> KeyRange {
+    KeyRange::prefix(USER_LOCKS.as_bytes())
 }
 
 pub(crate) fn all_private() -> KeyRange {

@@ -38,6 +38,7 @@ mod private;
 mod sequences;
 mod settings;
 mod sync;
+mod user_locks;
 mod view;
 mod wake;
 
@@ -53,6 +54,7 @@ pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodePace};
 pub use owner::{OwnerInfo, OwnerTerm};
 pub use pins::{Blocker, OpenTransaction, UsedTable};
 pub use settings::{Settings, SettingsMark};
+pub use user_locks::UserLock;
 pub use view::SchemaView;
 pub use wake::{Topic, WakeTransport};
 

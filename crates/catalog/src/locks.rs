@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::mdl::Pinned;
 use crate::pins::{Holding, Pin};
 use crate::{SchemaVersion, SchemaView, TableId};
 
@@ -52,6 +53,9 @@ pub struct TableLock {
     pub mode: LockMode,
     /// Several may hold it to read, one to write.
     pub holders: Vec<LockHolder>,
+    /// Its holder has worked on the table as one that nobody writes to: it gives way to no writer any more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writers_gone: bool,
 }
 
 /// Who may write, on all nodes: the variables `read_only` and `super_read_only`.
@@ -77,25 +81,28 @@ impl TableLock {
     }
 }
 
-/// The version by which a use of a table counts that begins now: the newest, but for a lock that gives way. `None`: a
-/// lock is in the way.
+/// The version by which a use of a table counts that begins now: the newest, but for a lock that gives way. Else what is
+/// in the way.
 pub(crate) fn admitted(
     session: &SessionId,
     holding: &Holding,
     view: &SchemaView,
     table: TableId,
     writes: bool,
-) -> Option<SchemaVersion> {
+) -> Result<SchemaVersion, Pinned> {
     let mut version = view.version();
     if view.locks().next().is_none() {
-        return Some(version);
+        return Ok(version);
     }
     for lock in of_table(view, table) {
         if lock.excludes(writes) && !lock.is_held_by_session(session) {
-            version = version.min(before(lock, holding, view)?);
+            version = version.min(before(lock, holding, view).ok_or(Pinned::Locked)?);
+            if writes && lock.writers_gone {
+                return Err(Pinned::Deadlocked);
+            }
         }
     }
-    Some(version)
+    Ok(version)
 }
 
 fn of_table(view: &SchemaView, table: TableId) -> impl Iterator<Item = &TableLock> {

@@ -34,6 +34,8 @@ pub enum Pinned {
     /// Somebody keeps others from it: to be tried again with the next schema version. It is not pinned, or not to be
     /// written to.
     Locked,
+    /// The same, but who keeps it waits for this transaction: one of them has to end.
+    Deadlocked,
 }
 
 /// The tables a connection's open transaction goes by. Dropping it lets go of all.
@@ -78,11 +80,11 @@ impl TransactionPins {
         let newest = self.local.view.load();
         if let Some(at) = known {
             return match admitted(&self.session, holding, &newest, table, writes) {
-                Some(version) => {
+                Ok(version) => {
                     holding.pins[at].written = Some(version);
                     Pinned::As(holding.pins[at].table.clone())
                 }
-                None => Pinned::Locked,
+                Err(kept_out) => kept_out,
             };
         }
         let Some(now) = newest.table_by_id(table) else {
@@ -92,8 +94,9 @@ impl TransactionPins {
         if newest.version() != view.version() && !view.table_by_id(table).is_some_and(same) {
             return Pinned::Changed;
         }
-        let Some(version) = admitted(&self.session, holding, &newest, table, writes) else {
-            return Pinned::Locked;
+        let version = match admitted(&self.session, holding, &newest, table, writes) {
+            Ok(version) => version,
+            Err(kept_out) => return kept_out,
         };
         if holding.pins.is_empty() {
             holding.incarnation = incarnation;

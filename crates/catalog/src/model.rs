@@ -319,7 +319,7 @@ pub struct TableInfo {
     pub common_handle_version: u16,
     #[serde(default)]
     pub comment: String,
-    /// AUTO_INCREMENT = n given at creation; the running allocator is in its own meta key.
+    /// AUTO_INCREMENT = n given at creation; the running allocator is in its own meta key. The bits of an unsigned number, as TiDB has it.
     #[serde(default)]
     pub auto_inc_id: i64,
     /// AUTO_ID_CACHE: automatic ids that a node takes at once; 0 when not said.

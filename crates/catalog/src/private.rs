@@ -27,6 +27,11 @@ impl Catalog {
         Ok(noted.is_some_and(|noted| !noted.value.dropped))
     }
 
+    /// Another number each time that others may have taken the node for dead, and cleared its tables away; `None`: they may now.
+    pub fn incarnation(&self) -> Option<u64> {
+        self.is_live().then(|| self.local.lease.incarnation())
+    }
+
     /// Automatic ids of a session's own table are counted in memory.
     pub fn count_privately(&self, table: &TableInfo) {
         self.auto_ids.put_private(table);

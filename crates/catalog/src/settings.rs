@@ -54,6 +54,14 @@ impl Settings {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SettingsMark(Option<Bytes>);
 
+impl SettingsMark {
+    /// Greater with each change.
+    pub fn version(&self) -> u64 {
+        let text = self.0.as_deref().and_then(|text| std::str::from_utf8(text).ok());
+        text.and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+}
+
 impl Catalog {
     /// Taken before settings are read, it tells whether anything of them has changed since.
     pub async fn settings_mark(&self) -> Result<SettingsMark> {

@@ -54,6 +54,14 @@ impl Handle {
         Handle::Common(bytes.into())
     }
 
+    /// The row id that it is, in a table without a clustered key.
+    pub fn row_id(&self) -> Option<i64> {
+        match self {
+            Handle::Int(id) => Some(*id),
+            Handle::Common(bytes) => bytes.strip_prefix(&[MAX_FLAG]).and_then(read_i64),
+        }
+    }
+
     pub fn as_ref(&self) -> HandleRef<'_> {
         match self {
             Handle::Int(id) => HandleRef::Int(*id),

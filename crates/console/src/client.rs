@@ -1,26 +1,31 @@
 //! The pages are a client of the SQL engine: each is a few statements of the account that has logged in. So its rights decide what
 //! is shown and done, by the same checks as everywhere.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ilmenite_base::lanes::Lanes;
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::Privilege;
 use ilmenite_session::{ConnectionInfo, Engine, Login, Session, TlsClient};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::answer::Answer;
 
 /// Pages whose statements run at the same time. Others wait for them: the server has more to do than this.
 const AT_ONCE: usize = 8;
+/// Of those, for one user: nobody keeps the others out.
+const AT_ONCE_OF_USER: usize = AT_ONCE / 2;
 /// Nobody waits longer for a page.
 const TURN: Duration = Duration::from_secs(10);
 const STATEMENT: Duration = Duration::from_secs(20);
 /// utf8mb4_bin, by MySQL's number.
 const COLLATION: u8 = 46;
 /// Times are the same for all, and given out with their zone; a change answers with its job's id and goes on by itself.
-const SETTINGS: &str = "SET time_zone = '+00:00', ilmenite_ddl_async = ON";
+const SETTINGS: &str =
+    "SET time_zone = '+00:00', ilmenite_ddl_async = ON, sql_select_limit = 18446744073709551615";
 
 /// Who asks, as of this moment.
 pub(crate) struct Account {
@@ -60,6 +65,8 @@ pub(crate) struct Client {
     pub engine: Arc<Engine>,
     lanes: Lanes,
     turns: Arc<Semaphore>,
+    /// Of users who ask just now.
+    turns_of_users: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
 impl Client {
@@ -68,13 +75,30 @@ impl Client {
             engine,
             lanes,
             turns: Arc::new(Semaphore::new(AT_ONCE)),
+            turns_of_users: Mutex::default(),
         }
+    }
+
+    fn turns_of(&self, user: &str) -> Arc<Semaphore> {
+        let mut all = self.turns_of_users.lock();
+        all.retain(|_, turns| turns.strong_count() > 0);
+        all.get(user).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let turns = Arc::new(Semaphore::new(AT_ONCE_OF_USER));
+            all.insert(user.to_owned(), Arc::downgrade(&turns));
+            turns
+        })
     }
 
     /// Errors: the account may not come in, or the server has too much to do.
     pub(crate) async fn ask(&self, account: Account, question: Question) -> Result<Answers> {
-        let turn = tokio::time::timeout(TURN, self.turns.clone().acquire_owned()).await;
-        let Ok(Ok(turn)) = turn else {
+        let own = self.turns_of(&account.user);
+        let turn = async {
+            own.acquire_owned()
+                .await
+                .ok()
+                .zip(self.turns.clone().acquire_owned().await.ok())
+        };
+        let Ok(Some(turn)) = tokio::time::timeout(TURN, turn).await else {
             return Err(Error::too_many_connections());
         };
         let engine = self.engine.clone();

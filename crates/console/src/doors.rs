@@ -91,6 +91,9 @@ pub(crate) async fn readers(
     match console.client.ask(account, Question::default()).await {
         Ok(answers) if answers.may_see => next.run(request).await,
         Ok(_) => (StatusCode::FORBIDDEN, "This needs the privilege PROCESS.\n").into_response(),
+        Err(error) if error.code == ilmenite_error::code::too_many_connections => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message)).into_response()
+        }
         Err(error) => (StatusCode::FORBIDDEN, format!("{}\n", error.message)).into_response(),
     }
 }

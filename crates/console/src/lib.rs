@@ -7,6 +7,9 @@
 //!
 //! No page needs its script, none asks anything of another server, and whatever a database says is text and never markup.
 
+// The future of a statement is nested deeper than the compiler looks by itself.
+#![recursion_limit = "256"]
+
 mod answer;
 mod api;
 mod client;

@@ -73,8 +73,12 @@ impl Visit {
     /// Asks with the rights that the account has now. `None`: there is no such account any more, and the visit is over.
     pub(crate) async fn ask(&self, question: Question) -> Option<Result<Answers>> {
         let engine = &self.console.client.engine;
-        let tls = self.peer.tls.as_ref();
-        let Some(login) = engine.renewed(&self.visitor.login, tls) else {
+        let caller = ilmenite_session::Caller {
+            user: &self.visitor.user,
+            address: self.peer.address,
+            tls: self.peer.tls.as_ref(),
+        };
+        let Some(login) = engine.renewed(&self.visitor.login, caller) else {
             self.leave();
             return None;
         };

@@ -1,5 +1,8 @@
 //! The command line.
 
+// The future of a statement is nested deeper than the compiler looks by itself.
+#![recursion_limit = "256"]
+
 mod allocator;
 mod check;
 mod client;
@@ -67,6 +70,7 @@ enum Command {
 fn main() -> ExitCode {
     let cli = Cli::parse();
     private::keep_files_private();
+    ilmenite_base::descriptors::raise_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => return failed(&format!("cannot start: {e}")),

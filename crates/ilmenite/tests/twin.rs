@@ -240,6 +240,10 @@ async fn answer(conn: &mut Conn, sql: &str) -> Result<Result<(u64, Vec<Vec<Strin
 /// Each statement on both tables: whatever becomes of the transaction, it becomes of both.
 async fn transaction(conn: &mut Conn, rng: &mut StdRng) -> Result<(), Error> {
     conn.query_drop("BEGIN").await?;
+    // The commit of a node that was killed may still be on its way, and would come between a statement and its twin.
+    if answer(conn, "UPDATE turn SET n = n + 1").await?.is_err() {
+        return conn.query_drop("ROLLBACK").await;
+    }
     for _ in 0..rng.random_range(1..4) {
         let sql = statement(rng);
         let mut answers = Vec::new();
@@ -363,7 +367,9 @@ impl Stand<'_> {
         let mut conn = self.connect().await;
         let global = self.rng.random();
         let key = if global { ", UNIQUE KEY g (b)" } else { "" };
-        run(&mut conn, "DROP TABLE IF EXISTS p, u, x").await;
+        run(&mut conn, "DROP TABLE IF EXISTS p, u, x, turn").await;
+        run(&mut conn, "CREATE TABLE turn (n INT)").await;
+        run(&mut conn, "INSERT INTO turn VALUES (0)").await;
         for table in ["p", "u"] {
             let columns =
                 format!("id INT, a INT, b INT, c VARCHAR(9), PRIMARY KEY (id, a), KEY c (c, b){key}");

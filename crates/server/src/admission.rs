@@ -2,8 +2,10 @@
 //! anyone, and cannot keep the latter out.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ilmenite_base::descriptors;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -13,50 +15,73 @@ const HALF_OPEN_MAX: usize = 4096;
 /// Kept for an administrator when all others are taken: see `Session::max_connections`.
 const KEPT_FOR_ADMINISTRATOR: usize = 1;
 
-#[derive(Default)]
 pub(crate) struct Admission {
-    half_open: Mutex<HalfOpens>,
+    pub half_open: Strangers,
     open: AtomicUsize,
 }
 
-/// Handshakes under way, by the order in which they began.
+impl Default for Admission {
+    fn default() -> Self {
+        Admission {
+            half_open: Strangers::at_most(HALF_OPEN_MAX),
+            open: AtomicUsize::new(0),
+        }
+    }
+}
+
+/// Connections that anyone may have opened. However many come, they leave descriptors for everything else, and the youngest has a place.
+pub(crate) struct Strangers {
+    max: usize,
+    places: Arc<Mutex<Places>>,
+}
+
+/// By the order in which they were taken.
 #[derive(Default)]
-struct HalfOpens {
+struct Places {
     begun: u64,
     by_begin: BTreeMap<u64, CancellationToken>,
 }
 
-/// A connection whose handshake is under way.
-pub(crate) struct HalfOpen<'a> {
-    admission: &'a Admission,
+/// Of one of the [`Strangers`].
+pub(crate) struct Place {
+    places: Arc<Mutex<Places>>,
     begin: u64,
-    /// Fires when a younger one took its place.
+    /// Fires when a younger one took it.
     pub displaced: CancellationToken,
 }
 
 /// A connection of a known client.
 pub(crate) struct Open<'a>(&'a Admission);
 
-impl Admission {
-    /// A handshake begins. Where there are too many, the oldest makes room.
-    pub(crate) fn begin(&self) -> HalfOpen<'_> {
+impl Strangers {
+    pub(crate) fn at_most(max: usize) -> Strangers {
+        Strangers {
+            max: max.min(descriptors::limit() / 3),
+            places: Arc::default(),
+        }
+    }
+
+    /// Where there are too many, the oldest makes room.
+    pub(crate) fn admit(&self) -> Place {
         let displaced = CancellationToken::new();
-        let mut half_open = self.half_open.lock();
-        half_open.begun += 1;
-        let begin = half_open.begun;
-        half_open.by_begin.insert(begin, displaced.clone());
-        if half_open.by_begin.len() > HALF_OPEN_MAX
-            && let Some((_, oldest)) = half_open.by_begin.pop_first()
+        let mut places = self.places.lock();
+        places.begun += 1;
+        let begin = places.begun;
+        places.by_begin.insert(begin, displaced.clone());
+        if places.by_begin.len() > self.max
+            && let Some((_, oldest)) = places.by_begin.pop_first()
         {
             oldest.cancel();
         }
-        HalfOpen {
-            admission: self,
+        Place {
+            places: self.places.clone(),
             begin,
             displaced,
         }
     }
+}
 
+impl Admission {
     /// Whether not even an administrator could come in.
     pub(crate) fn is_full(&self, max_connections: usize) -> bool {
         self.open.load(Ordering::Relaxed) >= max_connections + KEPT_FOR_ADMINISTRATOR
@@ -73,9 +98,9 @@ impl Admission {
     }
 }
 
-impl Drop for HalfOpen<'_> {
+impl Drop for Place {
     fn drop(&mut self) {
-        self.admission.half_open.lock().by_begin.remove(&self.begin);
+        self.places.lock().by_begin.remove(&self.begin);
     }
 }
 
@@ -91,16 +116,16 @@ mod tests {
 
     #[test]
     fn the_oldest_handshake_makes_room_for_the_youngest() {
-        let admission = Admission::default();
-        let handshakes: Vec<_> = (0..HALF_OPEN_MAX).map(|_| admission.begin()).collect();
+        let strangers = Strangers::at_most(10);
+        let handshakes: Vec<_> = (0..10).map(|_| strangers.admit()).collect();
         assert!(handshakes.iter().all(|h| !h.displaced.is_cancelled()));
-        let young = admission.begin();
+        let young = strangers.admit();
         assert!(!young.displaced.is_cancelled());
         let displaced: Vec<bool> = handshakes.iter().map(|h| h.displaced.is_cancelled()).collect();
         assert!(displaced[0] && !displaced[1..].contains(&true));
         drop(handshakes);
         drop(young);
-        assert!(admission.half_open.lock().by_begin.is_empty());
+        assert!(strangers.places.lock().by_begin.is_empty());
     }
 
     #[test]

@@ -301,19 +301,29 @@ impl Connection {
     }
 
     /// Runs the statements of `text`; the client's going away stops them.
-    async fn run_text(&mut self, text: &[u8]) -> std::io::Result<()> {
+    async fn run_text(&mut self, mut sent: &[u8]) -> std::io::Result<()> {
         let multi = self
             .capabilities
             .contains(CapabilityFlags::CLIENT_MULTI_STATEMENTS);
-        let text = self.session.client_charset().decode(text);
-        let mut sink = Sink::new(&mut self.io, self.capabilities, &self.session, false);
-        let result = {
-            let _busy = self.client.busy();
-            self.session.execute(&text, multi, &mut sink).await
-        };
-        sink.end(told_to_end(&self.stopping, &self.session)).await?;
-        self.conclude(result);
-        Ok(())
+        loop {
+            let text = self.session.client_charset().decode(sent);
+            let mut sink = Sink::new(&mut self.io, self.capabilities, &self.session, false);
+            let result = {
+                let _busy = self.client.busy();
+                self.session.execute_part(&text, multi, &mut sink).await
+            };
+            sink.end(told_to_end(&self.stopping, &self.session)).await?;
+            let Ok(Some(rest_at)) = result else {
+                self.conclude(result.map(drop));
+                return Ok(());
+            };
+            // In no character set of clients is a semicolon part of another character.
+            let semicolons = text[..rest_at].iter().filter(|byte| **byte == b';').count();
+            sent = sent
+                .splitn(semicolons + 1, |byte| *byte == b';')
+                .last()
+                .unwrap_or_default();
+        }
     }
 
     fn conclude(&mut self, result: Result<(), Error>) {
@@ -418,6 +428,16 @@ impl Connection {
             } else {
                 read_param(r, prepared.types[i]).map_err(malformed)?
             };
+            // No column holds these, and they would be equal to every number.
+            if matches!(datum, Datum::Double(n) if !n.is_finite())
+                || matches!(datum, Datum::Float(n) if !n.is_finite())
+            {
+                prepared.reset();
+                return Err(Error::value_out_of_range(
+                    "DOUBLE",
+                    format!("parameter {}", i + 1),
+                ));
+            }
             params.push(datum);
         }
         self.session

@@ -2,7 +2,9 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
@@ -13,18 +15,64 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use ilmenite_console::Peer;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, Sleep};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
+use crate::admission::{Place, Strangers};
 use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
 
-/// Connections that have not said anything yet. Others wait until some of them begin or are given up.
-const SILENT_MAX: usize = 1000;
+const CONNECTIONS_MAX: usize = 2048;
+/// So long a connection may take to say anything.
 const SILENT: Duration = Duration::from_secs(5);
+/// One that was sent nothing for so long is of no use: its request has no end, it has none, or it does not read.
+const UNANSWERED: Duration = Duration::from_secs(120);
 /// How TLS begins. No HTTP request does.
 const TLS_HANDSHAKE: u8 = 22;
 
-type Opened = Option<(Stream, Peer)>;
+type Opened = Option<(Admitted, Peer)>;
+
+/// A connection that breaks when it has lost its place, or is of no use.
+pub(crate) struct Admitted {
+    stream: Stream,
+    _place: Place,
+    displaced: Pin<Box<WaitForCancellationFutureOwned>>,
+    unanswered: Pin<Box<Sleep>>,
+}
+
+impl Admitted {
+    fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut Stream>> {
+        match self.displaced.as_mut().poll(cx).is_ready() || self.unanswered.as_mut().poll(cx).is_ready() {
+            true => Err(io::ErrorKind::TimedOut.into()),
+            false => Ok(Pin::new(&mut self.stream)),
+        }
+    }
+}
+
+impl AsyncRead for Admitted {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().stream(cx)?.poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Admitted {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        let written = ready!(this.stream(cx)?.poll_write(cx, buf));
+        this.unanswered.as_mut().reset(Instant::now() + UNANSWERED);
+        Poll::Ready(written)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().stream(cx)?.poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().stream(cx)?.poll_shutdown(cx)
+    }
+}
 
 /// Who a request comes from, as axum hands it on.
 #[derive(Clone)]
@@ -48,6 +96,7 @@ pub(crate) async fn with_peer(
 pub(crate) struct Door {
     listener: TcpListener,
     tls: Arc<Acceptors>,
+    strangers: Strangers,
     opening: FuturesUnordered<BoxFuture<'static, Opened>>,
 }
 
@@ -56,9 +105,22 @@ impl Door {
         Door {
             listener,
             tls,
+            strangers: Strangers::at_most(CONNECTIONS_MAX),
             opening: FuturesUnordered::new(),
         }
     }
+}
+
+async fn admit(place: Place, tcp: TcpStream, address: SocketAddr, tls: Arc<Acceptors>) -> Opened {
+    let opened = tokio::time::timeout(SILENT, open(tcp, address, tls));
+    let (stream, peer) = place.displaced.run_until_cancelled(opened).await?.ok()?.ok()?;
+    let admitted = Admitted {
+        stream,
+        displaced: Box::pin(place.displaced.clone().cancelled_owned()),
+        _place: place,
+        unanswered: Box::pin(tokio::time::sleep(UNANSWERED)),
+    };
+    Some((admitted, peer))
 }
 
 async fn open(tcp: TcpStream, address: SocketAddr, tls: Arc<Acceptors>) -> io::Result<(Stream, Peer)> {
@@ -77,22 +139,23 @@ async fn open(tcp: TcpStream, address: SocketAddr, tls: Arc<Acceptors>) -> io::R
 }
 
 impl Listener for Door {
-    type Io = Stream;
+    type Io = Admitted;
     type Addr = Peer;
 
-    async fn accept(&mut self) -> (Stream, Peer) {
+    async fn accept(&mut self) -> (Admitted, Peer) {
         loop {
-            let has_room = self.opening.len() < SILENT_MAX;
             tokio::select! {
+                // Who is displaced goes before more come.
+                biased;
                 Some(opened) = self.opening.next() => {
                     if let Some(opened) = opened {
                         return opened;
                     }
                 }
-                accepted = self.listener.accept(), if has_room => match accepted {
+                accepted = self.listener.accept() => match accepted {
                     Ok((tcp, address)) => {
-                        let opened = tokio::time::timeout(SILENT, open(tcp, address, self.tls.clone()));
-                        self.opening.push(Box::pin(async { opened.await.ok()?.ok() }));
+                        let opened = admit(self.strangers.admit(), tcp, address, self.tls.clone());
+                        self.opening.push(Box::pin(opened));
                     }
                     Err(e) => {
                         tracing::warn!(error = %e, "the status port cannot accept a connection");

@@ -5,6 +5,9 @@
 //! - `connection`: commands in, answers out: `reply`, `sink`, `values`;
 //! - `door`, `status`: the status port; `wake`: nodes wake each other; `webhook`: others are told of schema changes.
 
+// The future of a statement is nested deeper than the compiler looks by itself.
+#![recursion_limit = "256"]
+
 mod admission;
 mod certificate;
 mod clients;

@@ -247,7 +247,7 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
         return Ok(());
     }
     let nonce = handshake::nonce();
-    let half_open = shared.admission.begin();
+    let half_open = shared.admission.half_open.admit();
     let greet = async {
         let version = shared.engine.version();
         let (mut io, hello) = handshake::greet(io, version, id, &nonce, Some(&shared.tls.get())).await?;
@@ -286,6 +286,7 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
                 return Ok(());
             }
             Ended::ChangeUser(payload) => {
+                connection.session.close().await;
                 let hello = handshake::parse_change_user(payload, connection.capabilities)?;
                 let nonce = handshake::nonce();
                 // What it sent along answers an older nonce: always ask anew.
@@ -293,7 +294,6 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
                     plugin: "none".into(),
                     ..hello
                 };
-                connection.session.close().await;
                 match authenticate(shared, &mut connection.io, &hello, &nonce, id, peer).await? {
                     Some(session) => {
                         connection.client = shared.clients.add(id, socket.try_clone()?);

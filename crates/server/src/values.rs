@@ -345,7 +345,8 @@ fn read_duration(r: &mut Reader) -> Result<Datum, Malformed> {
     let days = r.uint(4)?;
     let (h, m, s) = (r.uint(1)?, r.uint(1)?, r.uint(1)?);
     let micros = if n == 12 { r.uint(4)? } else { 0 };
-    let total = ((((days * 24 + h) * 60 + m) * 60 + s) * 1_000_000 + micros) as i64;
+    let seconds = (((days * 24 + h) * 60 + m) * 60 + s) as i64;
+    let total = seconds.saturating_mul(1_000_000).saturating_add(micros as i64);
     let signed = if negative { -total } else { total };
     Duration::from_micros(signed, if micros != 0 { 6 } else { 0 })
         .map(Datum::Duration)

@@ -336,7 +336,7 @@ pub fn pin(catalog: &Catalog, pins: &mut TransactionPins, name: &str) -> Option<
         match pins.pin(&view, id, true) {
             Pinned::As(table) => return Some(table),
             Pinned::Changed => {}
-            Pinned::Locked => return None,
+            Pinned::Locked | Pinned::Deadlocked => return None,
         }
     }
 }

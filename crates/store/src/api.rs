@@ -264,6 +264,9 @@ pub trait Stage: Send + Sync {
         true
     }
 
+    /// Locks on these keys stay when they are written from now on: they are to be there still if that is undone.
+    fn keep_locks(&mut self, _keys: &[Bytes]) {}
+
     /// How often `write` was called.
     fn written(&self) -> usize;
 

@@ -324,6 +324,7 @@ impl Transaction {
             .iter()
             .map(|key| self.writes.get(key).map(|w| w.value.clone()))
             .collect();
+        self.note_locked(&keys);
         let newest = self
             .store
             .lock(LockRequest {

@@ -1,5 +1,6 @@
 //! ADMIN CHECK TABLE and INDEX, and ADMIN CHECKSUM TABLE: at one snapshot, in bounded memory.
 
+mod places;
 mod search;
 mod sums;
 
@@ -13,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 use crate::limiter::Limiter;
+pub use places::has_misplaced_row;
 use search::Search;
 
 /// What ADMIN CHECKSUM TABLE shows.
@@ -81,13 +83,23 @@ pub struct Difference {
     pub row: String,
 }
 
-/// Compares every public index, and those kept for an undo, with the rows, both ways, at `ts`. The first difference is `Inconsistent` (8223).
+/// Compares every public index, and those kept for an undo, with the rows, both ways, and rows with their partitions, at `ts`.
+/// The first difference is `Inconsistent` (8223).
 pub async fn check_table_at(
     store: &StoreRef,
     table: &TableInfo,
     ts: Timestamp,
     cancel: &CancellationToken,
 ) -> Result<()> {
+    for one in table.partition.iter().flat_map(|of| &of.definitions) {
+        if has_misplaced_row(store, table, (one.id, one.id), ts, || cancel.is_cancelled()).await? {
+            return Err(Error::Inconsistent {
+                table: table.name.original.clone(),
+                index: String::new(),
+                detail: format!("partition {} has a row that belongs elsewhere", one.name),
+            });
+        }
+    }
     let mut ids = public_indexes(table);
     ids.extend(table.kept_indexes.iter().map(|kept| kept.index.id));
     check_at(store, table, ids, ts, cancel).await

@@ -38,6 +38,8 @@ struct DerivedColumn {
     elements: Option<Elements>,
     /// It is a column's, in another type.
     converts: bool,
+    /// It is to take the place of the column that it reads.
+    is_copy: bool,
     /// Of an index on a number in a document: where there is none, it has 0, and the row is written all the same.
     forgives: bool,
 }
@@ -63,12 +65,22 @@ impl DerivedColumn {
             value: expr.into_assignment(&column.field_type),
             elements: Elements::of(table, column)?,
             converts,
+            is_copy: column.state != SchemaState::Public && expression.contains(crate::AS_IT_WAS),
             forgives,
         })
     }
 
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
+        // A date of zeros that a row has stays one, though no statement may write it today.
+        let is_zero = |at: &usize| matches!(&row[*at], Datum::Time(time) if time.is_zero());
+        if self.is_copy && self.reads.iter().any(is_zero) {
+            if to.is_time() {
+                return Ok(Datum::implicit_default(to));
+            }
+            let zeros = row[self.reads[0]].clone();
+            return Ok(convert_for_column(zeros, from, to, &self.name, context)?);
+        }
         let value = match self.value.eval_exact(row, context) {
             Err(error) if self.forgives && error.code == code::truncated_wrong_value => {
                 self.value.eval_exact(row, &EvalContext::for_tables())?
@@ -195,7 +207,11 @@ impl Derived {
             .row_number
             .store(number, std::sync::atomic::Ordering::Relaxed);
         for column in &self.columns {
-            row[column.position] = column.value(row, of_tables)?;
+            row[column.position] = match column.is_copy {
+                // The row keeps what was written until the switch: what the session forgives would be lost only then.
+                true => column.value(row, &crate::new_types::strict(number))?,
+                false => column.value(row, of_tables)?,
+            };
         }
         for (name, condition) in &self.checks {
             if condition.eval_bool(row, of_tables)? == Some(false) {

@@ -94,5 +94,17 @@ pub(crate) fn precedence(table: &TableInfo, index: &IndexInfo) -> impl Ord {
     let mut columns = index.columns.iter().map(|part| &table.columns[part.offset]);
     let has_nulls = columns.any(|column| !column.field_type.is_not_null());
     let has_prefix = index.columns.iter().any(|part| part.length >= 0);
-    (!index.unique, has_nulls, !index.primary, has_prefix)
+    let is_computed = index
+        .columns
+        .iter()
+        .any(|part| table.columns[part.offset].is_virtual());
+    let is_there = index.state == ilmenite_catalog::SchemaState::Public;
+    (
+        !index.unique,
+        !is_there,
+        has_nulls,
+        !index.primary,
+        has_prefix,
+        is_computed,
+    )
 }

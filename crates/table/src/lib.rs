@@ -58,7 +58,7 @@ mod writer;
 pub use change::{OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
 pub use check::{
     Checking, Difference, IndexReport, TableChecksum, check_index_at, check_table_at, checksum_table_at,
-    compare_table_at,
+    compare_table_at, has_misplaced_row,
 };
 pub use copier::{Copier, ranges_only_in};
 pub use derive::{AS_IT_WAS, Elements, Extension, NewChecks, Owner, TableExpr, is_looked_at, newest_column};

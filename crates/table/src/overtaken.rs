@@ -51,17 +51,22 @@ pub async fn correct_snapshot(
                 let mut then = indexes.entries(row, then[at].as_ref())?;
                 for (key, value) in indexes.entries(row, own[at].as_ref())? {
                     if then.remove(&key).as_ref() != Some(&value) {
-                        wanted.push((at, (key, Some(value))));
+                        wanted.push((at, (key, Some(value)), None));
                     }
                 }
-                wanted.extend(then.into_keys().map(|key| (at, (key, None))));
+                wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
             }
             // Where nobody came in between, the transaction has written just that.
-            let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _))| key.clone()).collect();
+            let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
             let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
-            wanted.retain(|(_, (_, value))| seen.next().as_ref() != Some(value));
+            wanted.retain(|(_, (_, value), old)| {
+                let seen = seen.next().flatten();
+                // A unique key that it has given to another row, in a piece, would be hidden with the snapshot's.
+                let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
+                seen != *value && !is_anothers
+            });
             for of_row in wanted.chunk_by(|a, b| a.0 == b.0) {
-                let entries = of_row.iter().map(|(_, entry)| entry.clone());
+                let entries = of_row.iter().map(|(_, entry, _)| entry.clone());
                 corrected.push((rows[of_row[0].0].clone(), entries.collect()));
             }
             if rows.len() == BATCH_ROWS {

@@ -369,6 +369,9 @@ fn with_digits_of(value: &Datum, ty: &FieldType) -> Datum {
     match value {
         Datum::Time(time) => Datum::Time(time.with_fsp(digits)),
         Datum::Duration(time) => Datum::Duration(time.with_fsp(digits)),
+        // Zero has no sign.
+        Datum::Double(number) => Datum::Double(number + 0.0),
+        Datum::Float(number) => Datum::Float(number + 0.0),
         other => other.clone(),
     }
 }

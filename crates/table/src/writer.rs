@@ -271,6 +271,10 @@ impl TableWriter {
         if self.building {
             txn.keep_in_memory();
         }
+        if options.foreign_keys && !self.table.foreign_keys.is_empty() {
+            // Whichever rows come first: later ones will lock what they refer to, and parents keep new children out.
+            txn.keep_locks();
+        }
         if self.table.ends_with_transaction {
             let (start, end) = table_range(self.table.id);
             txn.keep_private(KeyRange::new(start, end));

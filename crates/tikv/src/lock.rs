@@ -360,29 +360,35 @@ impl Engine {
                 txn.locks.lock().lost = Some(TOO_OLD.into());
                 return;
             }
-            let Some(primary) = txn.locks.lock().primary.clone() else {
-                continue;
-            };
-            let request = TxnHeartBeatRequest {
-                primary_lock: primary.clone(),
-                start_version: txn.start_ts.0,
-                advise_lock_ttl: self.ttl_ms(txn),
-                ..TxnHeartBeatRequest::default()
-            };
-            let mut backoff = Backoff::new("heartbeat", options.lock_ttl);
-            match self.cluster.by_key(&primary, &request, &mut backoff).await {
-                Ok(answer) => {
-                    if let Some(e) = answer.error {
-                        let error = to_error(*e, txn.start_ts);
-                        tracing::info!(%error, start_ts = %txn.start_ts, "a transaction lost its locks");
-                        txn.locks.lock().lost = Some(error.to_string());
-                        return;
-                    }
-                }
+            match self.heartbeat(txn).await {
+                Ok(()) => {}
+                Err(Error::LocksLost(_)) => return,
                 // The store may come back before the lock runs out.
                 Err(e) => tracing::debug!(error = %e, start_ts = %txn.start_ts, "no sign of life"),
             }
         }
+    }
+
+    /// Keeps the transaction's locks for a while longer. `LocksLost`: it has none any more.
+    pub(crate) async fn heartbeat(&self, txn: &Txn) -> Result<()> {
+        let Some(primary) = txn.locks.lock().primary.clone() else {
+            return Ok(());
+        };
+        let request = TxnHeartBeatRequest {
+            primary_lock: primary.clone(),
+            start_version: txn.start_ts.0,
+            advise_lock_ttl: self.ttl_ms(txn),
+            ..TxnHeartBeatRequest::default()
+        };
+        let mut backoff = Backoff::new("heartbeat", self.cluster.options.lock_ttl);
+        let Some(error) = self.cluster.by_key(&primary, &request, &mut backoff).await?.error else {
+            return Ok(());
+        };
+        let error = to_error(*error, txn.start_ts);
+        tracing::info!(%error, start_ts = %txn.start_ts, "a transaction lost its locks");
+        let mut locks = txn.locks.lock();
+        locks.lost = Some(error.to_string());
+        locks.check()
     }
 }
 

@@ -121,6 +121,11 @@ impl PartitionDefinition {
             unknown: UnknownFields::default(),
         }
     }
+
+    /// Of LIST: has it the rows whose values no partition names?
+    pub fn takes_others(&self) -> bool {
+        self.in_values.iter().any(|tuple| tuple == &["DEFAULT"])
+    }
 }
 
 /// What others make of the partitions, once for a version of the table. A copy, which may be about to change, has none.

@@ -7,6 +7,7 @@ async fn lock(node: &Catalog, holder: &LockHolder, tables: &[(TableId, Option<Lo
     for &(table_id, mode) in tables {
         match mode {
             Some(mode) => meta.put_lock(&TableLock {
+                writers_gone: false,
                 table_id,
                 mode,
                 holders: vec![holder.clone()],

@@ -11,7 +11,7 @@ fn pins(node: &Catalog, connection: u64, statement: &str) -> TransactionPins {
 fn as_table(pinned: Pinned) -> TableRef {
     match pinned {
         Pinned::As(table) => table,
-        Pinned::Changed | Pinned::Locked => panic!("changed"),
+        Pinned::Changed | Pinned::Locked | Pinned::Deadlocked => panic!("changed"),
     }
 }
 
@@ -100,7 +100,7 @@ async fn pins_racing_with_versions() {
                             assert!(after <= has.max(floor), "{after} was reached over a pin of {has}");
                             pinned += 1;
                         }
-                        Pinned::Changed | Pinned::Locked => {}
+                        Pinned::Changed | Pinned::Locked | Pinned::Deadlocked => {}
                     }
                 }
                 pinned

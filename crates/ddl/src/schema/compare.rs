@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_codec::ColumnCodec;
 use ilmenite_table::{handle_layout, is_in_handle};
-use ilmenite_types::{FieldType, TypeCode};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::derived::condition_reads;
 use super::leaves_clustered_key;
@@ -43,7 +43,8 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
     for (old, new) in pairs {
         let mut parts = before.indexes.iter().flat_map(|index| &index.columns);
         let is_indexed = parts.any(|part| part.offset == old.offset);
-        let is_kept = is_indexed || read.contains(&old.name.lower);
+        let is_read = read.contains(&old.name.lower);
+        let is_kept = is_indexed || is_read;
         // A virtual column's values are of the new type at once, unless they stand somewhere.
         if new.is_virtual() && !is_kept {
             continue;
@@ -59,7 +60,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
             looks,
             copies: rewrites
                 || (is_indexed && !is.has_keys_of(&was))
-                || (differs && (is_kept || new.is_generated()))
+                || (differs && (is_read || new.is_generated() || (is_indexed && !are_values_alike(o, n))))
                 || (looks && new.is_virtual())
                 || (leaves_key && is_in_handle(&handle, old)?),
             old: old.clone(),
@@ -109,6 +110,13 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
 
 /// Does an expression make the same of a value, whichever of the types it has?
 pub(super) fn is_read_alike(old: &FieldType, new: &FieldType) -> bool {
+    // As a text it is filled up to so many places.
+    let width =
+        |ty: &FieldType| (ty.flags.has(FieldFlags::ZEROFILL) || ty.tp == TypeCode::Bit).then_some(ty.flen);
+    width(old) == width(new) && are_values_alike(old, new)
+}
+
+fn are_values_alike(old: &FieldType, new: &FieldType) -> bool {
     if old.is_integer() && new.is_integer() {
         return old.is_unsigned() == new.is_unsigned();
     }

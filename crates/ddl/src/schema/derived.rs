@@ -215,8 +215,43 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     Ok(names.into_iter())
 }
 
+/// What is dropped is still computed for older transactions, by the names that it knows.
+fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
+    let leaving = before
+        .columns
+        .iter()
+        .filter(|column| after.column_by_id(column.id).is_none());
+    let mut read: Vec<String> = leaving
+        .flat_map(|column| column.generated.reads.keys().cloned())
+        .collect();
+    for index in before
+        .indexes
+        .iter()
+        .filter(|index| after.index_by_id(index.id).is_none())
+    {
+        read.extend(condition_reads(before, index)?);
+    }
+    let is_renamed = |old: &&ColumnInfo| {
+        after
+            .column_by_id(old.id)
+            .is_some_and(|new| new.name.lower != old.name.lower)
+    };
+    match read
+        .iter()
+        .filter_map(|name| before.column(name))
+        .find(is_renamed)
+    {
+        Some(column) => Err(DdlError::unsupported(format!(
+            "renaming column '{}' and dropping what is computed from it at once: drop that first",
+            column.name
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Who is computed from a column keeps it, under its name.
 pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
+    check_leaving_readers(before, after)?;
     for check in &after.checks.list {
         let was_there = before.checks.find(&check.name.lower).is_some();
         for column in &check.columns {

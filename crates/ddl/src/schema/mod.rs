@@ -62,11 +62,11 @@ pub(crate) fn check_name_length(name: &str) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn check_database_name(name: &str) -> Result<()> {
+pub fn check_database_name(name: &str) -> Result<()> {
     check_name(name, |name| DdlError::WrongDatabaseName { name })
 }
 
-pub(crate) fn check_table_name(name: &str) -> Result<()> {
+pub fn check_table_name(name: &str) -> Result<()> {
     check_name(name, |name| DdlError::WrongTableName { name })
 }
 

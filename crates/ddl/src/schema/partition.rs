@@ -1,5 +1,7 @@
 //! Tables in partitions: which columns divide them, and what may not become of those.
 
+use std::collections::BTreeSet;
+
 use ilmenite_catalog::{
     ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind, TableId, TableInfo,
 };
@@ -83,6 +85,19 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
     }
 }
 
+/// Refuses a change after which a column that decides where rows are is computed otherwise: one of `differing`.
+pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -> Result<()> {
+    let partitioner = Partitioner::of(table)?;
+    let deciding = partitioner.iter().flat_map(|of| of.columns());
+    let mut names = deciding.map(|at| &table.columns[*at].name);
+    match names.find(|name| differing.contains(&name.lower)) {
+        Some(name) => Err(DdlError::unsupported(format!(
+            "other values for column '{name}', by which the table is partitioned"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Partitions that are new have the id 0. Returns the ids of those that are gone with their rows.
 pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Result<Vec<TableId>> {
     let name = table.name.clone();
@@ -99,6 +114,15 @@ pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange)
             let last = partition.definitions.last();
             if partition.columns.is_empty() && last.is_some_and(|last| last.less_than == ["MAXVALUE"]) {
                 return Err(Error::partition_maxvalue_not_last().into());
+            }
+            if partition
+                .definitions
+                .iter()
+                .any(PartitionDefinition::takes_others)
+            {
+                return Err(DdlError::unsupported(
+                    "ADD PARTITION beside a DEFAULT partition: use REORGANIZE PARTITION",
+                ));
             }
             partition.definitions.extend(new.iter().cloned());
         }
@@ -280,11 +304,16 @@ fn reorganize(
     }
     drop(partition.definitions.splice(first..=last, into.iter().cloned()));
     // Rows of the partition for all others may belong to one that is new.
-    let takes_others = |one: &PartitionDefinition| one.in_values.iter().any(|tuple| tuple == &["DEFAULT"]);
-    Ok(match partition.definitions.iter().any(takes_others) {
-        true => all_new(partition),
-        false => partition,
-    })
+    Ok(
+        match partition
+            .definitions
+            .iter()
+            .any(PartitionDefinition::takes_others)
+        {
+            true => all_new(partition),
+            false => partition,
+        },
+    )
 }
 
 /// Two ranges may only follow each other so.

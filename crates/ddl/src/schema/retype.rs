@@ -18,7 +18,7 @@ use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::compare::{Comparison, compare};
 use super::derived::condition_reads;
-use super::index::check_parts;
+use super::index::{check_parts, over_partitions};
 use super::resolve::Found;
 use super::subjob::SubJob;
 use super::{leaves_clustered_key, remove_column};
@@ -41,6 +41,7 @@ pub(super) fn begin_retype(
         .iter()
         .try_for_each(|index| check_parts(after, index))?;
     let Comparison { changes, differing } = compare(before, after)?;
+    super::partition::check_rows_stay(before, &differing)?;
     let mut copies = Vec::new();
     let mut copied = BTreeMap::new();
     for change in changes {
@@ -163,10 +164,12 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
 fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> {
     let name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
     let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
+    // The date of zeros is the same in all zones.
+    let moved = |from: &str, to: &str| format!("COALESCE(CONVERT_TZ({name}, '{from}', '{to}'), {name})");
     // Expressions of tables have TIMESTAMPs in UTC.
     match (is_instant(&column.field_type), is_instant(ty)) {
-        (true, false) => Ok(format!("CONVERT_TZ({name}, '+00:00', '{zone}')")),
-        (false, true) if column.field_type.is_time() => Ok(format!("CONVERT_TZ({name}, '{zone}', '+00:00')")),
+        (true, false) => Ok(moved("+00:00", zone)),
+        (false, true) if column.field_type.is_time() => Ok(moved(zone, "+00:00")),
         (false, true) => Err(DdlError::unsupported(format!(
             "modify column '{}': make it a DATETIME first, then a TIMESTAMP",
             column.name
@@ -196,14 +199,18 @@ fn copy_indexes(
         let known = before.indexes.iter().position(|index| index.id == kept.id);
         let mut index = known.map_or(kept, |at| &before.indexes[at]).clone();
         let is_new = index.state != SchemaState::Public;
+        // With NULLs, entries of a unique index have row ids in their keys, and those may be equal in two partitions.
+        let global = over_partitions(after, kept.is_global(), kept.unique, &kept.columns);
         if known.is_some() && !is_new && !all_anew {
             let is_copied = index.columns.iter().any(|part| copied.contains_key(&part.offset));
             let has_others = condition_reads(after, kept)?.any(|name| differing.contains(&name));
-            if !is_copied && !has_others && kept.columns.len() == index.columns.len() {
+            let is_laid_out_alike = global.version <= index.global.version;
+            if !is_copied && !has_others && is_laid_out_alike && kept.columns.len() == index.columns.len() {
                 continue;
             }
         }
         index.columns = parts_in(before, after, kept, copied)?;
+        index.global.version = index.global.version.max(global.version);
         // While the clustered key is there, no other is the primary one.
         index.primary &= !leaves_key;
         index.value_version = if all_anew { 2 } else { 1 };

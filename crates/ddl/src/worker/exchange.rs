@@ -1,10 +1,7 @@
 //! EXCHANGE PARTITION: do the rows that come belong there? Both tables are locked, so nobody writes others meanwhile.
 
-use bytes::Bytes;
-use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_error::Error;
-use ilmenite_store::{KeyRange, KvBatch};
-use ilmenite_table::StoredPlaces;
+use ilmenite_table::has_misplaced_row;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
@@ -40,26 +37,14 @@ impl Worker {
         view.check_usable(with)?;
         let of = table.partition.as_ref();
         let id = of.and_then(|of| Some(of.definitions[of.find(&partition.original)?].id));
-        let Some(mut places) = StoredPlaces::of(table).map_err(DdlError::from)? else {
-            return Ok(());
-        };
-        let (start, end) = record_range(with.id);
+        let Some(id) = id else { return Ok(()) };
         let ts = self.store.timestamp().await?;
-        let options = ilmenite_table::stored_scan_options();
-        let mut scan = self.store.scan(KeyRange::new(start, end), ts, options)?;
-        let mut batch = KvBatch::new();
-        while scan.next_batch(&mut batch).await? {
-            if interrupt.is_cancelled() || self.stop.is_cancelled() {
-                return Err(StepError::Interrupted);
-            }
-            for (key, row) in batch.iter() {
-                let handle = decode_record_handle(key).map_err(DdlError::from)?;
-                let place = places.place(&Bytes::copy_from_slice(row), handle);
-                if place.map_err(DdlError::from)? != id {
-                    return Err(StepError::Final(Error::exchange_of_misfit().into()));
-                }
-            }
+        let is_to_stop = || interrupt.is_cancelled() || self.stop.is_cancelled();
+        match has_misplaced_row(&self.store, table, (with.id, id), ts, is_to_stop).await {
+            _ if is_to_stop() => Err(StepError::Interrupted),
+            Ok(false) => Ok(()),
+            Ok(true) => Err(StepError::Final(Error::exchange_of_misfit().into())),
+            Err(error) => Err(DdlError::from(error).into()),
         }
-        Ok(())
     }
 }

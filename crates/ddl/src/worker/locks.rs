@@ -80,6 +80,10 @@ impl Locks {
 
     /// From the next version on nobody else begins to use these tables so.
     pub(super) async fn take(&mut self, txn: &mut Transaction, tables: &[(TableId, LockMode)]) -> Result<()> {
+        let job = self.job.clone();
+        // What it holds from an earlier step it has relied on.
+        self.change_each(txn, |lock| lock.writers_gone |= lock.holders.contains(&job))
+            .await?;
         let mut meta = Meta::new(txn);
         let held = meta.read().locks().await?;
         for &(table_id, mode) in tables {
@@ -87,6 +91,7 @@ impl Locks {
                 table_id,
                 mode,
                 holders: Vec::new(),
+                writers_gone: false,
             };
             if let Some(held) = held.iter().find(|held| held.table_id == table_id) {
                 // Jobs wait in the queue until they may have the locks they need. One that has a table to read may come to need
@@ -100,7 +105,7 @@ impl Locks {
                 if held.mode == LockMode::Write || mode == LockMode::Write {
                     return Err(DdlError::bug(format!("table {table_id} is locked by another")));
                 }
-                lock.holders.clone_from(&held.holders);
+                lock = held.clone();
             }
             lock.holders.push(self.job.clone());
             meta.put_lock(&lock)?;

@@ -219,7 +219,7 @@ impl Names {
         let table = &table;
         let mut meta = Meta::new(txn);
         meta.put_table(schema.id, table)?;
-        if table.auto_inc_id > 1 {
+        if table.auto_inc_id as u64 > 1 {
             let last = table.auto_inc_id as u64 - 1;
             meta.set_auto_id(schema.id, table.id, last).await?;
         }
@@ -309,7 +309,7 @@ impl Names {
             true => None,
             false => row_handles(txn.store(), id, ts).await?,
         };
-        if let Some((_, Handle::Int(greatest))) = handles {
+        if let Some(greatest) = handles.and_then(|(_, last)| last.row_id()) {
             let greatest = u64::try_from(greatest).unwrap_or(0);
             Meta::new(txn).raise_row_id(schema.id, table.id, greatest).await?;
             self.auto_ids = true;

@@ -392,7 +392,7 @@ impl<'a> Step<'a> {
                 AlterAction::AutoIncrement(next) => {
                     table.auto_inc_id = *next;
                     self.names
-                        .set_auto_id(self.txn, &schema, &table, Some((*next).max(1) as u64 - 1))
+                        .set_auto_id(self.txn, &schema, &table, Some((*next as u64).max(1) - 1))
                         .await?;
                 }
                 // It may have become AUTO_INCREMENT just now.

@@ -35,6 +35,7 @@ pub(crate) struct EmbeddedStage {
     start_ts: Timestamp,
     /// The timestamp of each piece; `None` of one without versions.
     pieces: Vec<Option<Timestamp>>,
+    kept_locks: ahash::AHashSet<Bytes>,
 }
 
 impl EmbeddedStage {
@@ -43,6 +44,7 @@ impl EmbeddedStage {
             core,
             start_ts,
             pieces: Vec::new(),
+            kept_locks: Default::default(),
         }
     }
 
@@ -148,9 +150,14 @@ impl Stage for EmbeddedStage {
         }
         // Whoever wants these keys finds the versions.
         drop(held);
-        let keys: Vec<Bytes> = mutations.into_iter().map(|m| m.key).collect();
+        let keys = mutations.into_iter().map(|m| m.key);
+        let keys: Vec<Bytes> = keys.filter(|key| !self.kept_locks.contains(key)).collect();
         locks.unlock(self.start_ts, Some(&keys));
         Ok(small)
+    }
+
+    fn keep_locks(&mut self, keys: &[Bytes]) {
+        self.kept_locks = keys.iter().cloned().collect();
     }
 
     fn written(&self) -> usize {

@@ -37,6 +37,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let mut conn = args.server.connect(args.database.as_deref()).await?;
     let format = if args.json { "FORMAT = JSON " } else { "" };
     let explain = format!("EXPLAIN {format}{}", args.statement);
+    // Only one statement can be prepared: those behind it would be run, not explained.
+    conn.prep(&explain).await.map_err(text)?;
     let rows: Vec<Row> = conn.query(explain).await.map_err(text)?;
     if args.json {
         let plan = rows.first().and_then(|row| row.get::<String, _>(0));

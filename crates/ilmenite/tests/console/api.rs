@@ -232,3 +232,59 @@ async fn hostile_requests_are_refused_and_change_nothing() {
     call(&server, "POST /jobs", drop).await;
     assert_eq!(rows(&mut conn, "SHOW TABLES").await, [["open"]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strangers_cost_little_and_a_visit_ends_with_what_let_it_in() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    let (before, long) = (server.log_bytes(), "a".repeat(50_000));
+    assert_eq!(
+        send(&server, &format!("{long}:x"), "GET /databases", "", "")
+            .await
+            .status,
+        401
+    );
+    assert!(
+        server.log_bytes() - before < 20_000,
+        "the name is not written down"
+    );
+    let create = format!("CREATE USER l IDENTIFIED WITH caching_sha2_password BY '{long}'");
+    assert_eq!(crate::support::error(&mut conn, &create).await.code, 1210);
+
+    let create = "CREATE USER s IDENTIFIED WITH mysql_native_password BY 'p'";
+    run(&mut conn, create).await;
+    for change in [
+        format!("DROP USER s; {create}"),
+        "CREATE USER s@'127.0.0.1' ACCOUNT LOCK".into(),
+    ] {
+        let visitor = Visitor::login(server.status_address(), "s", "p").await;
+        assert_eq!(visitor.get("/tables").await.status, 200);
+        run(&mut conn, &change).await;
+        assert_ne!(visitor.get("/tables").await.status, 200, "{change}");
+    }
+
+    run(&mut conn, "SET GLOBAL sql_select_limit = 0").await;
+    assert!(
+        call(&server, "GET /databases", "")
+            .await
+            .to_string()
+            .contains("test")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_explain_runs_nothing() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (a INT)").await;
+    for (statement, exit) in [
+        ("ALTER TABLE t ADD INDEX i (a); DROP TABLE t", 1),
+        ("ALTER TABLE t ADD INDEX i (a);", 0),
+    ] {
+        let (mut command, port) = (crate::support::binary(), server.address().port().to_string());
+        command.args(["explain", "--port", &port, "--database", "test", statement]);
+        let (code, said) = crate::support::output(command, 60).await;
+        assert_eq!(code, Some(exit), "{said}");
+    }
+    run(&mut conn, "SELECT * FROM t").await;
+}

@@ -146,3 +146,147 @@ async fn long_values_keep_nobody_waiting_and_can_be_left() {
         }
     }
 }
+
+/// `inner` within so many of `form`, at its `@@`.
+fn nested(form: &str, count: usize, inner: &str) -> String {
+    let (before, behind) = form.split_once("@@").expect("a place");
+    format!("{}{inner}{}", before.repeat(count), behind.repeat(count))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trees_that_grow_out_of_their_texts_are_refused() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (a INT, b INT)").await;
+    run(&mut conn, "INSERT INTO t VALUES (1, 2)").await;
+    run(&mut conn, "SET tidb_mem_quota_query = 100000000").await;
+    let sum = format!("(1{})", "+1".repeat(10_000));
+    let windows = |count| {
+        (0..count)
+            .map(|at| format!("SUM(a) OVER (ORDER BY a + {at}) w{at}, "))
+            .collect::<String>()
+    };
+    let columns = |count| nested("NESTED PATH '$' COLUMNS (@@)", count, "x INT PATH '$'");
+    let doubled = |form| nested(form, 40, "a");
+    for (selected, code) in [
+        (format!("{sum} DIV 1"), 1436),
+        (format!("{sum} SOUNDS LIKE 'a'"), 1436),
+        (format!("{sum} IN ((SELECT 1))"), 1436),
+        (
+            format!("(SELECT 1{}) DIV 1", " UNION SELECT 1".repeat(10_000)),
+            1436,
+        ),
+        (
+            format!(
+                "(SELECT 1 FROM JSON_TABLE('[1]', '$' COLUMNS ({})) j)",
+                columns(2000)
+            ),
+            1436,
+        ),
+        (
+            nested(&format!("COALESCE(@@{}, 1)", "+1".repeat(1000)), 100, "1"),
+            1436,
+        ),
+        (
+            format!("({}a) < ({}b)", "a, ".repeat(20_000), "b, ".repeat(20_000)),
+            1436,
+        ),
+        (format!("{} 1", windows(3000)), 4177),
+        (
+            format!(
+                "({})",
+                nested(
+                    &format!("SELECT {} a FROM (@@) d", windows(127)),
+                    5,
+                    "SELECT a FROM t"
+                )
+            ),
+            1436,
+        ),
+        (doubled("CASE @@ WHEN 1 THEN 1 WHEN 2 THEN 2 END"), 8175),
+        (doubled("((@@, 1) IN ((1, 1), (2, 2)))"), 8175),
+        (doubled("((@@, 1) < (2, 2))"), 8175),
+        (doubled("POSITION(@@)"), 1064),
+        (
+            format!(
+                "({})",
+                nested(
+                    &format!("SELECT {} a FROM t WHERE EXISTS (@@)", windows(120)),
+                    5,
+                    "SELECT 1"
+                )
+            ),
+            1436,
+        ),
+        (
+            format!(
+                "a x0{}",
+                (0..3000)
+                    .map(|at| format!(", (SELECT x{at}) x{}", at + 1))
+                    .collect::<String>()
+            ),
+            1436,
+        ),
+        (
+            format!("(SELECT a{0} x FROM t HAVING x{0} > 0)", "+1".repeat(490)),
+            1436,
+        ),
+        (
+            format!(
+                "(SELECT COALESCE({}a) x FROM t HAVING x IN ({}x))",
+                "a, ".repeat(3000),
+                "x, ".repeat(3000)
+            ),
+            8175,
+        ),
+        (
+            format!(
+                "(SELECT {}* FROM (SELECT {} a FROM t) d)",
+                "*, ".repeat(1500),
+                (0..1500).map(|at| format!("a c{at},")).collect::<String>()
+            ),
+            1117,
+        ),
+        (
+            format!("(SELECT 1 FROM t GROUP BY {}a WITH ROLLUP)", "a, ".repeat(5000)),
+            1117,
+        ),
+    ] {
+        let text = format!("SELECT {selected} FROM t");
+        assert_eq!(
+            within(60, "a refusal", refused(&mut conn, &text)).await,
+            code,
+            "{}",
+            &text[..60]
+        );
+    }
+    let link = |at| {
+        format!(
+            ", c{} AS (SELECT {} a FROM c{at} WHERE a <= (SELECT MAX(a) FROM c{at}))",
+            at + 1,
+            windows(120)
+        )
+    };
+    let chain = format!(
+        "WITH c0 AS (SELECT a FROM t){} SELECT a FROM c4",
+        (0..4).map(link).collect::<String>()
+    );
+    assert_eq!(refused(&mut conn, &chain).await, 1436);
+    let paths = ", '$'".repeat(100);
+    for selected in [
+        format!("JSON_EXTRACT(CONCAT('[\"', REPEAT('k', 10000000), '\"]'){paths})"),
+        "JSON_SEARCH(CONCAT('{\"', REPEAT('k', 60000), '\":[', REPEAT('\"a\",', 12000), '\"a\"]}'), 'all', 'a')".into(),
+        "LPAD('a', 5, x'80')".into(),
+    ] {
+        assert_eq!(number(&mut conn, &format!("SELECT {selected} IS NULL")).await, 1);
+    }
+    assert!(
+        server.peak_resident_bytes() < 700 << 20,
+        "{}",
+        server.peak_resident_bytes()
+    );
+    let pairs =
+        "JSON_CONTAINS(CONCAT('[', REPEAT('1,', 60000), '2]'), CONCAT('[', REPEAT('2,', 60000), '2]'))";
+    let text = format!("SELECT /*+ MAX_EXECUTION_TIME(200) */ {pairs} FROM t");
+    assert_eq!(within(20, "its end", refused(&mut conn, &text)).await, 3024);
+}

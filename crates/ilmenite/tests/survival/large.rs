@@ -232,3 +232,188 @@ async fn write_much(conn: &mut Conn) -> String {
     check(conn, "big").await;
     insert
 }
+
+/// More rows of `big` than are kept in memory under a limit of 512 MiB, from this id on.
+fn many(verb: &str, first: u64, last: &str) -> String {
+    let rows: Vec<String> = (first..first + 3000)
+        .map(|id| format!("({id}, 0, REPEAT('x', 5000))"))
+        .collect();
+    format!("{verb} INTO big VALUES {}{last}", rows.join(", "))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_statement_that_fails_takes_nothing_of_those_before_it() {
+    let server = Server::with_args(&["--memory-limit", "536870912"]).await;
+    let (mut a, mut b) = (server.connect().await, server.connect().await);
+    run(
+        &mut a,
+        "CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT)",
+    )
+    .await;
+    run(&mut a, "CREATE TABLE small (id INT PRIMARY KEY, n INT)").await;
+    run(&mut a, "INSERT INTO big VALUES (1, 0, '')").await;
+    run(&mut b, "SET innodb_lock_wait_timeout = 1").await;
+
+    // Neither a write behind a savepoint that was released, nor a lock.
+    run(&mut a, "BEGIN").await;
+    run(&mut a, "SELECT n FROM big WHERE id = 1 FOR UPDATE").await;
+    for statement in [
+        "SAVEPOINT x",
+        "INSERT INTO small VALUES (1, 0)",
+        "RELEASE SAVEPOINT x",
+    ] {
+        run(&mut a, statement).await;
+    }
+    assert_eq!(
+        refused(&mut a, &many("REPLACE", 1, ", (0, 1e15, '')")).await,
+        1264
+    );
+    assert_eq!(refused(&mut b, "UPDATE big SET n = 1 WHERE id = 1").await, 1205);
+    run(&mut a, "COMMIT").await;
+    assert_eq!(number(&mut a, "SELECT COUNT(*) FROM small").await, 1);
+
+    // Where they cannot be kept, all of the transaction goes.
+    run(&mut a, "BEGIN OPTIMISTIC").await;
+    run(&mut a, "UPDATE small SET n = n + 1").await;
+    run(&mut b, "UPDATE small SET n = n + 100").await;
+    assert_eq!(refused(&mut a, &many("INSERT", 2, "")).await, 9007);
+    assert_eq!(refused(&mut a, &many("INSERT", 2, "")).await, 1213);
+    run(&mut a, "COMMIT").await;
+    assert_eq!(number(&mut a, "SELECT COUNT(*) FROM big").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_in_pieces_are_read_like_those_in_memory() {
+    let server = Server::with_args(&["--memory-limit", "536870912"]).await;
+    let mut conn = server.connect().await;
+    for statement in [
+        "CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT)",
+        &many("INSERT", 1, ""),
+        "CREATE TABLE p (id INT PRIMARY KEY, k INT UNIQUE)",
+        "CREATE TABLE c (id INT PRIMARY KEY, k INT, v INT, body LONGTEXT, FOREIGN KEY (k) REFERENCES p (k) ON UPDATE CASCADE)",
+        "INSERT INTO p VALUES (1, 1)",
+        "INSERT INTO c SELECT id, 1, 0, REPEAT(body, 4) FROM big WHERE id <= 600",
+        "UPDATE p STRAIGHT_JOIN c ON c.k = p.k SET p.k = 2, c.v = 7 WHERE c.id = 1",
+        "CREATE TABLE u (id INT PRIMARY KEY, k INT, body LONGTEXT, UNIQUE (k))",
+        "INSERT INTO u SELECT id, id, '' FROM big",
+        "BEGIN",
+        "SELECT COUNT(*) FROM u",
+        "UPDATE u SET k = k - 1, body = REPEAT('x', 5000)",
+    ] {
+        run(&mut conn, statement).await;
+    }
+    for first in [5000, 10_000] {
+        assert_eq!(
+            number(&mut conn, "SELECT COUNT(k) FROM u FORCE INDEX (k)").await,
+            3000
+        );
+        run(&mut conn, &many("INSERT", first, "")).await;
+    }
+    run(&mut conn, "COMMIT").await;
+    assert_eq!(
+        rows(&mut conn, "SELECT k, v FROM c WHERE id = 1").await,
+        [["2", "7"]]
+    );
+    check(&mut conn, "c").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_statement_on_tied_tables_keeps_its_locks_over_the_protocol_of_tikv() {
+    let store = StoreProcess::start(&[]).await;
+    let server = Server::on(Some(store.url()), &["--memory-limit", "536870912"]).await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE p (id INT PRIMARY KEY)").await;
+    run(&mut conn, "INSERT INTO p VALUES (1)").await;
+    run(
+        &mut conn,
+        "CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT, FOREIGN KEY (n) REFERENCES p (id))",
+    )
+    .await;
+    run(
+        &mut conn,
+        &many("INSERT", 1, ", (0, 1, '')").replace(", 0, ", ", NULL, "),
+    )
+    .await;
+    assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM big").await, 3001);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_has_read_a_table_writes_nothing_past_its_import() {
+    let server = Server::start().await;
+    let (mut a, mut b) = (server.connect().await, server.connect().await);
+    for statement in [
+        "CREATE TABLE p (a INT PRIMARY KEY)",
+        "CREATE TABLE c (a INT, FOREIGN KEY (a) REFERENCES p (a))",
+        "INSERT INTO p VALUES (1), (2), (3), (4)",
+    ] {
+        run(&mut a, statement).await;
+    }
+    // The import has copied the table, and waits for the reader to put the copy in its place.
+    for (imported, read, write, code) in [
+        (2, "c", "INSERT INTO c VALUES (1)", 1213),
+        (3, "c", "DELETE FROM p WHERE a = 3", 1213),
+        (4, "p", "DELETE FROM p WHERE a = 4", 1412),
+    ] {
+        run(&mut a, "BEGIN").await;
+        run(&mut a, &format!("SELECT * FROM {read}")).await;
+        let writes = async {
+            wait_until(60, "the import waits", || async {
+                number(
+                    &mut server.connect().await,
+                    "SELECT COUNT(*) FROM information_schema.ddl_blockers",
+                )
+                .await
+                    > 0
+            })
+            .await;
+            assert_eq!(refused(&mut a, write).await, code, "{write}");
+            run(&mut a, "COMMIT").await;
+        };
+        let import = format!("IMPORT INTO c FROM (SELECT {imported})");
+        within(120, "both", async { tokio::join!(run(&mut b, &import), writes) }).await;
+    }
+    assert_eq!(
+        rows(&mut a, "SELECT a FROM c JOIN p USING (a) ORDER BY a").await,
+        [["2"], ["3"], ["4"]]
+    );
+
+    // Rows that come later take the place of none that were imported.
+    for statement in [
+        "CREATE TABLE k (a VARCHAR(5) PRIMARY KEY)",
+        "INSERT INTO k VALUES ('x')",
+        "ALTER TABLE k DROP PRIMARY KEY",
+        "IMPORT INTO k FROM (SELECT 'i' UNION ALL SELECT 'j')",
+        "INSERT INTO k VALUES ('m'), ('n'), ('o')",
+    ] {
+        run(&mut a, statement).await;
+    }
+    assert_eq!(number(&mut a, "SELECT COUNT(*) FROM k").await, 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_of_a_load_that_cascades_can_be_tried_again() {
+    let server = Server::start().await;
+    let (mut a, mut b) = (server.connect().await, server.connect().await);
+    for statement in [
+        "CREATE TABLE p (id INT PRIMARY KEY AUTO_INCREMENT, u INT UNIQUE)",
+        "CREATE TABLE c (id INT PRIMARY KEY, p INT, v INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE)",
+        "INSERT INTO p VALUES (1, 1), (2, 2)",
+        "INSERT INTO c VALUES (1, 1, 0), (2, 2, 0)",
+        "BEGIN",
+        "UPDATE c SET v = 1 WHERE id = 2",
+    ] {
+        run(&mut b, statement).await;
+    }
+    a.set_infile_handler(async { Ok(futures::stream::iter([Ok(Bytes::from("\\N\n1\n2\n"))]).boxed()) });
+    let commits = async {
+        // By then the load waits for the row.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        run(&mut b, "COMMIT").await;
+    };
+    tokio::join!(
+        run(&mut a, "LOAD DATA LOCAL INFILE 'f' REPLACE INTO TABLE p (u)"),
+        commits
+    );
+    assert_eq!(number(&mut a, "SELECT COUNT(*) FROM p WHERE id > 2").await, 3);
+    check(&mut a, "p").await;
+}

@@ -13,6 +13,7 @@ mod features;
 mod fuzz;
 mod large;
 mod memory;
+mod nodes;
 mod protocol;
 mod rights;
 mod roles;

@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
 
 use super::support::raw::Raw;
-use super::support::{Server, run, wait_until};
+use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, number};
 
 pub(crate) mod tls {
@@ -355,4 +356,107 @@ async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
     }
     raw.send(0, b"\x03DO 1").await;
     assert_eq!(raw.read().await.expect("an answer").1[0], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_of_one_text_are_read_as_those_before_them_say() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, s VARCHAR(9))").await;
+    let text = b"SET NAMES latin1; INSERT INTO t VALUES (1, '\xe9;'); SET NAMES utf8mb4; INSERT INTO t VALUES (2, '\xc3\xa9'); \
+        SET sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES'; INSERT INTO \"t\" VALUES (3, 'a\\n' || 'b'); SET sql_mode = ''; \
+        INSERT INTO t VALUES (4, 'a\\n')";
+    conn.query_drop(&text[..]).await.expect("begun");
+    let stored = rows(&mut conn, "SELECT HEX(s) FROM t ORDER BY id").await;
+    assert_eq!(stored, [["C3A93B"], ["C3A9"], ["615C6E62"], ["610A"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parameters_are_what_they_were_sent_as() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(
+        &mut conn,
+        "CREATE TABLE t (b VARBINARY(9), at DATETIME, d DOUBLE)",
+    )
+    .await;
+    run(&mut conn, "INSERT INTO t (d) VALUES (1)").await;
+    for no_number in [f64::NAN, f64::INFINITY] {
+        let refused = conn.exec_drop("DELETE FROM t WHERE d = ?", (no_number,)).await;
+        assert!(refused.is_err_and(|e| e.to_string().contains("1690")));
+    }
+    // Money that comes as a text, or not at all.
+    run(
+        &mut conn,
+        "CREATE TABLE amounts (id BIGINT PRIMARY KEY, m DECIMAL(30,2))",
+    )
+    .await;
+    run(
+        &mut conn,
+        "INSERT INTO amounts VALUES (9007199254740992, 0), (9007199254740993, 0.01)",
+    )
+    .await;
+    let amount = "12345678901234567.01";
+    conn.exec_drop("UPDATE amounts SET m = m + COALESCE(?, 0)", (amount,))
+        .await
+        .expect("added");
+    for (condition, sought) in [
+        ("m = IFNULL(?, m)", amount),
+        ("id = COALESCE(?, 0)", "9007199254740992"),
+    ] {
+        let found = conn
+            .exec(format!("SELECT m FROM amounts WHERE {condition}"), (sought,))
+            .await;
+        assert_eq!(found.ok(), Some(vec![amount.to_owned()]), "{condition}");
+    }
+    let mut raw = Raw::logged_in(server.address()).await;
+    assert_eq!(raw.query("SET time_zone = '+00:00'").await, 0);
+    raw.send(0, b"\x16UPDATE test.t SET b = REVERSE(?), at = ?").await;
+    let (_, prepared) = raw.read().await.expect("prepared");
+    for _ in 0..3 {
+        raw.read().await.expect("parameters and their end");
+    }
+    // A BLOB, and a DATETIME with its offset from UTC: two hours.
+    let params = b"\0\x01\0\0\0\0\x01\xfc\0\x0c\0\x02\xff\x01\x0d\xe4\x07\x01\x02\x03\x04\x05\0\0\0\0\x78\0";
+    raw.send(0, &[b"\x17", &prepared[1..5], params].concat()).await;
+    assert_eq!(raw.read().await.expect("an answer").1[0], 0);
+    assert_eq!(
+        rows(&mut conn, "SELECT HEX(b), at FROM t").await,
+        [["01FF", "2020-01-02 01:04:05"]]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_leaves_nothing_behind() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    let mut raw = Raw::logged_in(server.address()).await;
+    assert_eq!(raw.query("DO GET_LOCK('x', 0)").await, 0);
+    raw.send(0, b"\x11root\0\x40a").await;
+    assert_eq!(number(&mut conn, "SELECT GET_LOCK('x', 30)").await, 1);
+    run(&mut conn, "CREATE TABLE t (a INT)").await;
+    run(&mut conn, "SET TRANSACTION READ ONLY").await;
+    assert!(conn.reset().await.expect("reset"));
+    run(&mut conn, "INSERT INTO t VALUES (1)").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_without_an_end_do_not_use_up_the_descriptors() {
+    let server = Server::start().await;
+    let mut strangers = Vec::new();
+    ilmenite_base::descriptors::raise_limit();
+    for _ in 0..2200 {
+        let mut tcp = TcpStream::connect(server.status_address()).expect("connected");
+        tcp.write_all(b"G").expect("begun");
+        strangers.push(tcp);
+    }
+    assert!(server.get("/status").await.contains("version"));
+    strangers[0]
+        .set_read_timeout(Some(Duration::from_secs(30)))
+        .expect("a timeout");
+    let ended = strangers[0].read(&mut [0]).map_err(|e| e.kind());
+    assert!(
+        matches!(ended, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)),
+        "{ended:?}"
+    );
 }

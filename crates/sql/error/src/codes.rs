@@ -213,6 +213,8 @@ codes! {
         "UNLOCK TABLES, or COMMIT, first.";
     unknown_system_variable(name) = 1193 b"HY000" User "Unknown system variable '{name}'",
         "SHOW VARIABLES names those there are.";
+    temporary_table_lost(table) = 1194 b"HY000" Permanent "Temporary table '{table}' has lost its rows: its node was away too long",
+        "DROP TEMPORARY TABLE, and make it again.";
     too_many_user_connections(user) = 1203 b"42000" Resource "User {user} already has more than 'max_user_connections' active connections",
         "Close idle connections or raise max_user_connections.";
     ddl_outlasted(job) = 1205 b"HY000" Transient "Lock wait timeout exceeded; the change is made, but transactions go on by what was there before: job {job} waits for them",
@@ -821,6 +823,8 @@ codes! {
         "START lies between MINVALUE and MAXVALUE, and INCREMENT is not 0.";
     unknown_sequence(sequence) = 4139 b"42S02" User "Unknown SEQUENCE: '{sequence}'",
         "Check the name (SHOW TABLES).";
+    too_many_windows(most) = 4177 b"HY000" User "Too many windows in SELECT. Maximum allowed is {most}",
+        "Let window functions share their windows.";
     not_on_temporary_table(what) = 8006 b"HY000" User "`{what}` is unsupported on temporary tables.",
         "Define the table anew.";
     entry_too_large(what, bytes, limit) = 8025 b"HY000" User "entry too large: {what} has {bytes} bytes, the limit is {limit}; write fewer rows in one transaction, or smaller values",

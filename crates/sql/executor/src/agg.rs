@@ -111,7 +111,7 @@ impl<'p> AggregateExecutor<'p> {
                     + GROUP_BYTES
                     + row_bytes(&values)
                     + (self.node.calls.len() * std::mem::size_of::<AggregateState>()) as u64;
-                if !memory.try_grow(bytes) && !round.groups.is_empty() {
+                if !memory.take(bytes) && !round.groups.is_empty() {
                     if round.depth >= MAX_DEPTH {
                         return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
                     }

@@ -23,7 +23,7 @@ use crate::runtime::{
 use crate::scan::TableAccess;
 use crate::tables::WritableTable;
 use crate::update::{Updated, delete_rows, meets_rows_once, update_rows, with_new_values};
-use crate::write::{WriteContext, check_row};
+use crate::write::{WriteContext, check_row, derived};
 
 /// What an attempt did.
 pub enum Done {
@@ -239,14 +239,16 @@ impl Work<'_> {
         match &plan.source {
             InsertSource::Values(rows) => {
                 inserted.several = rows.len() > 1;
-                for chunk in rows.chunks(WRITE_ROWS) {
+                // A subquery sees the rows before its own.
+                let at_once = if plan.subqueries.is_empty() { WRITE_ROWS } else { 1 };
+                for chunk in rows.chunks(at_once) {
                     self.write.env.statement.turn().await?;
                     let first = inserted.records;
                     let single = !inserted.several;
                     let rt = self.reading(transaction);
                     let rows = value_rows(plan, &table, chunk, first, single, &rt).await?;
                     drop(rt);
-                    self.write_rows(plan, &table, rows, &[], transaction, &mut inserted)
+                    self.write_rows(plan, &table, rows, Vec::new(), transaction, &mut inserted)
                         .await?;
                     self.wrote(inserted.records, transaction).await?;
                 }
@@ -310,7 +312,7 @@ impl Work<'_> {
         let mut beyond = Vec::new();
         let first = inserted.records;
         let rows = query_rows(plan, table, given, types, first, self.write.eval, &mut beyond).await?;
-        self.write_rows(plan, table, rows, &beyond, transaction, inserted)
+        self.write_rows(plan, table, rows, beyond, transaction, inserted)
             .await
     }
 
@@ -319,18 +321,18 @@ impl Work<'_> {
         plan: &InsertPlan,
         table: &WritableTable,
         mut rows: Vec<Row>,
-        beyond: &[Row],
+        mut beyond: Vec<Row>,
         transaction: &mut Transaction,
         inserted: &mut Inserted,
     ) -> Result<()> {
         if !plan.checks.is_empty() {
-            rows = self.checked(plan, rows, transaction).await?;
+            (rows, beyond) = self.checked(plan, table, rows, beyond, transaction).await?;
         }
         let collision = match (&plan.on_duplicate, plan.replace, plan.ignore) {
             (Some(plan), ..) => Collision::Update(OnDuplicate {
                 plan,
                 work: self,
-                beyond,
+                beyond: &beyond,
             }),
             (None, true, _) => Collision::Replace,
             (None, false, true) => Collision::Skip,
@@ -341,20 +343,32 @@ impl Work<'_> {
 }
 
 impl Work<'_> {
-    /// The rows that the view they are inserted into would show; with IGNORE, others are left out.
+    /// The rows that the view they are inserted into would show, each with what came beyond it; with IGNORE, others are left out.
     async fn checked(
         &self,
         plan: &InsertPlan,
+        table: &WritableTable,
         rows: Vec<Row>,
+        beyond: Vec<Row>,
         transaction: &Transaction,
-    ) -> Result<Vec<Row>> {
-        let rt = self.reading(transaction);
+    ) -> Result<(Vec<Row>, Vec<Row>)> {
+        let (rt, eval) = (self.reading(transaction), self.write.eval);
         let needs = Needs::of(plan.checks.iter().map(|check| &check.condition));
-        let mut kept = Vec::with_capacity(rows.len());
+        let (mut kept, mut beyond) = ((Vec::new(), Vec::new()), beyond.into_iter());
         for row in rows {
-            let check = || check_row(&plan.checks, 0, &row, self.write.eval);
-            match rt.evaluate(&needs, &row, check).await? {
-                None => kept.push(row),
+            let (mut whole, beyond) = (row.clone(), beyond.next());
+            if plan.checks.iter().any(|check| !check.generated.is_empty()) {
+                table.writer.complete(Some(&eval.time_zone), &mut whole)?;
+                if !derived(table, &mut whole, Some(&eval.time_zone), eval)? {
+                    continue;
+                }
+            }
+            let check = || check_row(&plan.checks, 0, &whole, eval);
+            match rt.evaluate(&needs, &whole, check).await? {
+                None => {
+                    kept.0.push(row);
+                    kept.1.extend(beyond);
+                }
                 Some(error) if plan.ignore => self.write.eval.warn(error),
                 Some(error) => return Err(error),
             }

@@ -324,7 +324,7 @@ impl WriteContext<'_> {
                     child: followers.child.info().id,
                     foreign_key: followers.referral.foreign_key,
                 };
-                let refusal = self.refusal(&followers.child, &outcome, &[]);
+                let refusal = self.refusal(&followers.child, &outcome, &[])?;
                 return Err(refusal.unwrap_or_else(|| Error::bug("a refusal without an error")));
             }
             let entries: Vec<(Bytes, Bytes)> = batch
@@ -406,7 +406,7 @@ impl WriteContext<'_> {
             .await?;
         for (outcome, (_, _, new)) in outcomes.iter().zip(&rows) {
             let datums = new.as_ref().map_or(&[][..], |(_, datums)| datums);
-            if let Some(error) = self.refusal(child, outcome, datums) {
+            if let Some(error) = self.refusal(child, outcome, datums)? {
                 return Err(error);
             }
         }

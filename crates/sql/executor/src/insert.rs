@@ -13,7 +13,7 @@ use super::tables::WritableTable;
 use super::update::{Assigning, changed};
 use super::write::{
     Placed, RowNumbers, WriteContext, changed_handle, column_value, constant_default, default_value, derived,
-    follow_change, number_rows, positive,
+    follow, id_of, number_rows, positive,
 };
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -38,6 +38,8 @@ pub struct Inserted {
     pub(crate) numbered: bool,
     /// The id of the last row, whoever gave it.
     last_id: Option<u64>,
+    /// The greatest id that an inserted row brought along, until the counter has followed it.
+    greatest_given: Option<u64>,
     /// A row was inserted or changed.
     wrote: bool,
     /// More than one row was given: the client is told how many there were.
@@ -57,6 +59,9 @@ impl Inserted {
         self.wrote = true;
         self.met(table, row);
         self.first_generated = self.first_generated.or(numbers.auto_id);
+        if numbers.auto_id.is_none() {
+            self.greatest_given = self.greatest_given.max(id_of(table, row));
+        }
     }
 
     /// That is the last row there is to speak of.
@@ -109,6 +114,8 @@ pub(crate) async fn value_rows(
                 let default = plan.defaults[*column].as_ref();
                 if let Some(value) = default.and_then(|default| constant_default(default, ty)) {
                     row[*column] = value.clone();
+                } else if default.is_none() {
+                    row[*column] = Datum::implicit_default(ty);
                 }
             }
         }
@@ -223,7 +230,7 @@ pub(crate) async fn write_rows(
         Collision::Fail | Collision::Skip => {
             let outcomes = table.writer.insert(txn, &batch, write.options()).await?;
             for ((row, numbers), outcome) in rows.iter().zip(&numbers).zip(outcomes) {
-                match write.refusal(table, &outcome, row) {
+                match write.refusal(table, &outcome, row)? {
                     Some(error) => {
                         if matches!(collision, Collision::Fail) {
                             return Err(error);
@@ -244,7 +251,7 @@ pub(crate) async fn write_rows(
                 for (row, numbers) in rows.iter().zip(&numbers) {
                     inserted.written(table, row, numbers);
                 }
-                return Ok(());
+                return follow(table, inserted.greatest_given.take(), write).await;
             }
             txn.rollback_to(before);
             for (row, numbers) in batch.iter().zip(&numbers) {
@@ -266,7 +273,7 @@ pub(crate) async fn write_rows(
             }
         }
     }
-    Ok(())
+    follow(table, inserted.greatest_given.take(), write).await
 }
 
 /// The public columns of a row that is there, as statements write them.
@@ -325,7 +332,8 @@ async fn replace(
         let removed = write.apply(table, txn, &[gone], write.options_utc()).await?;
         let refused = removed
             .iter()
-            .find_map(|outcome| write.refusal(table, outcome, &[]));
+            .find_map(|outcome| write.refusal(table, outcome, &[]).transpose())
+            .transpose()?;
         if let Some(error) = refused {
             return write.forgive(error).map(|()| false);
         }
@@ -397,13 +405,19 @@ async fn insert_or_update(
     }
     let refused = outcomes
         .iter()
-        .find_map(|outcome| write.refusal(table, outcome, &new));
+        .find_map(|outcome| write.refusal(table, outcome, &new).transpose())
+        .transpose()?;
     if let Some(error) = refused {
         return write.forgive(error).map(|()| false);
     }
     inserted.affected += 2;
     inserted.duplicates += 1;
     inserted.wrote = true;
-    follow_change(table, &old, &new, write).await?;
+    follow(
+        table,
+        id_of(table, &new).filter(|id| id_of(table, &old) != Some(*id)),
+        write,
+    )
+    .await?;
     Ok(false)
 }

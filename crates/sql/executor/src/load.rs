@@ -169,6 +169,7 @@ impl Loader<'_> {
                 partitions: self.plan.partitions.as_deref(),
             };
             let before = self.transaction.savepoint();
+            self.transaction.set_in_batch(true);
             let mut inserted = self.loaded.inserted.clone();
             let written = write_rows(
                 self.table,
@@ -178,7 +179,9 @@ impl Loader<'_> {
                 &write,
                 &mut inserted,
             );
-            match written.await {
+            let written = written.await;
+            self.transaction.set_in_batch(false);
+            match written {
                 Ok(()) => {
                     self.loaded.inserted = inserted;
                     self.env.statement.progress.set_rows(records);

@@ -204,18 +204,25 @@ impl Executor for JsonRows<'_> {
 
 pub(crate) struct Filter<'p> {
     input: Box<dyn Executor + 'p>,
-    conditions: &'p [Expr],
-    needs: Needs,
+    /// The conditions, and what those need that are evaluated together: one with an effect is not before those before it hold.
+    parts: Vec<(&'p [Expr], Needs)>,
+    /// No row is looked at before the last one that passed was taken.
+    one_by_one: bool,
     batch: Vec<Row>,
+    /// How far it is done.
+    at: usize,
 }
 
 impl<'p> Filter<'p> {
     pub(crate) fn new(input: Box<dyn Executor + 'p>, conditions: &'p [Expr]) -> Self {
+        let one_by_one = conditions.iter().any(Expr::has_effect);
+        let parts = conditions.chunks(if one_by_one { 1 } else { usize::MAX });
         Filter {
             input,
-            conditions,
-            needs: Needs::of(conditions),
+            parts: parts.map(|part| (part, Needs::of(part))).collect(),
+            one_by_one,
             batch: Vec::new(),
+            at: 0,
         }
     }
 }
@@ -226,14 +233,22 @@ impl Executor for Filter<'_> {
         out.clear();
         while out.is_empty() {
             rt.env.statement.turn().await?;
-            if !self.input.next(rt, &mut self.batch).await? {
-                return Ok(false);
-            }
-            for (at, row) in self.batch.drain(..).enumerate() {
-                rt.env.statement.turn_at(at).await?;
-                if holds(self.conditions, &self.needs, &row, rt).await? {
-                    out.push(row);
+            if self.at >= self.batch.len() {
+                self.at = 0;
+                self.batch.clear();
+                if !self.input.next(rt, &mut self.batch).await? {
+                    return Ok(false);
                 }
+            }
+            while self.at < self.batch.len() && (out.is_empty() || !self.one_by_one) {
+                rt.env.statement.turn_at(self.at).await?;
+                let row = std::mem::take(&mut self.batch[self.at]);
+                self.at += 1;
+                let mut passes = true;
+                for (conditions, needs) in &self.parts {
+                    passes = passes && holds(conditions, needs, &row, rt).await?;
+                }
+                out.extend(passes.then_some(row));
             }
         }
         Ok(true)
@@ -244,6 +259,8 @@ pub(crate) struct Project<'p> {
     input: Box<dyn Executor + 'p>,
     exprs: &'p [Expr],
     needs: Needs,
+    /// Where a subquery has to run behind the values before it: what each needs.
+    each_needs: Option<Vec<Needs>>,
     batch: Vec<Row>,
     /// How far it is done.
     at: usize,
@@ -251,10 +268,13 @@ pub(crate) struct Project<'p> {
 
 impl<'p> Project<'p> {
     pub(crate) fn new(input: Box<dyn Executor + 'p>, exprs: &'p [Expr]) -> Self {
+        let needs = Needs::of(exprs);
+        let is_in_turn = !needs.subqueries.is_empty() && exprs.iter().any(Expr::is_volatile);
         Project {
             input,
             exprs,
-            needs: Needs::of(exprs),
+            needs,
+            each_needs: is_in_turn.then(|| exprs.iter().map(|expr| Needs::of([expr])).collect()),
             batch: Vec::new(),
             at: 0,
         }
@@ -277,9 +297,16 @@ impl Executor for Project<'_> {
             let row = std::mem::take(&mut self.batch[self.at]);
             self.at += 1;
             let project = || values(self.exprs, &row, &rt.eval);
-            out.push(match self.needs.nothing() {
-                true => project()?,
-                false => rt.evaluate(&self.needs, &row, project).await?,
+            out.push(match &self.each_needs {
+                None if self.needs.nothing() => project()?,
+                None => rt.evaluate(&self.needs, &row, project).await?,
+                Some(each_needs) => {
+                    let mut values = Vec::with_capacity(self.exprs.len());
+                    for (expr, needs) in self.exprs.iter().zip(each_needs) {
+                        values.push(rt.evaluate(needs, &row, || expr.eval(&row, &rt.eval)).await?);
+                    }
+                    values
+                }
             });
         }
         Ok(true)

@@ -18,6 +18,8 @@ const TOP_ROWS: u64 = 100_000;
 const MERGE_RUNS: usize = 64;
 /// What the rows of runs that are merged may take, one of each.
 const MERGE_BYTES: usize = 64 << 20;
+/// Each run keeps a file open: with so many they are merged, though more are to come.
+const OPEN_RUNS: usize = 512;
 
 pub(crate) struct SortExecutor<'p> {
     input: Box<dyn Executor + 'p>,
@@ -58,10 +60,13 @@ impl<'p> SortExecutor<'p> {
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
                 let bytes = row_bytes(&row);
-                if !memory.try_grow(bytes) {
+                if !memory.take(bytes) {
                     if !rows.is_empty() {
                         runs.push(spill(&mut rows, self.keys, rt).await?);
                         memory.reset();
+                        if runs.len() >= OPEN_RUNS {
+                            runs = merge_down(runs, self.keys, rt).await?;
+                        }
                     }
                     memory.grow(bytes)?;
                 }
@@ -85,20 +90,29 @@ impl<'p> SortExecutor<'p> {
             runs.push(spill(&mut rows, self.keys, rt).await?);
         }
         drop(memory);
-        let longest = runs.iter().map(|run| run.longest).max().unwrap_or(0);
-        let at_once = (MERGE_BYTES / longest.max(1)).clamp(2, MERGE_RUNS);
-        while runs.len() > at_once {
-            // Neighbours: equal rows keep the order they came in.
-            let mut left = runs.into_iter().peekable();
-            let mut merged = Vec::new();
-            while left.peek().is_some() {
-                let some: Vec<SpillReader> = left.by_ref().take(at_once).collect();
-                merged.push(merge_runs(some, self.keys, rt).await?);
-            }
-            runs = merged;
-        }
-        Ok(Sorted::Runs(Merge::new(runs)?))
+        Ok(Sorted::Runs(Merge::new(merge_down(runs, self.keys, rt).await?)?))
     }
+}
+
+/// No more runs than can be read at once.
+async fn merge_down(
+    mut runs: Vec<SpillReader>,
+    keys: &[SortKey],
+    rt: &Runtime<'_>,
+) -> Result<Vec<SpillReader>> {
+    let longest = runs.iter().map(|run| run.longest).max().unwrap_or(0);
+    let at_once = (MERGE_BYTES / longest.max(1)).clamp(2, MERGE_RUNS);
+    while runs.len() > at_once {
+        // Neighbours: equal rows keep the order they came in.
+        let mut left = runs.into_iter().peekable();
+        let mut merged = Vec::new();
+        while left.peek().is_some() {
+            let some: Vec<SpillReader> = left.by_ref().take(at_once).collect();
+            merged.push(merge_runs(some, keys, rt).await?);
+        }
+        runs = merged;
+    }
+    Ok(runs)
 }
 
 /// Makes one run of several.

@@ -195,7 +195,7 @@ fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
             out.push(match t.kind() {
                 TimeKind::Date => 0,
                 TimeKind::DateTime => 1,
-                TimeKind::Timestamp => 2,
+                TimeKind::Timestamp => 2 + u8::from(t.is_repeated()),
             });
             out.push(t.fsp());
         }
@@ -256,10 +256,10 @@ fn decode(bytes: &Bytes, at: &mut usize) -> Result<Datum> {
             let kind = match rest[0] {
                 0 => TimeKind::Date,
                 1 => TimeKind::DateTime,
-                2 => TimeKind::Timestamp,
+                2 | 3 => TimeKind::Timestamp,
                 _ => return Err(damaged()),
             };
-            Datum::Time(Time::from_packed(packed, kind, rest[1])?)
+            Datum::Time(Time::from_packed(packed, kind, rest[1])?.repeated(rest[0] == 3))
         }
         8 => {
             let micros = number(&take(8)?)? as i64;

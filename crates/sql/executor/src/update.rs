@@ -1,5 +1,6 @@
 //! UPDATE and DELETE: rows are read to the end first, so that no change is met again by the same statement, then written.
 
+use jiff::tz::TimeZone;
 use std::sync::atomic::Ordering;
 
 use ahash::AHashSet;
@@ -9,12 +10,12 @@ use ilmenite_codec::Handle;
 use ilmenite_codec::key::{self, TableKey};
 use ilmenite_store::{Transaction, TxnMode};
 use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, TimeKind};
 
 use super::insert::WRITE_ROWS;
 use super::runtime::Runtime;
 use super::tables::WritableTable;
-use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow_change, to_utc};
+use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow, id_of, to_utc};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Op};
@@ -127,6 +128,15 @@ impl<'p> Assigning<'p> {
             if !derived(self.table, &mut new, None, eval)? {
                 new = old.to_vec();
             }
+            let checks = self.checks.iter().filter(|check| check.target == self.target);
+            for &(column, slot) in checks.flat_map(|check| &check.generated) {
+                working[slot] = match &new[column] {
+                    Datum::Time(time) if time.kind() == TimeKind::Timestamp => {
+                        Datum::Time(time.convert_zone(&TimeZone::UTC, &eval.time_zone)?)
+                    }
+                    value => value.clone(),
+                };
+            }
         }
         Ok((new, check_row(self.checks, self.target, &working, eval)?))
     }
@@ -208,6 +218,8 @@ pub(crate) async fn update_rows(
         // Changes of others may have changed its rows, too.
         let is_again = plan.targets[..at].iter().any(|before| before.table.info.id == id)
             || (at > 0 && !table.info().foreign_keys.own.is_empty());
+        let mut assigned = plan.assignments.iter().filter(|a| a.target == at);
+        let sets_id = assigned.any(|a| Some(a.column) == table.auto_increment);
         for chunk in rows.chunks(WRITE_ROWS) {
             write.env.statement.turn().await?;
             let mut changes: Vec<(Found, Handle, Vec<Datum>)> = Vec::with_capacity(chunk.len());
@@ -220,7 +232,7 @@ pub(crate) async fn update_rows(
                 let Some(Some(new)) = news.get(at) else { continue };
                 updated.matched += 1;
                 let (found, old, new) = if is_again {
-                    changed_before(plan, at, table, txn, found, new, write.eval)?
+                    Box::pin(changed_before(plan, at, table, txn, found, new, write)).await?
                 } else {
                     let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
                     (found, old, new.clone())
@@ -230,7 +242,6 @@ pub(crate) async fn update_rows(
                     continue;
                 }
                 let handle = changed_handle(table, found.table, &found.handle, &new, write).await?;
-                follow_change(table, &old, &new, write).await?;
                 changes.push((found, handle, new));
             }
             if txn.mode() == TxnMode::Pessimistic && !unchanged.is_empty() {
@@ -256,8 +267,11 @@ pub(crate) async fn update_rows(
                 .collect();
             let outcomes = write.apply(table, txn, &batch, write.options_utc()).await?;
             for ((_, _, new), outcome) in changes.iter().zip(outcomes) {
-                match write.refusal(table, &outcome, new) {
-                    None => updated.changed += u64::from(outcome == RowOutcome::Written),
+                match write.refusal(table, &outcome, new)? {
+                    None => {
+                        updated.changed += u64::from(outcome == RowOutcome::Written);
+                        follow(table, id_of(table, new).filter(|_| sets_id), write).await?;
+                    }
                     Some(error) => write.forgive(error)?,
                 }
             }
@@ -268,27 +282,44 @@ pub(crate) async fn update_rows(
 
 /// A row of a table that the statement changes under several names: as it is after what was done to it under those before
 /// target `at`, and with what is assigned under this name.
-fn changed_before(
+async fn changed_before(
     plan: &UpdatePlan,
     at: usize,
     table: &WritableTable,
     txn: &Transaction,
     found: Found,
     new: &[Datum],
-    eval: &EvalContext,
+    write: &WriteContext<'_>,
 ) -> Result<(Found, Vec<Datum>, Vec<Datum>)> {
+    let eval = write.eval;
     let moved =
         || Error::not_supported_yet("a change of a row that the same statement has moved to another key");
-    let stored = txn
-        .buffered(&found.key)
-        .unwrap_or(Some(&found.stored))
-        .ok_or_else(moved)?
-        .clone();
+    let stored = match txn.buffered(&found.key) {
+        Some(own) => own.cloned(),
+        None if txn.has_pieces() => txn.get_at(&found.key, write.for_update_ts).await?,
+        None => Some(found.stored.clone()),
+    };
+    let stored = stored.ok_or_else(moved)?;
     let found = Found { stored, ..found };
     let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
     let mut now = old.clone();
+    // Automatic ones come last.
     for assignment in plan.assignments.iter().filter(|a| a.target == at) {
-        now[assignment.column] = new[assignment.column].clone();
+        if !assignment.automatic {
+            now[assignment.column] = new[assignment.column].clone();
+        } else if changed(&old, &now) {
+            let ty = &table.info().columns[assignment.column].field_type;
+            let value = assignment.value.eval(&[], eval)?;
+            let value = column_value(
+                table,
+                assignment.column,
+                value,
+                assignment.value.field_type(),
+                eval,
+                false,
+            )?;
+            now[assignment.column] = to_utc(value, ty, &eval.time_zone)?;
+        }
     }
     if !derived(table, &mut now, None, eval)? {
         now.clone_from(&old);
@@ -395,7 +426,7 @@ pub(crate) async fn delete_rows(
                 .collect();
             let outcomes = write.apply(table, txn, &changes, write.options_utc()).await?;
             for outcome in outcomes {
-                match write.refusal(table, &outcome, &[]) {
+                match write.refusal(table, &outcome, &[])? {
                     None => deleted += u64::from(outcome == RowOutcome::Written),
                     Some(error) => write.forgive(error)?,
                 }

@@ -336,15 +336,22 @@ async fn first_not(
         limit,
         comparer,
         descending,
+        is_below,
     } = bound
     else {
         return Ok(from);
     };
     let limit = limit.eval(rows.row(at)?, &rt.eval)?;
+    // There is no such date: all values are on one side of it.
+    let is_beyond = limit == Datum::Null && value.eval(rows.row(at)?, &rt.eval)? != Datum::Null;
     let mut found = from;
     while found < rows.len() {
         let value = value.eval(rows.row(found)?, &rt.eval)?;
-        let order = comparer.sort_order(&value, &limit, &rt.eval)?;
+        let order = match is_beyond {
+            true if *is_below && value != Datum::Null => Ordering::Greater,
+            true => Ordering::Less,
+            false => comparer.sort_order(&value, &limit, &rt.eval)?,
+        };
         if !passed(if *descending { order.reverse() } else { order }) {
             break;
         }

@@ -1,6 +1,6 @@
 //! From values to rows that a table can hold: conversion, NULL and default rules, automatic inserted.
 
-use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_catalog::{SchemaState, TableId, TableInfo};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_table::{Partitioner, RowId, RowOutcome, WriteOptions};
@@ -52,11 +52,19 @@ impl WriteContext<'_> {
         table: &WritableTable,
         outcome: &RowOutcome,
         datums: &[Datum],
-    ) -> Option<Error> {
-        match outcome {
+    ) -> Result<Option<Error>> {
+        Ok(match outcome {
             RowOutcome::Written | RowOutcome::Missing => None,
             RowOutcome::Misplaced(error) => Some(error.clone()),
-            RowOutcome::Duplicate { index, .. } => Some(table.writer.duplicate_error(*index, datums).into()),
+            RowOutcome::Duplicate { index, .. } => {
+                let error = table.writer.duplicate_error(*index, datums).into();
+                // A key that is not there yet, or no more, may never be: no row is replaced or left out for its sake.
+                let index = index.and_then(|id| table.info().index_by_id(id));
+                if index.is_some_and(|index| index.state != SchemaState::Public) {
+                    return Err(error);
+                }
+                Some(error)
+            }
             RowOutcome::NoParent { foreign_key } => {
                 let constraint = self.constraint(table.info(), *foreign_key);
                 Some(Error::no_referenced_row(constraint))
@@ -68,7 +76,7 @@ impl WriteContext<'_> {
                     .map(|child| self.constraint(child, *foreign_key));
                 Some(Error::row_is_referenced(child.unwrap_or_default()))
             }
-        }
+        })
     }
 
     /// As errors have a foreign key: "`db`.`table`, CONSTRAINT …".
@@ -92,12 +100,10 @@ impl WriteContext<'_> {
         let Some(outcome) = outcomes.into_iter().next() else {
             return Ok(Placed::Written);
         };
-        if let RowOutcome::Duplicate { existing, .. } = outcome {
-            return Ok(Placed::Taken(existing));
-        }
-        match self.refusal(table, &outcome, datums) {
-            None => Ok(Placed::Written),
-            Some(error) => self.forgive(error).map(|()| Placed::LeftOut),
+        match (self.refusal(table, &outcome, datums)?, outcome) {
+            (None, _) => Ok(Placed::Written),
+            (_, RowOutcome::Duplicate { existing, .. }) => Ok(Placed::Taken(existing)),
+            (Some(error), _) => self.forgive(error).map(|()| Placed::LeftOut),
         }
     }
 
@@ -260,7 +266,8 @@ pub(crate) struct RowNumbers {
     pub auto_id: Option<u64>,
 }
 
-/// Fills in the AUTO_INCREMENT column of new rows, and reserves the handles of tables without a clustered key.
+/// Fills in the AUTO_INCREMENT column of new rows, and reserves the handles of tables without a clustered key. Who writes
+/// the rows has the counter [`follow`] the ids that they brought along.
 pub(crate) async fn number_rows(
     table: &WritableTable,
     rows: &mut [Row],
@@ -300,9 +307,8 @@ pub(crate) async fn number_rows(
             place = run.end;
             if !are_missing {
                 // A number of the client's own choice moves the counter for the rows behind it.
-                if let Some(greatest) = rows[run].iter().filter_map(|row| positive(&row[at])).max() {
-                    catalog.rebase_auto_id(id, greatest).await?;
-                }
+                let greatest = rows[run].iter().filter_map(|row| positive(&row[at])).max();
+                follow(table, greatest.filter(|_| place < rows.len()), write).await?;
                 continue;
             }
             let offset = settings.auto_increment_offset;
@@ -375,19 +381,15 @@ pub(crate) fn positive(value: &Datum) -> Option<u64> {
     (number > 0).then_some(number)
 }
 
-/// Lets the counter of the table follow a row that was changed: later numbers come after the greatest there is.
-pub(crate) async fn follow_change(
-    table: &WritableTable,
-    old: &[Datum],
-    new: &[Datum],
-    write: &WriteContext<'_>,
-) -> Result<()> {
-    if let Some(at) = table.auto_increment
-        && old[at] != new[at]
-        && let Some(number) = positive(&new[at])
-    {
-        let id = table.info().id;
-        write.env.catalog.rebase_auto_id(id, number).await?;
+/// What the row has in its AUTO_INCREMENT column, where that counts.
+pub(crate) fn id_of(table: &WritableTable, row: &[Datum]) -> Option<u64> {
+    positive(&row[table.auto_increment?])
+}
+
+/// Lets the counter of the table follow an id that was written: later ones come after it. One that was refused uses up none.
+pub(crate) async fn follow(table: &WritableTable, id: Option<u64>, write: &WriteContext<'_>) -> Result<()> {
+    if let Some(id) = id {
+        write.env.catalog.rebase_auto_id(table.info().id, id).await?;
     }
     Ok(())
 }

@@ -125,12 +125,12 @@ pub trait Variables: Send + Sync {
 /// GET_LOCK and its kin.
 pub trait UserLocks: Send + Sync {
     /// Whether the connection had the lock within `timeout`.
-    fn get(self: Arc<Self>, name: String, timeout: Duration, connection: u64) -> LockWait;
+    fn get(self: Arc<Self>, name: String, timeout: Duration, connection: u64) -> LockWait<bool>;
     /// `None` when nobody holds it, else whether it was this connection's and is now free.
-    fn release(&self, name: &str, ctx: &EvalContext) -> Result<Option<bool>>;
-    fn release_all(&self, ctx: &EvalContext) -> Result<u64>;
+    fn release(self: Arc<Self>, name: String, connection: u64) -> LockWait<Option<bool>>;
+    fn release_all(self: Arc<Self>, connection: u64) -> LockWait<u64>;
     /// The connection that holds it.
-    fn holder(&self, name: &str) -> Result<Option<u64>>;
+    fn holder(self: Arc<Self>, name: String) -> LockWait<Option<u64>>;
 }
 
 /// Sequences of the schema, each by database and name.
@@ -144,7 +144,7 @@ pub trait Sequences: Send + Sync {
 
 pub type SequenceValue = Pin<Box<dyn Future<Output = Result<Datum>> + Send>>;
 
-pub type LockWait = Pin<Box<dyn Future<Output = bool> + Send>>;
+pub type LockWait<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// Names one subquery of a statement; given by the planner, opaque here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -165,6 +165,8 @@ pub enum Op {
         rows: usize,
         /// It has the same rows for every outer row.
         fixed: bool,
+        /// See [`Expr::has_effect`].
+        has_effect: bool,
     },
     DateArith {
         unit: Unit,
@@ -243,6 +245,7 @@ impl Op {
         match self {
             Op::Func(def) => def.purity >= Purity::Volatile,
             Op::UserVariable { assigned, .. } => *assigned,
+            Op::Subquery { has_effect, .. } => *has_effect,
             Op::Assign(_) => true,
             _ => false,
         }
@@ -465,6 +468,20 @@ impl Expr {
     /// May it give something else with every call?
     pub fn is_volatile(&self) -> bool {
         self.op.is_volatile() || self.args.iter().any(Expr::is_volatile)
+    }
+
+    /// Whether it matters for which rows it is evaluated, and when: it sets or takes something, or reads a variable that is set.
+    pub fn has_effect(&self) -> bool {
+        let own = match &self.op {
+            Op::Func(def) => {
+                def.purity == Purity::Waiting || (def.name == "LAST_INSERT_ID" && !self.args.is_empty())
+            }
+            Op::Assign(_)
+            | Op::UserVariable { assigned: true, .. }
+            | Op::Subquery { has_effect: true, .. } => true,
+            _ => false,
+        };
+        own || self.args.iter().any(Expr::has_effect)
     }
 
     /// Whether a call in it may wait: then it is evaluated by [`EvalContext::waiting`].

@@ -23,6 +23,8 @@ pub struct BuildOptions {
     pub max_allowed_packet: u64,
     /// What the client holds; large constants are of it.
     pub memory: Arc<Tracker>,
+    /// What copies of operands have taken so far, in all expressions that are built with these.
+    pub copied_bytes: Arc<std::sync::atomic::AtomicU64>,
 }
 
 impl BuildOptions {
@@ -43,6 +45,7 @@ impl Default for BuildOptions {
             div_precision_increment: 4,
             max_allowed_packet: 64 << 20,
             memory: Arc::default(),
+            copied_bytes: Arc::default(),
         }
     }
 }

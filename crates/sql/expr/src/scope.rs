@@ -38,6 +38,8 @@ pub struct BoundSubquery {
     pub columns: Vec<(FieldType, Coercibility)>,
     /// It has the same rows for every outer row.
     pub fixed: bool,
+    /// See [`Expr::has_effect`].
+    pub has_effect: bool,
     /// About so many.
     pub rows: usize,
 }

@@ -80,6 +80,8 @@ pub enum Bound {
         limit: Expr,
         comparer: Comparer,
         descending: bool,
+        /// The limit is less than the row's value.
+        is_below: bool,
     },
 }
 

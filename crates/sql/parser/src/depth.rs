@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use sqlparser::ast as sql;
 use sqlparser::ast::{VisitMut, VisitorMut};
 use sqlparser::keywords::Keyword;
+use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::{Parse, Stop};
@@ -23,6 +24,10 @@ const MAX_DEPTH: usize = 500;
 const MAX_OPERATORS: usize = 2 << 20;
 /// What dropping one level takes at most, also without optimisation.
 const LEVEL_BYTES: usize = 512;
+/// Chains are not balanced yet when they are copied.
+const MAX_COPIED_DEPTH: usize = 2000;
+/// What copying one level takes at most.
+const COPIED_LEVEL_BYTES: usize = 64 << 10;
 /// What parsing takes that nests as deep as it may.
 const BASE_BYTES: usize = 4 << 20;
 /// Chains from this length on are balanced.
@@ -31,21 +36,21 @@ const BALANCED_FROM: usize = 8;
 /// No tree of these tokens is deeper.
 pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
     let mut deepest = 0;
-    // At each level of parentheses that is open: the set operations so far, and what stands since the last comma.
-    let mut open = vec![(0usize, 0usize)];
+    // At each level of parentheses that is open: the set operations so far, what stands since the last comma, and the most before it.
+    let mut open = vec![(0usize, 0usize, 0usize)];
     for token in tokens {
-        let (operations, here) = open.last_mut().expect("the outermost level is never closed");
+        let (operations, here, before) = open.last_mut().expect("the outermost level is never closed");
         match &token.token {
-            Token::LParen => open.push((0, 0)),
+            Token::LParen => open.push((0, 0, 0)),
             Token::RParen => {
-                let inner = *operations + *here + 1;
+                let inner = *operations + (*here).max(*before) + 1;
                 if open.len() > 1 {
                     open.pop();
                 }
-                let (_, here) = open.last_mut().expect("the outermost level is never closed");
+                let (_, here, _) = open.last_mut().expect("the outermost level is never closed");
                 *here = (*here).max(inner);
             }
-            Token::Comma => *here = 0,
+            Token::Comma => *before = (*before).max(std::mem::take(here)),
             Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::HexStringLiteral(_)
@@ -58,7 +63,11 @@ pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
             },
             _ => *here += 1,
         }
-        let (operations, here) = open.last().expect("the outermost level is never closed");
+        // sqlparser does not count all that nests: columns of JSON_TABLE, for one.
+        if open.len() > MAX_DEPTH {
+            return usize::MAX;
+        }
+        let (operations, here, _) = open.last().expect("the outermost level is never closed");
         deepest = deepest.max(operations + here + open.len());
     }
     deepest
@@ -73,6 +82,77 @@ pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> P
         return Err(Stop::TooDeep);
     }
     stacker::grow(BASE_BYTES + bound * LEVEL_BYTES, parse)
+}
+
+/// A copy of an operand that was just read, and may be of any depth: `clone` takes much stack for each level.
+pub(crate) fn copy_of(operand: &sql::Expr) -> Result<sql::Expr, ParserError> {
+    let mut levels = Levels::default();
+    if sql::Visit::visit(operand, &mut levels).is_break() {
+        return Err(ParserError::RecursionLimitExceeded);
+    }
+    let bytes = (levels.most + 1) * COPIED_LEVEL_BYTES;
+    Ok(stacker::maybe_grow(bytes, bytes, || operand.clone()))
+}
+
+#[derive(Default)]
+struct Levels {
+    now: usize,
+    most: usize,
+}
+
+impl Levels {
+    fn enter(&mut self, levels: usize) -> ControlFlow<()> {
+        self.now += levels;
+        self.most = self.most.max(self.now);
+        match self.now > MAX_COPIED_DEPTH {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    }
+
+    fn leave(&mut self, levels: usize) -> ControlFlow<()> {
+        self.now -= levels;
+        ControlFlow::Continue(())
+    }
+
+    fn of(query: &sql::Query) -> usize {
+        let (mut levels, mut open) = (1, vec![&*query.body]);
+        while let Some(body) = open.pop() {
+            if let sql::SetExpr::SetOperation { left, right, .. } = body {
+                levels += 1;
+                open.extend([&**left, &**right]);
+            }
+        }
+        levels
+    }
+}
+
+impl sql::Visitor for Levels {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &sql::Query) -> ControlFlow<()> {
+        self.enter(Levels::of(query))
+    }
+
+    fn post_visit_query(&mut self, query: &sql::Query) -> ControlFlow<()> {
+        self.leave(Levels::of(query))
+    }
+
+    fn pre_visit_table_factor(&mut self, _: &sql::TableFactor) -> ControlFlow<()> {
+        self.enter(1)
+    }
+
+    fn post_visit_table_factor(&mut self, _: &sql::TableFactor) -> ControlFlow<()> {
+        self.leave(1)
+    }
+
+    fn pre_visit_expr(&mut self, _: &sql::Expr) -> ControlFlow<()> {
+        self.enter(1)
+    }
+
+    fn post_visit_expr(&mut self, _: &sql::Expr) -> ControlFlow<()> {
+        self.leave(1)
+    }
 }
 
 /// Makes a deep tree shallow.

@@ -140,7 +140,10 @@ impl Dialect for Mysql {
             _ => return None,
         };
         parser.advance_token();
-        let left = Box::new(expr.clone());
+        let left = match super::depth::copy_of(expr) {
+            Ok(left) => Box::new(left),
+            Err(error) => return Some(Err(error)),
+        };
         Some(parser.parse_subexpr(precedence).map(|right| match right {
             // It is that of what is found, not of the path.
             Expr::Collate {

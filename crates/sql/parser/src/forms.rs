@@ -7,6 +7,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use super::depth::copy_of;
 use super::dialect::{Mysql, SIGN};
 
 type Parsed<T> = Result<T, ParserError>;
@@ -24,6 +25,7 @@ pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<Parsed<Expr>> 
             Keyword::CAST => Some(cast(parser)),
             Keyword::CONVERT => Some(convert(parser)),
             Keyword::TRIM => Some(trim(parser)),
+            Keyword::POSITION => Some(position(parser)),
             _ => by_name(parser),
         },
         Token::Assignment => assignment(parser),
@@ -385,7 +387,7 @@ pub(crate) fn sounds_like(parser: &mut Parser, left: &Expr, precedence: u8) -> P
     let right = parser.parse_subexpr(precedence)?;
     let sound = |text| Box::new(function("SOUNDEX", vec![text]));
     Ok(Expr::BinaryOp {
-        left: sound(left.clone()),
+        left: sound(copy_of(left)?),
         op: sql::BinaryOperator::Eq,
         right: sound(right),
     })
@@ -422,10 +424,9 @@ pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<Parsed<
     (0..=words).for_each(|_| parser.advance_token());
     let query = parser.parse_query().and_then(|query| {
         parser.expect_token(&Token::RParen)?;
-        Ok(Box::new(Expr::Subquery(query)))
+        Ok((Box::new(copy_of(left)?), Box::new(Expr::Subquery(query))))
     });
-    let left = Box::new(left.clone());
-    Some(query.map(|right| match is_all {
+    Some(query.map(|(left, right)| match is_all {
         true => Expr::AllOp {
             left,
             compare_op,
@@ -443,7 +444,7 @@ pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<Parsed<
 /// What stands behind so many words of `left NOT IN`: one query, or a list.
 fn in_parentheses(parser: &mut Parser, left: &Expr, words: usize, negated: bool) -> Parsed<Expr> {
     (0..=words).for_each(|_| parser.advance_token());
-    let expr = Box::new(left.clone());
+    let expr = Box::new(copy_of(left)?);
     let query = parser.maybe_parse(|parser| {
         let query = parser.parse_query()?;
         parser.expect_token(&Token::RParen)?;
@@ -473,6 +474,17 @@ fn by_name(parser: &mut Parser) -> Option<Parsed<Expr>> {
     } else {
         None
     }
+}
+
+/// `POSITION(part IN whole)`. What sqlparser cannot read so it reads again as a call, which doubles the time with each level.
+fn position(parser: &mut Parser) -> Parsed<Expr> {
+    parser.advance_token();
+    parser.expect_token(&Token::LParen)?;
+    let expr = Box::new(parser.parse_subexpr(Mysql::default().prec_value(Precedence::Between))?);
+    parser.expect_keyword_is(Keyword::IN)?;
+    let r#in = Box::new(parser.parse_expr()?);
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::Position { expr, r#in })
 }
 
 /// `WEIGHT_STRING(x [AS {CHAR | BINARY}(n)])`: of the text that has this length.

@@ -130,10 +130,16 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Head
             if token.token == Token::SemiColon {
                 let stop = token.span.start.column as usize - 1;
                 let one = parse_one(text, start..stop, std::mem::take(&mut gathered), mode, None);
+                start = stop + 1;
+                let one = one.map(|one| {
+                    one.map(|parsed| Parsed {
+                        next_at: start,
+                        ..parsed
+                    })
+                });
                 if !add(&mut statements, one)? {
                     return Ok(statements);
                 }
-                start = stop + 1;
             } else {
                 gathered.push(token);
             }
@@ -173,6 +179,7 @@ fn add(statements: &mut Vec<Parsed>, one: Result<Option<Parsed>>) -> Result<bool
 fn bare(text: Arc<str>, statement: Statement) -> Parsed {
     Parsed {
         text,
+        next_at: 0,
         statement,
         digest: Digest::default(),
         explained_digest: None,
@@ -325,6 +332,7 @@ fn parse_one(
     warnings.append(&mut cursor.warnings);
     Ok(Some(Parsed {
         text,
+        next_at: 0,
         digest,
         params,
         warnings,

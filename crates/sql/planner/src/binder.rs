@@ -96,6 +96,12 @@ pub(crate) struct Binder<'a> {
     pub changing: Option<usize>,
     /// Expressions met that give another value at every call.
     pub volatile_calls: usize,
+    /// Those of them that are within a query in FROM that runs once.
+    pub sampled_calls: usize,
+    /// Expressions met that have an effect.
+    pub effects: usize,
+    /// By their numbers: see [`Binder::levels`].
+    pub levels_of_subqueries: std::collections::BTreeMap<usize, usize>,
     /// A subquery that is being bound for all rows around it at once.
     pub keying: Option<Keying>,
     /// The views whose queries are being bound, each within the one before.
@@ -124,6 +130,9 @@ impl<'a> Binder<'a> {
             depth: 0,
             changing: None,
             volatile_calls: 0,
+            sampled_calls: 0,
+            effects: 0,
+            levels_of_subqueries: Default::default(),
             keying: None,
             views: Vec::new(),
             joinable: BTreeMap::new(),

@@ -87,7 +87,13 @@ pub(crate) fn walk(expr: &Expr, f: &mut impl FnMut(&Expr)) {
 
 /// Are the two the same computation? (What differs from call to call, like RAND(), is not.)
 pub(crate) fn same_expr(a: &Expr, b: &Expr) -> bool {
-    a == b && !is_volatile(a)
+    // A subquery is known by its number, which no other place in the text has.
+    let is_call = |node: &Expr| node.op.is_volatile() && !matches!(node.op, Op::Subquery { .. });
+    a == b && {
+        let mut differs = false;
+        walk(a, &mut |node| differs |= is_call(node));
+        !differs
+    }
 }
 
 /// Does it give another value at every call, or have an effect?

@@ -50,9 +50,9 @@ pub trait PlanContext: Rights {
 
     fn user_variable(&self, name: &str) -> Option<&UserVariable>;
 
-    /// Is the parameter known to be a text of the connection's character set?
-    fn is_decoded(&self, _parameter: usize) -> bool {
-        false
+    /// Of a parameter that is known to be bytes, or a text of some character set.
+    fn parameter_collation(&self, _parameter: usize) -> Option<ilmenite_types::Collation> {
+        None
     }
 
     /// 1193 when there is none of that name.

@@ -1,24 +1,34 @@
 //! Queries in FROM. Each is planned where it stands, since names need its columns; and again once it is known what the query around it
 //! asks of its rows, so that those conditions reach its tables and their indexes.
 
-use ilmenite_error::Result;
-use ilmenite_expr::{Expr, Op};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Expr, Op, SubqueryId};
 use sqlparser::ast::{
     Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, Value,
 };
 
-use crate::QueryPlan;
 use crate::binder::{Binder, Joinable, Origin, SourceKind};
 use crate::condition::{Needs, over_columns};
 use crate::copy::{copied, parts_up_to};
 use crate::query::Asked;
 use crate::select::is_one_select;
 use crate::switches::Optimization;
+use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted};
 
 /// In one statement: planning one again plans all within it again, twice.
 pub(crate) const MAX_PLANNED_AGAIN: usize = 64;
 /// A longer query is planned once, as it stands: it would be copied for each level that it is nested in.
 const MAX_PARTS: usize = 5000;
+
+fn assigns(root: &Node) -> bool {
+    let mut found = false;
+    crate::inputs::visit(root, &mut |node| {
+        for expr in node.exprs() {
+            crate::condition::walk(expr, &mut |part| found |= matches!(part.op, Op::Assign(_)));
+        }
+    });
+    found
+}
 
 impl Binder<'_> {
     pub(crate) fn query_in_from(
@@ -27,7 +37,8 @@ impl Binder<'_> {
         around: Option<usize>,
     ) -> Result<(QueryPlan, Option<Box<Origin>>)> {
         self.enter()?;
-        let volatile_before = self.volatile_calls;
+        let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
+        let first_within = self.subqueries.len();
         let plan = self.query_under(query, around)?;
         self.leave();
         let joinable = self
@@ -37,7 +48,42 @@ impl Binder<'_> {
         // What has an effect has it for all rows.
         let is_pure = self.volatile_calls == volatile_before && query.locks.is_empty();
         let origin = self.origin(query, around).filter(|_| is_pure);
+        // A sample, as by ORDER BY RAND() LIMIT n, and rows that a variable numbers, are made once, however often a subquery asks.
+        let is_in_subquery = self.blocks.iter().any(|block| block.carrier);
+        if self.volatile_calls > volatile_before
+            && is_in_subquery
+            && query.locks.is_empty()
+            && around.is_none_or(|around| self.blocks[around].outer.is_empty())
+            && (query.limit_clause.is_some() || assigns(&plan.root))
+        {
+            self.sampled_calls = sampled_before + (self.volatile_calls - volatile_before);
+            let id = self.share(plan, first_within)?;
+            return Ok((self.scan_of_shared(id, "sample".into())?, None));
+        }
         Ok((plan, origin.map(|origin| Box::new(Origin { joinable, ..origin }))))
+    }
+
+    /// Makes it a plan that runs once, for all who read it. `first_within`: the number of the first subquery in it.
+    pub(crate) fn share(&mut self, plan: QueryPlan, first_within: usize) -> Result<SubqueryId> {
+        let id = self.subqueries.len();
+        let levels = self.levels(&plan, first_within, &[])?;
+        self.levels_of_subqueries.insert(id, levels);
+        self.subqueries.push(Some(SubqueryPlan {
+            wanted: Wanted::All,
+            plan,
+            outer: Vec::new(),
+            keyed: None,
+            volatile: false,
+        }));
+        Ok(SubqueryId(id))
+    }
+
+    pub(crate) fn scan_of_shared(&self, id: SubqueryId, name: String) -> Result<QueryPlan> {
+        let bound = self.subqueries.get(id.0).and_then(|plan| plan.as_ref());
+        let query = &bound.ok_or_else(|| Error::bug("a CTE within itself"))?.plan;
+        let scan = CteScan { name, subquery: id.0 };
+        let root = Node::new(query.root.rows, NodeKind::Cte(scan));
+        Ok(QueryPlan::of(root, query.columns.to_vec()))
     }
 
     /// What it takes to plan the query again.

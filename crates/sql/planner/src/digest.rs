@@ -5,7 +5,7 @@
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::guard::visit;
+use crate::inputs::visit;
 use crate::{InsertSource, JoinMethod, Node, NodeKind, Path, Planned, PlannedKind, TableScan};
 
 /// An operator, and what it reads or writes.

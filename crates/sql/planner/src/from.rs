@@ -14,12 +14,12 @@ use super::condition::split_and;
 use super::partitions::named_partitions;
 use super::recursive::refers_to;
 use super::view::has_outer_join;
-use super::{CteScan, JoinKind, Node, NodeKind, QueryPlan, SubqueryPlan, TableUse};
+use super::{JoinKind, Node, NodeKind, QueryPlan, TableUse};
 use crate::hints::index_hints;
 pub(crate) use crate::tree::FromTree;
 use crate::{Extent, Privilege};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{CmpOp, Expr, SubqueryId};
+use ilmenite_expr::{CmpOp, Expr};
 
 impl Binder<'_> {
     /// Binds a whole FROM list into block `level`; `None` when it is empty.
@@ -319,7 +319,8 @@ impl Binder<'_> {
             None => {
                 // It sees only the CTEs before it.
                 let later = self.ctes.split_off(cte.visible);
-                let volatile_before = self.volatile_calls;
+                let first_within = self.subqueries.len();
+                let calls_before = (self.volatile_calls, self.sampled_calls);
                 // One that is shared has the same rows for all.
                 let around = self
                     .around(level)
@@ -331,27 +332,13 @@ impl Binder<'_> {
                     return Ok((plan, origin));
                 }
                 // Whatever is in it, who names it finds the same rows each time.
-                self.volatile_calls = volatile_before;
-                let id = SubqueryId(self.subqueries.len());
-                self.subqueries.push(Some(SubqueryPlan {
-                    wanted: crate::Wanted::All,
-                    plan,
-                    outer: Vec::new(),
-                    keyed: None,
-                    volatile: false,
-                }));
+                (self.volatile_calls, self.sampled_calls) = calls_before;
+                let id = self.share(plan, first_within)?;
                 self.ctes[at].plan = Some(id);
                 id
             }
         };
-        let bound = self.subqueries.get(id.0).and_then(|plan| plan.as_ref());
-        let query = &bound.ok_or_else(|| Error::bug("a CTE within itself"))?.plan;
-        let scan = CteScan {
-            name: cte.name,
-            subquery: id.0,
-        };
-        let root = Node::new(query.root.rows, NodeKind::Cte(scan));
-        Ok((QueryPlan::of(root, query.columns.to_vec()), None))
+        Ok((self.scan_of_shared(id, cte.name)?, None))
     }
 
     /// A table, virtual table or CTE by name.

@@ -2,6 +2,7 @@
 
 use ilmenite_error::{Error, Result};
 
+use crate::inputs::visit;
 use crate::{Node, NodeKind, Planned, PlannedKind};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,45 +65,4 @@ pub(crate) fn work(node: &Node) -> f64 {
     let mut rows = 0.0;
     visit(node, &mut |node| rows += handled(node));
     rows
-}
-
-pub(crate) fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
-    look(node);
-    match &node.kind {
-        NodeKind::Dual { .. }
-        | NodeKind::Empty
-        | NodeKind::Table(_)
-        | NodeKind::Virtual(_)
-        | NodeKind::Values { .. }
-        | NodeKind::Cte(_)
-        | NodeKind::JsonTable { .. }
-        | NodeKind::Working { .. } => {}
-        NodeKind::Derived(derived) => visit(&derived.query.root, look),
-        NodeKind::Filter { input, .. }
-        | NodeKind::Project { input, .. }
-        | NodeKind::Expand { input, .. }
-        | NodeKind::Distinct { input, .. }
-        | NodeKind::Sort { input, .. }
-        | NodeKind::Limit { input, .. }
-        | NodeKind::Leading { input, .. }
-        | NodeKind::Cut { input, .. } => visit(input, look),
-        NodeKind::Join(join) => {
-            visit(&join.left, look);
-            visit(&join.right, look);
-        }
-        NodeKind::SemiJoin(join) => visit(&join.input, look),
-        NodeKind::Window(window) => visit(&window.input, look),
-        NodeKind::Recursive(recursive) => {
-            visit(&recursive.seeds, look);
-            visit(&recursive.step, look);
-        }
-        NodeKind::Aggregate(aggregate) => visit(&aggregate.input, look),
-        NodeKind::Union(union) | NodeKind::IndexMerge(union) => {
-            union.inputs.iter().for_each(|input| visit(input, look))
-        }
-        NodeKind::SetOp(set) => {
-            visit(&set.left, look);
-            visit(&set.right, look);
-        }
-    }
 }

@@ -2,8 +2,9 @@
 
 use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_error::Result;
-use ilmenite_expr::{CmpOp, Expr, Op};
+use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
 use ilmenite_table::{Owner, TableExpr};
+use ilmenite_types::Datum;
 
 use super::binder::{Binder, Block};
 use super::condition::split_and;
@@ -56,7 +57,9 @@ impl Binder<'_> {
             for column in info.columns.iter().filter(|column| is_indexed(&info, column)) {
                 let owner = Owner::Column(&column.name.original);
                 let made = TableExpr::new(&info.columns, &column.generated.expression, owner)?;
-                if made.array.is_some() {
+                // Where an outer join finds no row the column is NULL, and so must the expression be.
+                let may_lack = block.optional >> source & 1 == 1;
+                if made.array.is_some() || (may_lack && !is_null_of_nulls(&made.expr, info.columns.len())) {
                     continue;
                 }
                 if column.generated.hidden || holds(column, &made.expr) {
@@ -70,6 +73,11 @@ impl Binder<'_> {
         }
         Ok(())
     }
+}
+
+fn is_null_of_nulls(expr: &Expr, columns: usize) -> bool {
+    let value = expr.eval(&vec![Datum::Null; columns], &EvalContext::for_tables());
+    matches!(value, Ok(Datum::Null))
 }
 
 impl Block {

@@ -45,6 +45,7 @@ mod from;
 mod guard;
 mod hints;
 mod indexed;
+mod inputs;
 mod join;
 mod json_table;
 mod kept;

@@ -40,8 +40,10 @@ impl Binder<'_> {
         let mut ty = type_of_value(value);
         let collation = self.env.options.collation;
         // In other character sets bytes that are no text would be converted as if they were.
-        let is_text = collation.charset().is_kept() || self.env.context.is_decoded(index);
-        if matches!(value, Datum::Bytes(_)) && is_text {
+        let supposed = Some(collation).filter(|collation| collation.charset().is_kept());
+        if let Datum::Bytes(_) = value
+            && let Some(collation) = self.env.context.parameter_collation(index).or(supposed)
+        {
             ty.collation = collation;
         }
         Ok(Expr::param(index, ty))

@@ -35,6 +35,8 @@ pub struct PartitionedScan {
     keys: Option<KeyBuilder>,
     /// The row's integer handle alone decides.
     by_handle: Option<usize>,
+    /// By years or months: '2020-02-00' is before the first of February, and in its partition.
+    by_months: bool,
     /// How much of the table's rows the partitions have that are read, as far as planning can tell.
     part_read: f64,
 }
@@ -62,6 +64,11 @@ impl PartitionedScan {
                 true => Some(KeyBuilder::for_columns(table, columns)?),
                 false => None,
             },
+            by_months: table.partition.iter().any(|of| {
+                ["year(", "extract("]
+                    .iter()
+                    .any(|name| of.expression.starts_with(name))
+            }),
             by_handle: by_handle.filter(|handle| columns == [*handle]),
             partitioner,
             part_read: 1.0,
@@ -228,7 +235,7 @@ impl PartitionedScan {
         'conditions: for union in &bound.all {
             let mut places = Vec::new();
             for interval in union {
-                let Some((low, high)) = ends(interval, ty, row, ctx)? else {
+                let Some((low, high)) = ends(interval, ty, self.by_months, row, ctx)? else {
                     continue 'conditions;
                 };
                 let (low, high) = (low.map(at_value), high.map(at_value));
@@ -359,7 +366,7 @@ fn values_of(
                         continue;
                     }
                     match to_column(&value, ty, comparer, ctx)? {
-                        Some((value, _)) if is_ambiguous(&value, ctx) => continue 'conditions,
+                        Some((value, _)) if is_no_instant(&value, ctx) => continue 'conditions,
                         Some((value, order)) => values.extend(order.is_eq().then_some(value)),
                         None => continue 'conditions,
                     }
@@ -375,7 +382,13 @@ fn values_of(
 /// The least and the greatest value of an interval, both included. `None`: it cannot be said.
 type Ends = Option<(Option<Datum>, Option<Datum>)>;
 
-fn ends(interval: &Interval, ty: &FieldType, row: &[Datum], ctx: &EvalContext) -> Result<Ends> {
+fn ends(
+    interval: &Interval,
+    ty: &FieldType,
+    by_months: bool,
+    row: &[Datum],
+    ctx: &EvalContext,
+) -> Result<Ends> {
     let Interval::Between { low, high } = interval else {
         return Ok(None);
     };
@@ -385,7 +398,7 @@ fn ends(interval: &Interval, ty: &FieldType, row: &[Datum], ctx: &EvalContext) -
             return Ok(None);
         }
         let found = to_column(&value, ty, &edge.comparer, ctx)?;
-        let found = found.filter(|(value, _)| !is_ambiguous(value, ctx));
+        let found = found.filter(|(value, _)| !is_no_instant(value, ctx));
         Ok(found.map(|(value, order)| (value, order.is_eq() && !edge.inclusive)))
     };
     let low = match low {
@@ -398,17 +411,22 @@ fn ends(interval: &Interval, ty: &FieldType, row: &[Datum], ctx: &EvalContext) -
     let high = match high {
         None => None,
         Some(edge) => match nearest(edge)? {
-            Some((value, true)) => Some(before(value, ty)),
-            Some((value, false)) => Some(value),
+            Some((value, true)) if !by_months => match before(value, ty) {
+                value if is_no_instant(&value, ctx) => return Ok(None),
+                value => Some(value),
+            },
+            Some((value, _)) => Some(value),
             None => return Ok(None),
         },
     };
     Ok(Some((low, high)))
 }
 
-/// Is it a TIMESTAMP that clocks show twice?
-fn is_ambiguous(value: &Datum, ctx: &EvalContext) -> bool {
-    matches!(value, Datum::Time(time) if time.kind() == TimeKind::Timestamp && time.again(&ctx.time_zone).is_some())
+/// Is it a TIMESTAMP that clocks show twice or never, or that no column holds?
+fn is_no_instant(value: &Datum, ctx: &EvalContext) -> bool {
+    let zone = &ctx.time_zone;
+    matches!(value, Datum::Time(time) if time.kind() == TimeKind::Timestamp
+        && (time.check_timestamp_range(zone).is_err() || time.again(zone).is_some()))
 }
 
 /// The column's value before this one, where it is a time.

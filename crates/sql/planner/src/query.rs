@@ -5,6 +5,7 @@ use sqlparser::ast::{
 };
 
 use super::binder::{Binder, Clause, Selected};
+use super::inputs::levels;
 use super::ops::{cut, limited, project, sort, sort_key};
 use super::{Limit, LockMode, LockWait, QueryPlan, SortKey};
 use crate::ResultColumn;
@@ -42,6 +43,9 @@ impl Tail<'_> {
     }
 }
 
+/// Each operator takes stack while its input is asked for rows.
+const MAX_LEVELS: usize = 400;
+
 impl Binder<'_> {
     /// Binds a query that is part of a statement; its columns may also come from the blocks from `parent` outwards.
     pub(crate) fn query_under(&mut self, query: &Query, parent: Option<usize>) -> Result<QueryPlan> {
@@ -69,6 +73,7 @@ impl Binder<'_> {
         if query.fetch.is_some() || query.for_clause.is_some() || query.format_clause.is_some() {
             return Err(Error::not_supported_yet("FETCH and FOR XML"));
         }
+        let first_within = self.subqueries.len();
         let ctes = match &query.with {
             Some(with) => Some(self.with(query, with, parent)?),
             None => None,
@@ -85,7 +90,28 @@ impl Binder<'_> {
         if let Some(before) = ctes {
             self.ctes.truncate(before);
         }
-        plan
+        let plan = plan?;
+        self.levels(&plan, first_within, &[])?;
+        Ok(plan)
+    }
+
+    /// How deep who runs the plan goes, with the subqueries from that number on and what it reads of the row around it. The bounds on
+    /// joins, windows and queries each hold within one block, and would multiply: 1436.
+    pub(crate) fn levels(&self, plan: &QueryPlan, first_within: usize, outer: &[Expr]) -> Result<usize> {
+        let of = |id: usize| self.levels_of_subqueries.get(&id).copied().unwrap_or(0);
+        let within = first_within..self.subqueries.len();
+        let mut below = within.map(of).max().unwrap_or(0);
+        for expr in outer {
+            crate::condition::walk(expr, &mut |node| {
+                if let ilmenite_expr::Op::Subquery { id, .. } = &node.op {
+                    below = below.max(expr.depth() + of(id.0));
+                }
+            });
+        }
+        // Shared plans that it was the first to name are among those within; others are not.
+        Some(levels(&plan.root, of).max(levels(&plan.root, |_| 0) + below))
+            .filter(|levels| *levels <= MAX_LEVELS)
+            .ok_or_else(Error::stack_overrun)
     }
 
     pub(crate) fn tail_of<'q>(&mut self, query: &'q Query) -> Result<Tail<'q>> {

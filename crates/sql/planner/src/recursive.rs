@@ -37,6 +37,8 @@ impl Binder<'_> {
         let plan = self.recursive_query(cte, id, query)?;
         self.ctes.truncate(before);
         self.leave();
+        let levels = self.levels(&plan, id.0 + 1, &[])?;
+        self.levels_of_subqueries.insert(id.0, levels);
         self.subqueries[id.0] = Some(SubqueryPlan {
             wanted: crate::Wanted::All,
             plan,
@@ -66,6 +68,8 @@ impl Binder<'_> {
             if ty.is_integer() {
                 // Steps may count beyond what the first rows' type holds.
                 ty.tp = ilmenite_types::TypeCode::LongLong;
+            } else if ty.tp == ilmenite_types::TypeCode::NewDecimal {
+                ty.flen = 65;
             }
             if let Some(name) = cte.columns.get(at) {
                 column.name.clone_from(name);

@@ -55,6 +55,7 @@ impl Binder<'_> {
         self.blocks[level].clause = around;
         if super::condition::is_volatile(&built) {
             self.volatile_calls += 1;
+            self.effects += usize::from(built.has_effect());
         }
         Ok(built)
     }
@@ -222,7 +223,8 @@ impl Binder<'_> {
         self.subqueries.push(None);
         let block = self.open_block(Some(level));
         self.blocks[block].carrier = true;
-        let volatile_before = self.volatile_calls;
+        let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
+        let effects_before = self.effects;
         let enough = match wanted {
             Wanted::First(rows) => Some(rows as u64),
             _ => None,
@@ -247,15 +249,19 @@ impl Binder<'_> {
         let carrier = self.close_block()?;
         let types: Vec<FieldType> = plan.columns.iter().map(|c| c.field_type.clone()).collect();
         let strengths: Vec<_> = plan.columns.iter().map(|c| c.coercibility).collect();
-        let volatile = self.volatile_calls > volatile_before;
-        let keyed = match volatile {
-            true => None,
-            false => self.keyed(level, query, &plan, &carrier.outer),
+        let levels = self.levels(&plan, id + 1, &carrier.outer)?;
+        self.levels_of_subqueries.insert(id, levels);
+        let calls = self.volatile_calls - volatile_before;
+        let volatile = calls > self.sampled_calls - sampled_before;
+        // What draws a sample is planned once, so that it is drawn once.
+        let keyed = match calls {
+            0 => self.keyed(level, query, &plan, &carrier.outer),
+            _ => None,
         };
         let fixed = !volatile && carrier.outer.is_empty();
         // A try that fails gives its numbers out again.
         self.origins.remove(&id);
-        if fixed && enough.is_none() && query.locks.is_empty() && work(&plan.root) > MUCH_WORK {
+        if fixed && calls == 0 && enough.is_none() && query.locks.is_empty() && work(&plan.root) > MUCH_WORK {
             let origin = self.origin(query, None);
             self.origins.extend(origin.map(|origin| (id, origin)));
         }
@@ -272,6 +278,7 @@ impl Binder<'_> {
             id: SubqueryId(id),
             columns: types.into_iter().zip(strengths).collect(),
             fixed,
+            has_effect: volatile && self.effects > effects_before,
             rows,
         })
     }

@@ -10,7 +10,7 @@ use crate::context::{PlanEnv, Star, UsedVariables};
 use crate::dml::{
     DeletePlan, InsertPlan, LoadPlan, UpdatePlan, bind_delete, bind_insert, bind_load, bind_update,
 };
-use crate::guard::visit;
+use crate::inputs::visit;
 use crate::query::Asked;
 use crate::{InsertSource, Node, NodeKind, Path, QueryPlan, ResultColumn, SubqueryPlan};
 

@@ -58,6 +58,9 @@ impl Credential {
                 salt: String::new(),
                 hash: String::new(),
             }),
+            CACHING_SHA2 if password.len() > PASSWORD_BYTES_MAX => Err(Error::wrong_arguments(format!(
+                "IDENTIFIED BY: a password has at most {PASSWORD_BYTES_MAX} bytes"
+            ))),
             CACHING_SHA2 => {
                 let salt: [u8; SALT_BYTES] = rng::bytes();
                 let hash = STANDARD.encode(stretch(password.as_bytes(), &salt));
@@ -92,6 +95,10 @@ impl Credential {
         }
     }
 }
+
+pub(crate) const USER_CHARS_MAX: usize = 32;
+/// Each round of `stretch` reads all of it, for whoever asks.
+const PASSWORD_BYTES_MAX: usize = 1024;
 
 /// Repeated hashing, so that trying passwords against a stolen row is slow.
 fn stretch(password: &[u8], salt: &[u8]) -> [u8; 32] {
@@ -359,6 +366,7 @@ impl Login {
     /// The full way: the password itself.
     pub async fn verify_password(&self, password: &[u8]) -> bool {
         let (salt, hash) = match &self.account.credential {
+            Credential::CachingSha2 { .. } if password.len() > PASSWORD_BYTES_MAX => return false,
             Credential::CachingSha2 { salt, hash } => (salt, hash),
             Credential::Native { hash } => {
                 let stage2 = hash.strip_prefix('*').and_then(|h| hex::decode(h).ok());

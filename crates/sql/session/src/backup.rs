@@ -1,6 +1,8 @@
 //! BACKUP, RESTORE, and what is shown of them. The work is a task of `ilmenite_backup`; here are names, rights, and, once all
 //! that was restored is there, the schema change that makes it visible.
 
+mod rename;
+
 use ilmenite_backup::{
     BackupSpec, Backups, Error as BackupError, Ids, JobStatus, Manifest, Request, Scope, TableBackup, Work,
     back_up_log,
@@ -20,6 +22,7 @@ use crate::ddl_translate::submit_and_wait;
 use crate::rowset::{RowSet, datetime_column, int_column, maybe_datetime, text_column, uint_column};
 use crate::scratch::Scratch;
 use crate::storage::{Purpose, open_storage};
+use rename::{free_constraint_names, rename};
 
 pub(crate) async fn run(
     ctx: &mut SessionContext,
@@ -271,6 +274,7 @@ async fn restore(
     rename(ctx, backup, &mut manifest)?;
     check_restorable(ctx, &manifest)?;
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
+    free_constraint_names(ctx, &mut manifest);
 
     let old = Ids::in_keys_of(manifest.tables().map(|table| &table.info));
     let claimed = ctx.claim_tables(old.len()).await?;
@@ -361,23 +365,6 @@ fn choose(
     Ok(manifest)
 }
 
-/// `TO`: another name for the only database, or the only table.
-fn rename(ctx: &SessionContext, backup: &Backup, manifest: &mut Manifest) -> Result<()> {
-    let Some(to) = &backup.to else { return Ok(()) };
-    let Some(only) = manifest.databases.first_mut() else {
-        return Ok(());
-    };
-    if let BackupOf::Tables(_) = backup.of {
-        only.info.name = Name::new(database_of(ctx, to)?);
-        for table in &mut only.tables {
-            table.info.name = Name::new(&to.name);
-        }
-    } else {
-        only.info.name = Name::new(&to.name);
-    }
-    Ok(())
-}
-
 /// Whoever can write a backup can make it say anything: a view gets another's rights only as CREATE VIEW would give them.
 fn check_restorable(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     let own = &ctx.privileges;
@@ -465,7 +452,7 @@ fn renumbered(
     }
     let counts = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     table.auto_inc_id = match table.columns.iter().any(|column| counts(column.field_type.flags)) {
-        true => i64::try_from(backup.auto_id.saturating_add(1)).unwrap_or(i64::MAX),
+        true => backup.auto_id.saturating_add(1) as i64,
         false => 0,
     };
     let adopt = AdoptTable {

@@ -10,7 +10,7 @@ use ilmenite_executor::{Settings, StatementContext, StatementEnv};
 use ilmenite_expr::{SqlMode, UserNames, UserVariable};
 use ilmenite_parser::{LexMode, Parsed, TableName};
 use ilmenite_planner::{Privilege, Rights, virtual_schema};
-use ilmenite_types::Datum;
+use ilmenite_types::{Collation, Datum};
 
 use crate::engine::Engine;
 use crate::own_tables::OwnTables;
@@ -36,8 +36,8 @@ pub(crate) struct SessionContext {
     pub txn: SessionTxn,
     pub warnings: Warnings,
     pub last_insert_id: u64,
-    /// Which parameters of this statement are texts of the connection's character set, where that is not kept as it is; ascending.
-    pub decoded_params: Vec<usize>,
+    /// Parameters of this statement that are known to be bytes, or texts of a character set that is not kept as it is; ascending.
+    pub param_collations: Vec<(usize, Collation)>,
     /// What ROW_COUNT() answers; -1 after a statement that returned rows.
     pub row_count: i64,
     /// What FOUND_ROWS() answers.
@@ -95,7 +95,7 @@ impl SessionContext {
             txn,
             warnings: Warnings::default(),
             last_insert_id: 0,
-            decoded_params: Vec::new(),
+            param_collations: Vec::new(),
             row_count: 0,
             found_rows: 0,
             user_vars: HashMap::new(),
@@ -136,7 +136,6 @@ impl SessionContext {
 
     /// As after connecting; the transaction must be over.
     pub(crate) fn reset(&mut self) {
-        self.release_user_locks();
         self.vars = SessionVars::new(&self.engine.globals);
         self.user_vars.clear();
         self.sequences.forget();
@@ -147,8 +146,8 @@ impl SessionContext {
     }
 
     /// Gives back what GET_LOCK took.
-    pub(crate) fn release_user_locks(&self) {
-        self.engine.user_locks.release_all(self.connection_id);
+    pub(crate) async fn release_user_locks(&self) {
+        self.engine.user_locks.release_all(self.connection_id).await;
     }
 
     /// Makes it the current database: 1049 when there is none of that name, 1044 when the user may not see it.
@@ -182,10 +181,7 @@ impl SessionContext {
                 auto_increment_increment: self.vars.auto_increment_increment,
                 auto_increment_offset: self.vars.auto_increment_offset,
                 insert_id: self.vars.insert_id,
-                select_limit: match self.vars.sql_select_limit {
-                    0 => u64::MAX,
-                    limit => limit,
-                },
+                select_limit: self.vars.sql_select_limit,
                 found_rows: self.client_found_rows,
                 foreign_key_checks: self.vars.foreign_key_checks,
                 cte_max_recursion_depth: self.vars.cte_max_recursion_depth,

@@ -169,6 +169,12 @@ impl Session {
             }
             other => other,
         };
+        // Wherever it was found out: a deadlock's victim loses all of its transaction.
+        if result.as_ref().is_err_and(|error| error.code == code::deadlock)
+            && let Err(error) = Box::pin(self.ctx.txn.rollback()).await
+        {
+            tracing::warn!(%error, "rolling back a deadlock's victim failed");
+        }
         let ended = Instant::now();
         self.entry.end(ended);
         let took = ended - statement.began();

@@ -170,6 +170,7 @@ impl Engine {
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
+                user_locks: Arc::new(UserLockTable::new(&node.catalog)),
                 node,
                 secret,
                 globals,
@@ -183,7 +184,6 @@ impl Engine {
                 summary: Summary::default(),
                 statements: AtomicU64::new(0),
                 prepared_statements: AtomicU64::new(0),
-                user_locks: Arc::default(),
                 own_tables: Arc::default(),
                 spill_dir,
                 own_files,
@@ -310,6 +310,16 @@ impl Engine {
             if let Err(e) = engine.load_settings().await {
                 tracing::warn!(error = %e, "stored variables and accounts could not be read");
             }
+            match engine.user_locks.settle().await {
+                // As in MySQL, a connection learns by its end that it has a lock no more.
+                Ok(lost) => lost
+                    .iter()
+                    .filter_map(|id| engine.registry.get(*id))
+                    .for_each(|session| session.kill()),
+                Err(e) => {
+                    tracing::warn!(error = %e, "named locks that nobody holds could not be freed; tried again")
+                }
+            }
             polls += 1;
             if polls % ABANDONED_POLLS == 0
                 && let Err(e) = remove_abandoned(&engine).await
@@ -320,6 +330,11 @@ impl Engine {
                 tracing::warn!(error = %e, "tables that nobody holds any more could not be unlocked; tried again");
             }
         }
+    }
+
+    /// Of the last change of settings that is in force here.
+    pub(crate) fn settings_version(&self) -> u64 {
+        self.known.lock().mark.version()
     }
 
     pub(crate) fn accounts(&self) -> Arc<Accounts> {

@@ -9,7 +9,7 @@ use ilmenite_backup::{
     delete_files, file_stem, write_sums,
 };
 use ilmenite_base::memory;
-use ilmenite_catalog::{SchemaInfo, TableInfo};
+use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, Content, Csv, FileFormat};
@@ -128,7 +128,7 @@ async fn tables(
     let snapshot = snapshot_of(ctx, &export.snapshot, Transfer::Export).await?;
     let found = scope.read_known(&ctx.engine.store, snapshot).await;
     let found = found.map_err(|error| export_failed(ctx, error))?;
-    let definitions = definitions(ctx, &found)?;
+    let definitions = definitions(ctx, &found, snapshot).await?;
     let spec = ExportSpec {
         scope,
         snapshot,
@@ -164,11 +164,13 @@ async fn tables(
 }
 
 /// The names and texts of the files that make them all again, if the user may read them all.
-fn definitions(
+async fn definitions(
     ctx: &SessionContext,
     found: &[(SchemaInfo, Vec<TableInfo>)],
+    snapshot: Timestamp,
 ) -> Result<Vec<(String, String)>> {
     let (view, mut files) = (ctx.engine.catalog.view(), Vec::new());
+    let reader = MetaReader::at(&ctx.engine.store, snapshot);
     for (database, tables) in found {
         let (name, stem) = (&database.name.original, file_stem(&database.name.original));
         let create = create_database_text(name, &database.charset, &database.collate, true);
@@ -189,9 +191,13 @@ fn definitions(
                 (_, Some(_)) => "-sequence",
                 _ => "",
             };
+            let taken = match &table.sequence {
+                Some(sequence) => reader.sequence_taken(sequence.counter).await?,
+                None => reader.counters(database.id, table.id).await?.0,
+            };
             let text = format!(
-                "SET NAMES utf8mb4;\nSET foreign_key_checks = 0;\n{};\n",
-                create_text(table, name, &ctx.vars.time_zone)
+                "SET NAMES utf8mb4;\nSET time_zone = '+00:00';\nSET foreign_key_checks = 0;\n{};\n",
+                create_text(table, name, taken)
             );
             files.push((
                 format!("{stem}.{}-schema{kind}.sql", file_stem(&table.name.original)),

@@ -17,6 +17,9 @@ const FREE_OF_ADDRESS: u32 = 30;
 /// The first wait; each failure doubles it. A handshake has time for the longest.
 const WAIT: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(4);
+/// Nobody waits longer behind others.
+const PATIENCE: Duration = Duration::from_secs(8);
+const LOOK: Duration = Duration::from_millis(250);
 /// After so long without another, failures are forgotten.
 const MEMORY: Duration = Duration::from_secs(600);
 /// Records of each of the two generations.
@@ -29,6 +32,7 @@ type Who = (IpAddr, Option<String>);
 struct Record {
     /// Since the last login that worked.
     failures: u32,
+    /// The last failure, or the last turn that was given out.
     last: Instant,
 }
 
@@ -57,6 +61,39 @@ impl Records {
         let last = Instant::now();
         self.young.insert(who, Record { failures, last });
     }
+
+    /// The records that make this login wait, each with the time between two turns.
+    fn brakes(&self, address: IpAddr, user: &str) -> Vec<(Who, Record, Duration)> {
+        let own = (address, Some(user.to_string()));
+        if self.get(&own).is_some_and(|record| record.failures == 0) {
+            return Vec::new();
+        }
+        let brake = |(who, free): (Who, u32)| {
+            let record = self.get(&who)?;
+            Some((who, record, wait_after(record.failures, free))).filter(|(.., wait)| !wait.is_zero())
+        };
+        let both = [(own, FREE_OF_USER), ((address, None), FREE_OF_ADDRESS)];
+        both.into_iter().filter_map(brake).collect()
+    }
+
+    /// How long until the next turn. If that is now, it is taken.
+    fn take_turn(&mut self, address: IpAddr, user: &str) -> Duration {
+        let wait = self.wait(address, user, Instant::now());
+        if wait.is_zero() {
+            for (who, record, _) in self.brakes(address, user) {
+                self.set(who, record.failures);
+            }
+        }
+        wait
+    }
+
+    fn wait(&self, address: IpAddr, user: &str, now: Instant) -> Duration {
+        let turns = self
+            .brakes(address, user)
+            .into_iter()
+            .map(|(_, record, wait)| record.last + wait);
+        turns.max().map_or(Duration::ZERO, |turn| turn - now)
+    }
 }
 
 fn wait_after(failures: u32, free: u32) -> Duration {
@@ -67,19 +104,17 @@ fn wait_after(failures: u32, free: u32) -> Duration {
 }
 
 impl Guesses {
-    /// How long a login waits from now on.
-    pub(crate) fn wait(&self, address: IpAddr, user: &str) -> Duration {
-        let records = self.records.lock();
-        let until = |record: Option<Record>, free| match record {
-            Some(r) => wait_after(r.failures, free).saturating_sub(r.last.elapsed()),
-            None => Duration::ZERO,
-        };
-        let own = records.get(&(address, Some(user.to_string())));
-        if own.is_some_and(|record| record.failures == 0) {
-            return Duration::ZERO;
+    /// Waits until the password may be looked at. Of many logins at once one has each turn, or they would wait no longer than one; when
+    /// one succeeds the others go on. `false`: others had all turns for too long.
+    pub(crate) async fn take_turn(&self, address: IpAddr, user: &str) -> bool {
+        let began = Instant::now();
+        loop {
+            let wait = self.records.lock().take_turn(address, user);
+            if wait.is_zero() || began.elapsed() >= PATIENCE {
+                return wait.is_zero();
+            }
+            tokio::time::sleep(wait.min(LOOK)).await;
         }
-        let all = records.get(&(address, None));
-        until(own, FREE_OF_USER).max(until(all, FREE_OF_ADDRESS))
     }
 
     pub(crate) fn failed(&self, address: IpAddr, user: &str) {
@@ -107,6 +142,36 @@ mod tests {
 
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
     const THERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::BROADCAST);
+
+    impl Guesses {
+        fn wait(&self, address: IpAddr, user: &str) -> Duration {
+            self.records.lock().wait(address, user, Instant::now())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn guesses_at_once_come_one_after_the_other() {
+        let guesses = Guesses::default();
+        (0..14).for_each(|_| guesses.failed(HERE, "ann"));
+        let began = Instant::now();
+        let login = async |is_right: bool| {
+            let had_turn = guesses.take_turn(HERE, "ann").await;
+            match (had_turn, is_right) {
+                (false, _) => return None,
+                (true, false) => guesses.failed(HERE, "ann"),
+                (true, true) => guesses.succeeded(HERE, "ann"),
+            }
+            Some(began.elapsed().as_secs())
+        };
+        let mut turns = futures::future::join_all([false; 4].map(login)).await;
+        turns.sort_unstable();
+        assert_eq!(turns, [None, None, Some(4), Some(8)]);
+        // A pool whose password was put right.
+        assert_eq!(
+            futures::future::join_all([true; 20].map(login)).await,
+            [Some(12); 20]
+        );
+    }
 
     #[tokio::test(start_paused = true)]
     async fn waits_grow_for_who_fails_and_for_nobody_else() {

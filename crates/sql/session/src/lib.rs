@@ -11,6 +11,8 @@
 //!
 //! Knows nothing of sockets: the server hands text in and takes rows out through `ResultSink`.
 
+// The future of a statement is nested deeper than the compiler looks by itself.
+#![recursion_limit = "256"]
 #![warn(unreachable_pub)]
 
 mod account;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ilmenite_error::{Error, Result};
 
-use crate::account::Login;
+use crate::account::{Login, USER_CHARS_MAX};
 use crate::engine::Engine;
 use crate::tls::TlsClient;
 
@@ -22,7 +22,13 @@ impl Engine {
     /// The account to prove oneself to. Who has guessed before waits; an unknown user goes through the same motions, so that
     /// names cannot be probed for.
     pub async fn begin_login(&self, caller: Caller<'_>) -> Result<Login> {
-        tokio::time::sleep(self.guesses.wait(caller.address, caller.user)).await;
+        // Nothing is noted of a name that no account can have.
+        if let Some((end, _)) = caller.user.char_indices().nth(USER_CHARS_MAX) {
+            return Err(Error::access_denied(&caller.user[..end], caller.address, "YES"));
+        }
+        if !self.guesses.take_turn(caller.address, caller.user).await {
+            return Err(Error::too_many_connections());
+        }
         self.login(caller.user, &caller.address.to_string(), caller.tls.is_some())
     }
 
@@ -66,15 +72,13 @@ impl Engine {
         Ok(login)
     }
 
-    /// The login as its account is now. `None`: that is gone or locked, has another password, or asks for another
-    /// connection than this one.
-    pub fn renewed(&self, login: &Login, tls: Option<&TlsClient>) -> Option<Login> {
-        let account = self.find_account(&login.account.user, &login.account.host)?;
-        let same = !account.locked && account.credential == login.account.credential;
-        let renewed = Login {
-            account,
-            ..login.clone()
-        };
-        (same && renewed.is_met_by(tls)).then_some(renewed)
+    /// The login as its account is now. `None`: the caller would not be let in to that account with the same password any more.
+    pub fn renewed(&self, login: &Login, caller: Caller<'_>) -> Option<Login> {
+        let Caller { user, address, tls } = caller;
+        let renewed = self.login(user, &address.to_string(), tls.is_some()).ok()?;
+        let (was, is) = (&login.account, &renewed.account);
+        let same = (&was.user, &was.host, &was.credential) == (&is.user, &is.host, &is.credential)
+            && was.password.changed_ms == is.password.changed_ms;
+        (same && !renewed.is_decoy && renewed.is_met_by(tls)).then_some(renewed)
     }
 }

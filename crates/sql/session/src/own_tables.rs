@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ilmenite_catalog::{Catalog, TableId, TableInfo, TableRef};
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_planner::same_name;
 use parking_lot::Mutex;
 
@@ -31,6 +31,8 @@ struct OwnTable {
     database: String,
     name: String,
     info: TableRef,
+    /// The node's, when the rows were last known to be there.
+    incarnation: Mutex<Option<u64>>,
     _in_use: InUse,
 }
 
@@ -94,6 +96,30 @@ impl OwnTables {
     pub(crate) fn has(&self, id: TableId) -> bool {
         self.tables.iter().any(|table| table.info.id == id)
     }
+
+    /// The table, if its rows may have been cleared away while the node was taken for dead.
+    fn doubtful(&self, id: TableId, incarnation: Option<u64>) -> Option<&OwnTable> {
+        let table = self.tables.iter().find(|table| table.info.id == id)?;
+        (incarnation.is_none() || *table.incarnation.lock() != incarnation).then_some(table)
+    }
+
+    /// Is there no doubt that it has its rows?
+    pub(crate) fn is_whole(&self, id: TableId, catalog: &Catalog) -> bool {
+        self.doubtful(id, catalog.incarnation()).is_none()
+    }
+
+    /// A table that has lost its rows is not an empty one.
+    pub(crate) async fn check_whole(&self, id: TableId, catalog: &Catalog) -> Result<()> {
+        let incarnation = catalog.incarnation();
+        let Some(table) = self.doubtful(id, incarnation) else {
+            return Ok(());
+        };
+        if !catalog.is_private(id).await? {
+            return Err(Error::temporary_table_lost(&table.name));
+        }
+        *table.incarnation.lock() = incarnation;
+        Ok(())
+    }
 }
 
 impl SessionContext {
@@ -110,6 +136,7 @@ impl SessionContext {
         self.own_tables.tables.push(OwnTable {
             database: database.to_owned(),
             name: name.to_owned(),
+            incarnation: Mutex::new(catalog.incarnation()),
             _in_use: InUse::new(&self.engine.own_tables, info.id),
             info: info.clone(),
         });
@@ -186,6 +213,7 @@ pub(crate) async fn remove_abandoned(engine: &Engine) -> Result<()> {
     }
     for table in gone {
         catalog.delete_private_table(table).await?;
+        tracing::info!(table, "a table that nobody has any more is removed");
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ahash::AHashMap;
 use ilmenite_base::memory::Held;
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
 use crate::dispatch::Work;
 use crate::engine::Engine;
@@ -138,19 +138,24 @@ impl Session {
     }
 
     /// For the next `execute_prepared`: parameters that were sent as texts of the client's character set become texts as they are
-    /// kept. That they were is remembered: a BLOB gets the bytes that were sent.
+    /// kept. That they were is remembered: a BLOB gets the bytes that were sent. What was sent as a BLOB is bytes, unless it
+    /// reads as a text: drivers send long texts so.
     pub fn decode_params(&mut self, params: &mut [Datum], is_text: impl Fn(usize) -> bool) {
         let charset = self.client_charset();
-        self.ctx.decoded_params.clear();
-        if charset.is_kept() {
-            return;
-        }
-        for (at, param) in params.iter_mut().enumerate().filter(|(at, _)| is_text(*at)) {
-            if let Datum::Bytes(text) = param {
-                *text = charset.decode(text).into_owned().into();
-                if charset == self.ctx.vars.collation_connection.charset() {
-                    self.ctx.decoded_params.push(at);
+        self.ctx.param_collations.clear();
+        let collation = self.ctx.vars.collation_connection;
+        for (at, param) in params.iter_mut().enumerate() {
+            match param {
+                Datum::Bytes(bytes)
+                    if !is_text(at) && charset.is_kept() && std::str::from_utf8(bytes).is_ok() => {}
+                Datum::Bytes(_) if !is_text(at) => self.ctx.param_collations.push((at, Collation::BINARY)),
+                Datum::Bytes(text) if !charset.is_kept() => {
+                    *text = charset.decode(text).into_owned().into();
+                    if charset == collation.charset() {
+                        self.ctx.param_collations.push((at, collation));
+                    }
                 }
+                _ => {}
             }
         }
     }
@@ -166,7 +171,7 @@ impl Session {
         };
         self.swap_database(&mut prepared);
         let result = self.run_prepared(&mut prepared, params, sink).await;
-        self.ctx.decoded_params.clear();
+        self.ctx.param_collations.clear();
         self.swap_database(&mut prepared);
         self.prepared.by_id.insert(id, prepared);
         result
@@ -221,6 +226,12 @@ impl Session {
             .map(|v| self.ctx.user_vars.get(v))
             .map(|variable| variable.map_or(Datum::Null, |variable| variable.value.clone()))
             .collect();
+        let collation_of = |(at, name): (usize, &String)| Some((at, self.ctx.user_vars.get(name)?.collation));
+        let collations = using.iter().enumerate().filter_map(collation_of);
+        let is_special = |(at, of): &(usize, Collation)| {
+            matches!(params[*at], Datum::Bytes(_)) && (of.is_binary() || !of.charset().is_kept())
+        };
+        self.ctx.param_collations = collations.filter(is_special).collect();
         let statements = prepared.statements.clone();
         let parsed = &statements[0];
         self.ctx.warnings.warn_all(&parsed.warnings);
@@ -239,6 +250,7 @@ impl Session {
             }
             _ => Box::pin(self.dispatch(parsed, &params, sink)).await,
         };
+        self.ctx.param_collations.clear();
         self.swap_database(&mut prepared);
         self.prepared.by_name.insert(name.to_string(), prepared);
         result

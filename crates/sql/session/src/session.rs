@@ -342,6 +342,8 @@ impl Session {
     /// COM_RESET_CONNECTION: as after connecting, without logging in again.
     pub async fn reset(&mut self) -> Result<()> {
         self.ctx.txn.rollback().await?;
+        self.ctx.txn.forget_next();
+        self.ctx.release_user_locks().await;
         unlock(&mut self.ctx, true).await?;
         self.ctx.drop_all_own().await;
         self.prepared.clear();
@@ -358,7 +360,7 @@ impl Session {
         if let Err(e) = self.ctx.txn.rollback().await {
             tracing::warn!(connection = self.ctx.connection_id, error = %e, "rolling back a closed session failed");
         }
-        self.ctx.release_user_locks();
+        self.ctx.release_user_locks().await;
         self.ctx.drop_all_own().await;
         abandon(&mut self.ctx).await;
     }
@@ -380,7 +382,21 @@ impl Session {
     }
 
     /// Runs the statements of `text`, one after another until one fails. `multi`: more than one is allowed.
-    pub async fn execute(&mut self, text: &[u8], multi: bool, sink: &mut dyn ResultSink) -> Result<()> {
+    pub async fn execute(&mut self, mut text: &[u8], multi: bool, sink: &mut dyn ResultSink) -> Result<()> {
+        while let Some(rest_at) = Box::pin(self.execute_part(text, multi, sink)).await? {
+            text = &text[rest_at..];
+        }
+        Ok(())
+    }
+
+    /// The same, until a statement has changed how texts are read or results are sent (`SET NAMES`, `sql_mode`). Returns where the
+    /// rest begins then, behind a semicolon.
+    pub async fn execute_part(
+        &mut self,
+        text: &[u8],
+        multi: bool,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Option<usize>> {
         let (mode, vars) = (self.ctx.lex_mode(), &self.ctx.vars);
         // In other character sets a literal is converted, and a parameter is not.
         let may_keep =
@@ -407,6 +423,7 @@ impl Session {
                 Work::Prepared(query, &mut kept.plan, &values),
             )
             .await
+            .map(|()| None)
         } else {
             self.execute_as_written(text, multi, sink).await
         };
@@ -438,7 +455,7 @@ impl Session {
         text: &[u8],
         multi: bool,
         sink: &mut dyn ResultSink,
-    ) -> Result<()> {
+    ) -> Result<Option<usize>> {
         let parsed = self.parse(text).await;
         let parsed = parsed.inspect_err(|error| self.ctx.warnings.only(error))?;
         if parsed.len() > 1 && !multi {
@@ -447,10 +464,23 @@ impl Session {
             }
             return Err(Error::syntax(format!("near '{}' at line 1", parsed[1].text)));
         }
+        let (mode, results, mut at) = (self.ctx.lex_mode(), self.results_collation(), 0);
         for (i, statement) in parsed.iter().enumerate() {
+            if i > 0 {
+                let own = text.get(at..statement.next_at).unwrap_or(&text[at..]);
+                let mut now = self.ctx.lex_mode();
+                // Dumps change the character set around each table: the rest is not read again for what is alike in all.
+                if own.is_ascii() {
+                    now.charset = mode.charset;
+                }
+                if now != mode || self.results_collation() != results {
+                    return Ok(Some(at));
+                }
+            }
             self.run(statement, &[], sink, i + 1 < parsed.len()).await?;
+            at = statement.next_at;
         }
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -485,6 +515,7 @@ fn clients_name_a_character_set_by_any_of_its_collations() {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.ctx.engine.user_locks.abandon_all(self.ctx.connection_id);
         self.ctx.engine.registry.remove(self.ctx.connection_id);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{NodeInfo, TableId};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StopReason;
 use ilmenite_planner::Privilege;
 use serde::de::DeserializeOwned;
@@ -19,6 +19,8 @@ use crate::registry::Process;
 
 /// Room for the statements of one node's list in an answer.
 const STATEMENTS_BYTES: usize = 2 << 20;
+/// A node that runs has looked at the settings by then, woken or not; and it is less than an answer is waited for.
+const SPREAD: std::time::Duration = std::time::Duration::from_secs(4);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -32,6 +34,7 @@ pub(crate) enum Question {
     /// The open transactions that have used one of these tables.
     UsersOf(Vec<TableId>),
     WrittenKeys,
+    SettingsVersion,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -80,6 +83,7 @@ impl Engine {
             Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
             Question::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
             Question::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
+            Question::SettingsVersion => serde_json::to_string(&self.settings_version()),
         }
         .ok()
     }
@@ -217,6 +221,30 @@ impl SessionContext {
             all.push((node.address, answer));
         }
         Ok(all)
+    }
+
+    /// After accounts, variables or bindings were written: returns when they are in force on all nodes, or warns.
+    pub(crate) async fn spread_settings(&mut self) -> Result<()> {
+        self.engine.load_settings().await?;
+        let version = self.engine.settings_version();
+        let everywhere = async {
+            loop {
+                let all = self.ask_all(version, Question::SettingsVersion).await?;
+                // Who gives no answer that is understood is an older program.
+                if all
+                    .iter()
+                    .all(|(_, known)| known.is_none_or(|known| known >= version))
+                {
+                    return Ok::<(), Error>(());
+                }
+                tokio::time::sleep(SPREAD / 100).await;
+            }
+        };
+        if !matches!(tokio::time::timeout(SPREAD, everywhere).await, Ok(Ok(()))) {
+            let said = "The change is stored, but not every node has confirmed it yet";
+            self.warnings.push(WarningLevel::Warning, code::unknown, said);
+        }
+        Ok(())
     }
 
     /// Ends the wait when the statement is to end.

@@ -379,7 +379,8 @@ impl SessionTxn {
             false => open.take(store).await?,
         };
         txn.count_memory(&self.memory);
-        txn.set_has_savepoints(!open.savepoints.is_empty());
+        txn.begin_statement(!open.savepoints.is_empty());
+        let whole = txn.check_whole();
         let mut work = StatementTxn {
             home: Some(Home {
                 slot: open.txn.clone(),
@@ -394,6 +395,11 @@ impl SessionTxn {
         };
         if open.reads_committed() {
             work.read_ts = store.timestamp().await?;
+        }
+        if let Err(error) = whole {
+            // It would not read its own writes.
+            Box::pin(work.abandon(self)).await;
+            return Err(error.into());
         }
         Ok(work)
     }

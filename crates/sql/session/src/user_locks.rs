@@ -1,95 +1,216 @@
-//! Named locks of users: GET_LOCK and its kin. They belong to connections and to this node.
+//! Named locks of users: GET_LOCK and its kin. They belong to connections, and hold on all nodes: who has one among this node's
+//! connections goes on to take its row in the store, where there may be other nodes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use ilmenite_base::Notifier;
+use ilmenite_catalog::{Catalog, SessionId, UserLock};
 use ilmenite_error::Result;
-use ilmenite_expr::{EvalContext, LockWait, UserLocks};
+use ilmenite_expr::{LockWait, UserLocks};
+
+/// Between looks at a lock of another node: the first, and at most.
+const LOOK: Duration = Duration::from_millis(5);
+const LOOK_MAX: Duration = Duration::from_millis(200);
 
 struct Held {
-    connection: u64,
-    /// A connection may take a lock it has again; it is free when given back as often.
+    lock: UserLock,
+    /// A connection may take a lock it has again; it is free when given back as often. 0: it waits for another node.
     times: u32,
 }
 
-#[derive(Default)]
 pub(crate) struct UserLockTable {
+    /// `None`: the store is this node's alone.
+    shared: Option<Arc<Catalog>>,
     held: Mutex<HashMap<String, Held>>,
     released: Notifier,
+    tickets: AtomicU64,
+}
+
+/// A connection's place before all others of its node, which it leaves unless it gets the lock.
+struct Claim<'t>(&'t UserLockTable, &'t UserLock);
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.0.remove(|held| held.lock == *self.1 && held.times == 0);
+    }
 }
 
 impl UserLockTable {
-    /// Frees all locks of a connection; returns how many times it had taken any.
-    pub(crate) fn release_all(&self, connection: u64) -> u64 {
-        let mut held = self.held.lock();
-        let mut times = 0;
-        held.retain(|_, h| {
-            let own = h.connection == connection;
-            times += if own { u64::from(h.times) } else { 0 };
-            !own
-        });
-        drop(held);
-        self.released.notify();
-        times
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> UserLockTable {
+        UserLockTable {
+            shared: Some(catalog.clone()).filter(|catalog| !catalog.store().exclusive()),
+            held: Mutex::default(),
+            released: Notifier::default(),
+            tickets: AtomicU64::new(0),
+        }
     }
 
-    /// Whether the lock is the connection's now.
-    fn take(&self, name: &str, connection: u64) -> bool {
-        let mut held = self.held.lock();
-        match held.get_mut(name) {
-            None => {
-                held.insert(name.to_owned(), Held { connection, times: 1 });
-                true
+    /// Frees all locks of a connection; returns how many times it had taken any.
+    pub(crate) async fn release_all(&self, connection: u64) -> u64 {
+        let gone = self.remove(|held| held.lock.session.connection_id == connection);
+        self.give_back(&gone).await;
+        gone.iter().map(|held| u64::from(held.times)).sum()
+    }
+
+    /// The same without waiting: other nodes get them after the next `settle`.
+    pub(crate) fn abandon_all(&self, connection: u64) {
+        self.remove(|held| held.lock.session.connection_id == connection);
+    }
+
+    /// Removes the rows of locks that nobody has any more. Returns the connections that have lost one: their node was taken for dead.
+    pub(crate) async fn settle(&self) -> Result<Vec<u64>> {
+        let has_taken_any = self.tickets.load(Ordering::Relaxed) > 0;
+        let Some(catalog) = self.shared.as_ref().filter(|_| has_taken_any) else {
+            return Ok(Vec::new());
+        };
+        let taken = |held: &Held| (held.times > 0).then(|| held.lock.clone());
+        let own: Vec<UserLock> = self.held.lock().values().filter_map(taken).collect();
+        let (stored, live) = (catalog.user_locks().await?, catalog.live_nodes().await?);
+        for lock in &stored {
+            let is_held = match lock.session.node == catalog.node_id() {
+                true => self.has(lock),
+                false => live.iter().any(|node| node.id == lock.session.node),
+            };
+            if !is_held {
+                catalog.give_back_user_lock(lock).await?;
             }
-            Some(h) if h.connection == connection => {
-                h.times += 1;
-                true
-            }
-            Some(_) => false,
         }
+        let stored: HashMap<&str, &UserLock> = stored.iter().map(|lock| (&*lock.name, lock)).collect();
+        let lost = own
+            .iter()
+            .filter(|lock| stored.get(&*lock.name) != Some(lock) && self.has(lock));
+        Ok(lost.map(|lock| lock.session.connection_id).collect())
+    }
+
+    fn has(&self, lock: &UserLock) -> bool {
+        self.held
+            .lock()
+            .get(&lock.name)
+            .is_some_and(|held| held.lock == *lock)
+    }
+
+    fn remove(&self, which: impl Fn(&Held) -> bool) -> Vec<Held> {
+        let mut held = self.held.lock();
+        let gone: Vec<Held> = held
+            .extract_if(|_, held| which(held))
+            .map(|(_, held)| held)
+            .collect();
+        drop(held);
+        if !gone.is_empty() {
+            self.released.notify();
+        }
+        gone
+    }
+
+    async fn give_back(&self, gone: &[Held]) {
+        let Some(catalog) = &self.shared else { return };
+        for held in gone {
+            if let Err(error) = catalog.give_back_user_lock(&held.lock).await {
+                return tracing::warn!(%error, "other nodes get a named lock later");
+            }
+        }
+    }
+
+    /// The connection's place among those of this node, and whether it has the lock already. `None`: another one is there.
+    fn claim(&self, name: &str, connection_id: u64) -> Option<(UserLock, bool)> {
+        let mut all = self.held.lock();
+        let held = all.entry(name.to_owned()).or_insert_with(|| {
+            let node = self
+                .shared
+                .as_ref()
+                .map_or("", |catalog| catalog.node_id())
+                .to_owned();
+            let lock = UserLock {
+                name: name.to_owned(),
+                session: SessionId { node, connection_id },
+                ticket: self.tickets.fetch_add(1, Ordering::Relaxed),
+            };
+            Held { lock, times: 0 }
+        });
+        let is_own = held.lock.session.connection_id == connection_id;
+        is_own.then(|| (held.lock.clone(), held.times > 0 || self.shared.is_none()))
+    }
+
+    async fn take(&self, name: &str, connection: u64, deadline: Instant) -> Result<bool> {
+        let mut released = self.released.subscribe();
+        let (lock, is_had) = loop {
+            if let Some(claimed) = self.claim(name, connection) {
+                break claimed;
+            }
+            if tokio::time::timeout_at(deadline, released.notified())
+                .await
+                .is_err()
+            {
+                return Ok(false);
+            }
+        };
+        let (claim, mut pause) = (Claim(self, &lock), LOOK);
+        while let Some(catalog) = self.shared.as_ref().filter(|_| !is_had)
+            && !catalog.take_user_lock(&lock).await?
+        {
+            if Instant::now() >= deadline {
+                return Ok(false);
+            }
+            tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
+            pause = (pause * 2).min(LOOK_MAX);
+        }
+        if let Some(held) = self.held.lock().get_mut(name) {
+            held.times += 1;
+        }
+        std::mem::forget(claim);
+        Ok(true)
+    }
+
+    async fn holder_of(&self, name: &str) -> Result<Option<u64>> {
+        let taken = |held: &Held| (held.times > 0).then_some(held.lock.session.connection_id);
+        let here = self.held.lock().get(name).and_then(taken);
+        match (here, &self.shared) {
+            (None, Some(catalog)) => {
+                let elsewhere = catalog.user_lock_elsewhere(name).await?;
+                Ok(elsewhere.map(|lock| lock.session.connection_id))
+            }
+            _ => Ok(here),
+        }
+    }
+
+    /// Once less. `None`: it is not the connection's; else the lock, if it is free now.
+    fn let_go(&self, name: &str, connection: u64) -> Option<Option<Held>> {
+        let mut all = self.held.lock();
+        let held = all
+            .get_mut(name)
+            .filter(|held| held.lock.session.connection_id == connection)?;
+        held.times = held.times.saturating_sub(1);
+        Some((held.times == 0).then(|| all.remove(name)).flatten())
     }
 }
 
 impl UserLocks for UserLockTable {
-    fn get(self: Arc<Self>, name: String, timeout: Duration, connection: u64) -> LockWait {
+    fn get(self: Arc<Self>, name: String, timeout: Duration, connection: u64) -> LockWait<bool> {
+        Box::pin(async move { self.take(&name, connection, Instant::now() + timeout).await })
+    }
+
+    fn release(self: Arc<Self>, name: String, connection: u64) -> LockWait<Option<bool>> {
         Box::pin(async move {
-            let mut released = self.released.subscribe();
-            let taken = async {
-                while !self.take(&name, connection) {
-                    released.notified().await;
-                }
+            let Some(freed) = self.let_go(&name, connection) else {
+                return Ok(self.holder_of(&name).await?.map(|_| false));
             };
-            tokio::time::timeout(timeout, taken).await.is_ok()
+            self.released.notify();
+            self.give_back(freed.as_slice()).await;
+            Ok(Some(true))
         })
     }
 
-    fn release(&self, name: &str, ctx: &EvalContext) -> Result<Option<bool>> {
-        let mut held = self.held.lock();
-        let released = match held.get_mut(name) {
-            None => None,
-            Some(h) if h.connection != ctx.connection_id => Some(false),
-            Some(h) => {
-                h.times -= 1;
-                if h.times == 0 {
-                    held.remove(name);
-                }
-                Some(true)
-            }
-        };
-        drop(held);
-        self.released.notify();
-        Ok(released)
+    fn release_all(self: Arc<Self>, connection: u64) -> LockWait<u64> {
+        Box::pin(async move { Ok(UserLockTable::release_all(&self, connection).await) })
     }
 
-    fn release_all(&self, ctx: &EvalContext) -> Result<u64> {
-        Ok(UserLockTable::release_all(self, ctx.connection_id))
-    }
-
-    fn holder(&self, name: &str) -> Result<Option<u64>> {
-        Ok(self.held.lock().get(name).map(|h| h.connection))
+    fn holder(self: Arc<Self>, name: String) -> LockWait<Option<u64>> {
+        Box::pin(async move { self.holder_of(&name).await })
     }
 }

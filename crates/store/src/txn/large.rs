@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use ilmenite_base::memory::{self, Held, Tracker};
+use parking_lot::Mutex;
 
 use super::{Savepoint, Transaction, TxnMode, Undo, Write, write_bytes};
 use crate::{Check, Error, Mutation, Result, Stage};
@@ -21,6 +22,9 @@ static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
 });
 /// The buffer's memory is counted in steps; the first of them is not, being small.
 pub(super) const ROOM_BYTES: usize = 1 << 20;
+
+/// So many locks of a transaction's statements are remembered, for a later one that is put down to leave them alone.
+const REMEMBERED_LOCKS: usize = 1 << 16;
 
 /// What a transaction has of it.
 #[derive(Default)]
@@ -41,6 +45,11 @@ pub(super) struct Large {
     needs_locks: bool,
     /// The user has savepoints in it, which need what they would go back to.
     has_savepoints: bool,
+    /// Part of a statement may have to be undone by itself.
+    in_batch: bool,
+    /// Keys that were locked, in that order and up to `REMEMBERED_LOCKS`; and how many of them before this statement.
+    locked: Mutex<Vec<Bytes>>,
+    locked_before: usize,
     /// Some of it had to stay in memory, whichever statement it is of.
     kept: bool,
     /// Only part of what was written is in it.
@@ -59,9 +68,37 @@ impl Transaction {
         self.large.of_one_statement = true;
     }
 
-    /// Whether the user has savepoints in it: before each statement.
-    pub fn set_has_savepoints(&mut self, has_savepoints: bool) {
-        self.large.has_savepoints = has_savepoints;
+    /// Before each of several statements. `has_savepoints`: of the user.
+    pub fn begin_statement(&mut self, has_savepoints: bool) {
+        if !has_savepoints {
+            // What one that was released has kept would be taken for this statement's.
+            self.forget_savepoints();
+        }
+        (self.large.has_savepoints, self.large.in_batch) = (has_savepoints, false);
+        self.large.locked_before = self.large.locked.get_mut().len();
+    }
+
+    /// While it is set nothing is put down or forgotten: the statement may go back to a savepoint of its own.
+    pub fn set_in_batch(&mut self, in_batch: bool) {
+        self.large.in_batch = in_batch;
+    }
+
+    /// `LocksLost`: it lacks some of what it has written or locked, and can but be rolled back.
+    pub fn check_whole(&self) -> Result<()> {
+        match self.large.broken {
+            true => Err(Error::LocksLost(
+                "part of the transaction's writes could not be put down".into(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn note_locked(&self, keys: &[Bytes]) {
+        if !self.large.of_one_statement {
+            let mut locked = self.large.locked.lock();
+            let room = REMEMBERED_LOCKS - locked.len();
+            locked.extend(keys.iter().take(room).cloned());
+        }
     }
 
     /// From now on its writes stay in memory until the commit: they are of an index that is being built, whose entries are
@@ -71,8 +108,13 @@ impl Transaction {
     }
 
     /// From now on its locks stay until it ends, whatever it writes: they are on keys that others must leave as they are.
-    pub(super) fn keep_locks(&mut self) {
+    pub fn keep_locks(&mut self) {
         self.large.needs_locks = true;
+    }
+
+    /// Some of its writes may be in the store, and not in the buffer.
+    pub fn has_pieces(&self) -> bool {
+        self.large.stage.is_some()
     }
 
     /// Has room for a buffer of that size, or an error.
@@ -105,6 +147,9 @@ impl Transaction {
     /// Between two pieces of a statement's work: puts a large buffer down in the store, if the engine can take it. From then on
     /// the only savepoint to go back to is the statement's, so there must be none of the user's.
     pub async fn stage_large(&mut self) -> Result<()> {
+        if self.large.in_batch {
+            return Ok(());
+        }
         if self.large.of_one_statement {
             self.drop_undo();
         }
@@ -119,12 +164,7 @@ impl Transaction {
         if self.bytes >= *STAGE_AT && !self.large.in_memory {
             self.stage_all().await?;
         }
-        if self.large.broken {
-            return Err(Error::LocksLost(
-                "part of the transaction's writes could not be put down".into(),
-            ));
-        }
-        Ok(())
+        self.check_whole()
     }
 
     /// The statement that put down writes has ended.
@@ -139,7 +179,9 @@ impl Transaction {
         self.bytes = 0;
         self.large.times = savepoint.times;
         let before = self.large.before_statement.take();
-        self.large.broken = self.large.kept || before.is_none();
+        // Earlier locks that were not remembered may go with the pieces.
+        let loses_locks = self.large.locked_before == REMEMBERED_LOCKS;
+        self.large.broken = self.large.kept || before.is_none() || loses_locks;
         if let (Some(stage), Some(before)) = (&mut self.large.stage, before) {
             stage.undo_to(before);
         }
@@ -151,6 +193,7 @@ impl Transaction {
     }
 
     async fn stage_all(&mut self) -> Result<()> {
+        self.check_whole()?;
         if self.large.stage.is_none() {
             self.large.stage = self.find_stage();
         }
@@ -174,8 +217,10 @@ impl Transaction {
         // Until all of it is there.
         self.large.broken = true;
         self.put_down(earlier).await?;
-        let written = self.large.stage.as_ref().map_or(0, |stage| stage.written());
-        self.large.before_statement.get_or_insert(written);
+        if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
+            stage.keep_locks(&self.large.locked.get_mut()[..self.large.locked_before]);
+            self.large.before_statement = Some(stage.written());
+        }
         self.put_down(of_statement).await?;
         self.large.broken = false;
         if let Some(memory) = &mut self.large.memory {
@@ -215,6 +260,9 @@ impl Transaction {
         let (mut piece, mut bytes) = (Vec::new(), 0);
         for (key, write) in writes {
             bytes += write_bytes(&key, write.value.as_ref());
+            if let Some(snapshot) = &mut self.snapshot {
+                snapshot.give_way(&key);
+            }
             piece.push(write.into_mutation(key));
             if bytes >= *STAGE_AT {
                 kept.extend(stage.write(std::mem::take(&mut piece)).await?);

@@ -43,6 +43,12 @@ impl Snapshot {
         self.noted.extend(self.by_row.keys().cloned());
     }
 
+    /// A write of this key leaves the buffer, which is over the corrections, for a piece, which is under them.
+    pub(super) fn give_way(&mut self, key: &[u8]) {
+        self.shown.remove(key);
+        self.hidden.remove(key);
+    }
+
     pub(super) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         match self.shown.get(key) {
             Some(value) => Some(Some(value.clone())),

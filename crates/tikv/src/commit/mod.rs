@@ -90,6 +90,10 @@ impl Engine {
         };
         if plan.writes.is_empty() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
+            // Who has only locked is told, too, if that kept nobody out.
+            if !txn.locks.lock().keys.is_empty() {
+                self.heartbeat(txn).await?;
+            }
             self.end_without_writes(txn).await;
             return Ok(now);
         }

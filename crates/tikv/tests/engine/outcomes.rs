@@ -410,6 +410,23 @@ async fn locks_run_out_and_the_loser_is_told() {
     no_locks(&fake).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn who_has_only_locked_is_told_at_the_commit() {
+    let fake = cut().await;
+    let s = fake.connect().await;
+    let start_ts = s.begin_timestamp().await.unwrap();
+    lock(&s, start_ts, "a").await.unwrap();
+    fake.world.lock().mvcc.rollback(start_ts.0, &[b("a")]);
+    let lost = s
+        .commit(CommitRequest {
+            start_ts,
+            ..CommitRequest::default()
+        })
+        .await;
+    assert!(matches!(lost, Err(Error::LocksLost(_))), "{lost:?}");
+    s.unlock(start_ts, None).await.unwrap();
+}
+
 /// Told by the heartbeat, before anything is written.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_heartbeat_tells_that_locks_are_gone() {

@@ -135,6 +135,11 @@ impl<'a> JsonRef<'a> {
         Json(bytes.into())
     }
 
+    /// Of the value as it is stored.
+    pub fn size_bytes(&self) -> usize {
+        self.data.len()
+    }
+
     /// Tells it from all other values of its document.
     pub fn place(&self) -> usize {
         self.data.as_ptr() as usize

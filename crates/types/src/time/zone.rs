@@ -54,10 +54,12 @@ impl Time {
 
     /// The same fields, meaning the first time that clocks show them.
     pub fn first(&self) -> Time {
-        Time {
-            is_repeated: false,
-            ..*self
-        }
+        self.repeated(false)
+    }
+
+    /// The same fields, meaning the second time that clocks show them, or the first.
+    pub fn repeated(&self, is_repeated: bool) -> Time {
+        Time { is_repeated, ..*self }
     }
 
     /// Is there more to it than its packed form?

@@ -112,7 +112,7 @@ impl HashStep {
             let rows = all(piece.rows);
             let columns = keys
                 .iter()
-                .map(|(_, right, _)| right.eval_column(piece, &rows, &rt.eval));
+                .map(|(_, right, _)| right.exact_column(piece, &rows, &rt.eval));
             let columns: Vec<Arc<Column>> = columns.collect::<Result<_>>()?;
             let columns: Vec<&Column> = columns.iter().map(|column| &**column).collect();
             let numbers = table.add(&columns, piece.rows, &rt.eval)?;
@@ -137,7 +137,7 @@ impl HashStep {
 
     pub(super) fn probe(&self, batch: Batch, eval: &EvalContext) -> Result<Probe<'_>> {
         let rows = all(batch.rows);
-        let columns = self.keys.iter().map(|key| key.eval_column(&batch, &rows, eval));
+        let columns = self.keys.iter().map(|key| key.exact_column(&batch, &rows, eval));
         let columns: Vec<Arc<Column>> = columns.collect::<Result<_>>()?;
         let columns: Vec<&Column> = columns.iter().map(|column| &**column).collect();
         let numbers = self.table.find(&columns, batch.rows, eval)?;

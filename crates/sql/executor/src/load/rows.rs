@@ -19,7 +19,7 @@ use crate::env::StatementEnv;
 use crate::insert::{Inserted, WRITE_ROWS, waits};
 use crate::result::Row;
 use crate::tables::WritableTable;
-use crate::write::{WriteContext, column_value, constant_default, default_value, number_rows};
+use crate::write::{WriteContext, column_value, constant_default, default_value, follow, id_of, number_rows};
 
 impl Format {
     /// As the statement says, for the columns that it names.
@@ -107,7 +107,11 @@ impl<'a> TextRows<'a> {
             part: Vec::new(),
             ended: false,
             to_skip: load.ignore_lines,
-            waits: waits(&plan.defaults),
+            waits: waits(&plan.defaults)
+                || plan
+                    .assignments
+                    .iter()
+                    .any(|assignment| assignment.value.may_wait()),
             read: 0,
         }
     }
@@ -275,6 +279,8 @@ impl<'a> StoredRows<'a> {
         let (mut rows, mut records) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.records));
         if let Some(out) = out {
             let numbers = number_rows(&self.text.table, &mut rows, &self.write, &mut self.numbered).await?;
+            let ids = rows.iter().filter_map(|row| id_of(&self.text.table, row));
+            follow(&self.text.table, ids.max(), &self.write).await?;
             for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {
                 self.text.eval.row_number.store(*record, Ordering::Relaxed);
                 self.numbered.first_generated = self.numbered.first_generated.or(numbers.auto_id);

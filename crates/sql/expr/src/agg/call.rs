@@ -145,6 +145,9 @@ impl AggregateCall {
         }
         if kind.is_of_numbers() {
             args[0] = args[0].clone().into_number();
+            if matches!(kind, AggregateKind::Sum | AggregateKind::Avg) {
+                args[0] = args[0].clone().into_chosen_number();
+            }
             // Texts of one number are one number.
             if distinct && matches!(types::eval_type(&args[0].ty), EvalType::String | EvalType::Json) {
                 args[0] = cast::implicit(args[0].clone(), types::double());

@@ -93,7 +93,10 @@ impl ExprBuilder<'_> {
         let sought = conditions.iter().map(|when| self.operand(&when.condition));
         let sought = sought.collect::<Result<Vec<_>>>()?;
         let of_all = match &operand {
-            Some(x) => compare::collation_among(std::iter::once(x).chain(&sought), "CASE")?,
+            Some(x) => {
+                self.count_copies(x, sought.len())?;
+                compare::collation_among(std::iter::once(x).chain(&sought), "CASE")?
+            }
             None => None,
         };
         for (when, condition) in conditions.iter().zip(sought) {

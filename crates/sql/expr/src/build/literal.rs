@@ -18,13 +18,12 @@ impl ExprBuilder<'_> {
         match value {
             Value::Number(text, _) => number(text),
             Value::SingleQuotedString(text) => Ok(self.string(text)),
-            Value::DoubleQuotedString(text) if self.options.sql_mode.has(SqlMode::ANSI_QUOTES) => {
-                self.scope.column(&ColumnName {
+            Value::DoubleQuotedString(text) if self.options.sql_mode.has(SqlMode::ANSI_QUOTES) => self
+                .column(&ColumnName {
                     schema: None,
                     table: None,
                     column: text,
-                })
-            }
+                }),
             Value::DoubleQuotedString(text) => Ok(self.string(text)),
             Value::NationalStringLiteral(text) => Ok(literal(text.as_bytes(), Collation::UTF8MB3_GENERAL_CI)),
             Value::HexStringLiteral(digits) => hex(digits),

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod calls;
+mod copies;
 mod fold;
 mod forms;
 mod literal;

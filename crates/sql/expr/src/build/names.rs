@@ -19,7 +19,7 @@ impl ExprBuilder<'_> {
                 return Ok(self.user_variable(name));
             }
         }
-        self.scope.column(&ColumnName {
+        self.column(&ColumnName {
             schema: None,
             table: None,
             column: &ident.value,
@@ -35,7 +35,7 @@ impl ExprBuilder<'_> {
                 return self.system_variable(&name.value, global);
             }
         }
-        self.scope.column(&column_name(parts)?)
+        self.column(&column_name(parts)?)
     }
 
     fn user_variable(&mut self, name: &str) -> Expr {

@@ -8,7 +8,7 @@ use crate::kernel::arith::{ArithOp, BitOp};
 use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op};
 use crate::types;
-use crate::typing::{arith, compare};
+use crate::typing::arith;
 
 impl ExprBuilder<'_> {
     pub(super) fn row<'t>(&mut self, items: impl Iterator<Item = &'t Ast>) -> Result<Expr> {
@@ -83,7 +83,7 @@ impl ExprBuilder<'_> {
             return Ok(compared);
         }
         let (l, r) = (self.expr(left)?, self.expr(right)?);
-        let built = compare::comparison(op, l, r)?;
+        let built = self.compared(op, l, r)?;
         self.finish(built)
     }
 

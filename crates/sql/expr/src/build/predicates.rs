@@ -21,6 +21,7 @@ impl ExprBuilder<'_> {
             .map(|item| self.expr(item))
             .collect::<Result<Vec<_>>>()?;
         if matches!(x.op, Op::Row) {
+            self.count_copies(&x, list.len())?;
             let equal = list
                 .into_iter()
                 .map(|item| compare::equality(x.clone(), item))
@@ -39,6 +40,9 @@ impl ExprBuilder<'_> {
         // An ENUM meets strings by name and numbers by number: a list for each form that the left side takes.
         let mut lists: Vec<(Vec<Expr>, Vec<Comparer>)> = Vec::new();
         for mut item in list {
+            if !x.args.is_empty() {
+                self.scope.check_cancelled()?;
+            }
             let mut left = x.clone();
             let comparer = match as_moments {
                 true => compare::settle_moments(&mut left, &mut item),
@@ -53,6 +57,9 @@ impl ExprBuilder<'_> {
             }
         }
         let several = lists.len() > 1;
+        if several {
+            self.count_copies(&x, lists.len())?;
+        }
         let mut found = Vec::with_capacity(lists.len());
         for (args, comparers) in lists {
             let set = constants_of(&args[1..]).and_then(|known| InSet::build(&known, &comparers));

@@ -64,6 +64,7 @@ impl ExprBuilder<'_> {
             comparers: comparers.into(),
             rows: bound.rows,
             fixed: bound.fixed,
+            has_effect: bound.has_effect,
         };
         Ok(Expr::new(op, args, ty).with_coercibility(coercibility))
     }

@@ -220,6 +220,7 @@ impl ExprBuilder<'_> {
             limit,
             comparer,
             descending: *descending,
+            is_below: subtract,
         })
     }
 

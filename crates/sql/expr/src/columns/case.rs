@@ -37,6 +37,9 @@ impl Expr {
         let mut left: Vec<usize> = (0..rows.len()).collect();
         let mut branches = self.args.chunks_exact(2);
         for branch in branches.by_ref() {
+            if left.is_empty() {
+                continue;
+            }
             let named: Vec<u32> = left.iter().map(|at| rows[*at]).collect();
             let truths = branch[0].truths(batch, &named, ctx)?;
             let (mut met, mut others) = (Vec::new(), Vec::new());

@@ -159,6 +159,10 @@ impl Expr {
             let found: Option<Truths> = found.map(|found| Some(found?.map(|b| b != negated))).collect();
             return Ok(found);
         }
+        // A member of another kind may be an error, for rows that get as far.
+        if comparers.windows(2).any(|two| two[0] != two[1]) {
+            return Ok(None);
+        }
         let mut truths = vec![Some(negated); rows.len()];
         for (arg, comparer) in self.args[1..].iter().zip(comparers) {
             let member = arg.values(batch, rows, ctx)?;

@@ -136,6 +136,11 @@ impl Expr {
         Ok(self.shown_values(batch, rows, ctx)?.into_column(rows.len()))
     }
 
+    /// The same with all digits that a quotient has, as comparisons see it.
+    pub fn exact_column(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Arc<Column>> {
+        Ok(self.values(batch, rows, ctx)?.into_column(rows.len()))
+    }
+
     /// With a decimal's digits as its type shows them.
     fn shown_values<'a>(&'a self, batch: &Batch, rows: &[u32], ctx: &'a EvalContext) -> Result<Values<'a>> {
         let values = self.values(batch, rows, ctx)?;

@@ -8,7 +8,7 @@ use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
 use super::define::{Typed, of_statement, pure, t_bool, t_int, t_system, t_uint, volatile, waiting};
-use crate::context::UserLocks;
+use crate::context::{LockWait, UserLocks};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
@@ -24,7 +24,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_statement("CURRENT_USER", 0, 0, t_system, current_user),
     of_statement("CURRENT_ROLE", 0, 0, t_system, current_role),
     of_statement("CONNECTION_ID", 0, 0, t_uint, connection_id),
-    volatile("LAST_INSERT_ID", 0, 1, t_uint, last_insert_id),
+    volatile("LAST_INSERT_ID", 1, 1, t_uint, last_insert_id),
     of_statement("ROW_COUNT", 0, 0, t_int, row_count),
     of_statement("FOUND_ROWS", 0, 0, t_uint, found_rows),
     pure("CHARSET", 1, 1, t_system, charset),
@@ -33,10 +33,10 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     waiting("BENCHMARK", 2, 2, t_bool, benchmark),
     waiting("SLEEP", 1, 1, t_int, sleep),
     waiting("GET_LOCK", 2, 2, t_bool, get_lock),
-    volatile("RELEASE_LOCK", 1, 1, t_bool, release_lock),
-    volatile("RELEASE_ALL_LOCKS", 0, 0, t_uint, release_all_locks),
-    volatile("IS_FREE_LOCK", 1, 1, t_bool, is_free_lock),
-    volatile("IS_USED_LOCK", 1, 1, t_uint, is_used_lock),
+    waiting("RELEASE_LOCK", 1, 1, t_bool, release_lock),
+    waiting("RELEASE_ALL_LOCKS", 0, 0, t_uint, release_all_locks),
+    waiting("IS_FREE_LOCK", 1, 1, t_bool, is_free_lock),
+    waiting("IS_USED_LOCK", 1, 1, t_uint, is_used_lock),
     pure("ANY_VALUE", 1, 1, t_same, any_value),
     pure(
         "VALIDATE_PASSWORD_STRENGTH",
@@ -87,6 +87,9 @@ fn current_role(a: &Args<'_>) -> Result<Datum> {
 fn connection_id(a: &Args<'_>) -> Result<Datum> {
     Ok(Datum::UInt(a.ctx.connection_id))
 }
+
+/// Without an argument it only reads: rows can be looked up by it.
+pub(super) static READ_LAST_INSERT_ID: FuncDef = of_statement("LAST_INSERT_ID", 0, 0, t_uint, last_insert_id);
 
 fn last_insert_id(a: &Args<'_>) -> Result<Datum> {
     if a.len() == 0 {
@@ -162,12 +165,20 @@ fn lock_name(a: &Args<'_>) -> Result<String> {
     Ok(name.to_lowercase())
 }
 
-fn locks<'a>(a: &'a Args<'_>) -> Result<&'a dyn UserLocks> {
-    a.ctx.locks.as_deref().ok_or_else(no_locks)
+fn locks(a: &Args<'_>) -> Result<std::sync::Arc<dyn UserLocks>> {
+    let locks = a.ctx.locks.clone();
+    locks.ok_or_else(|| Error::not_supported_yet("user-level locks here"))
 }
 
-fn no_locks() -> Error {
-    Error::not_supported_yet("user-level locks here")
+/// The call's value is what `show` makes of the answer, when that has come.
+fn answered<T: 'static>(a: &Args<'_>, answer: LockWait<T>, show: fn(T) -> Datum) -> Result<Datum> {
+    let cancel = a.ctx.cancel.clone();
+    Err(a.ctx.wait(a.expr.place(), async move {
+        tokio::select! {
+            answer = answer => Ok(Some(show(answer?))),
+            () = cancel.cancelled() => Err(Error::query_interrupted()),
+        }
+    }))
 }
 
 fn get_lock(a: &Args<'_>) -> Result<Datum> {
@@ -175,36 +186,29 @@ fn get_lock(a: &Args<'_>) -> Result<Datum> {
     let seconds = arg!(a.real(1));
     // Negative: without a limit.
     let timeout = Duration::try_from_secs_f64(seconds).map_or(FOR_EVER, |timeout| timeout.min(FOR_EVER));
-    let locks = a.ctx.locks.clone().ok_or_else(no_locks)?;
-    let (connection, cancel) = (a.ctx.connection_id, a.ctx.cancel.clone());
-    Err(a.ctx.wait(a.expr.place(), async move {
-        tokio::select! {
-            had = locks.get(name, timeout, connection) => Ok(Some(Datum::Int(i64::from(had)))),
-            () = cancel.cancelled() => Err(Error::query_interrupted()),
-        }
-    }))
+    let had = locks(a)?.get(name, timeout, a.ctx.connection_id);
+    answered(a, had, |had| Datum::Int(had.into()))
 }
 
 fn release_lock(a: &Args<'_>) -> Result<Datum> {
-    let name = lock_name(a)?;
-    Ok(match locks(a)?.release(&name, a.ctx)? {
-        None => Datum::Null,
-        Some(own) => Datum::Int(i64::from(own)),
+    let own = locks(a)?.release(lock_name(a)?, a.ctx.connection_id);
+    answered(a, own, |own| {
+        own.map_or(Datum::Null, |own| Datum::Int(own.into()))
     })
 }
 
 fn release_all_locks(a: &Args<'_>) -> Result<Datum> {
-    Ok(Datum::UInt(locks(a)?.release_all(a.ctx)?))
+    answered(a, locks(a)?.release_all(a.ctx.connection_id), Datum::UInt)
 }
 
 fn is_free_lock(a: &Args<'_>) -> Result<Datum> {
-    let name = lock_name(a)?;
-    int(i64::from(locks(a)?.holder(&name)?.is_none()))
+    let holder = locks(a)?.holder(lock_name(a)?);
+    answered(a, holder, |holder| Datum::Int(holder.is_none().into()))
 }
 
 fn is_used_lock(a: &Args<'_>) -> Result<Datum> {
-    let name = lock_name(a)?;
-    Ok(locks(a)?.holder(&name)?.map_or(Datum::Null, Datum::UInt))
+    let holder = locks(a)?.holder(lock_name(a)?);
+    answered(a, holder, |holder| holder.map_or(Datum::Null, Datum::UInt))
 }
 
 fn any_value(a: &Args<'_>) -> Result<Datum> {

@@ -117,11 +117,19 @@ fn plain_path(a: &Args<'_>, at: usize) -> Result<Option<JsonPath>> {
 fn extract(a: &Args<'_>) -> Result<Datum> {
     let document = arg!(document(a, 0));
     let mut found: Vec<JsonRef<'_>> = Vec::new();
-    let mut many = a.len() > 2;
+    let (mut many, mut bytes) = (a.len() > 2, 0);
     for at in 1..a.len() {
         let path = arg!(path(a, at));
         many |= path.is_multiple();
+        let before = found.len();
         found.extend(document.root().extract(&path));
+        bytes += found[before..]
+            .iter()
+            .map(|one| one.size_bytes() as u64 + 1)
+            .sum::<u64>();
+        if many && bytes > a.ctx.max_allowed_packet {
+            return Ok(a.too_long());
+        }
     }
     Ok(match (&found[..], many) {
         ([], _) => Datum::Null,
@@ -267,9 +275,7 @@ fn holds_all(target: &JsonRef<'_>, candidate: &JsonRef<'_>, a: &Args<'_>) -> Res
 
 fn holds(target: &JsonRef<'_>, candidate: &JsonRef<'_>, ctx: &EvalContext) -> Result<bool> {
     let any = |value: &JsonRef<'_>| -> Result<bool> {
-        if target.len() > FEW_PAIRS {
-            ctx.check_cancelled()?;
-        }
+        ctx.check_cancelled()?;
         for own in target.elements() {
             if holds(&own, value, ctx)? {
                 return Ok(true);

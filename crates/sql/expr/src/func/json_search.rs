@@ -37,6 +37,7 @@ struct Search<'a> {
     all: bool,
     ctx: &'a EvalContext,
     found: Vec<Json>,
+    found_bytes: u64,
 }
 
 impl Search<'_> {
@@ -52,6 +53,7 @@ impl Search<'_> {
             JsonKind::String(text)
                 if inside && self.pattern.matches(text.as_bytes(), JSON_COLLATION, self.ctx)? =>
             {
+                self.found_bytes += path.len() as u64;
                 self.found.push(Json::string(path));
             }
             JsonKind::Array => {
@@ -87,7 +89,11 @@ impl Search<'_> {
     }
 
     fn done(&self) -> bool {
-        !self.all && !self.found.is_empty()
+        (!self.all && !self.found.is_empty()) || self.is_too_long()
+    }
+
+    fn is_too_long(&self) -> bool {
+        self.found_bytes > self.ctx.max_allowed_packet
     }
 }
 
@@ -120,9 +126,11 @@ fn search(a: &Args<'_>) -> Result<Datum> {
         all,
         ctx: a.ctx,
         found: Vec::new(),
+        found_bytes: 0,
     };
     search.visit(document.root(), &mut String::from("$"), false)?;
     Ok(match search.found.len() {
+        _ if search.is_too_long() => a.too_long(),
         0 => Datum::Null,
         1 => Datum::Json(search.found.swap_remove(0)),
         _ => {

@@ -60,6 +60,12 @@ pub(crate) fn find(name: &str) -> Option<&'static FuncDef> {
 
 /// The compiled call; 1582 for a wrong number of arguments.
 pub(crate) fn build(def: &'static FuncDef, mut args: Vec<Expr>, options: &BuildOptions) -> Result<Expr> {
+    let reading = &info::READ_LAST_INSERT_ID;
+    let def = if args.is_empty() && def.name == reading.name {
+        reading
+    } else {
+        def
+    };
     if !(def.min_args..=def.max_args).contains(&args.len()) {
         return Err(Error::wrong_param_count(def.name));
     }

@@ -260,6 +260,10 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
     }
     let chars_of_fill = Chars::of(&fill, binary);
     let fill_chars = chars_of_fill.count() as u64;
+    if fill_chars == 0 {
+        // Its bytes are no character.
+        return Ok(Datum::Null);
+    }
     let mut padding = fill.repeat((missing / fill_chars) as usize);
     padding.extend_from_slice(&fill[..chars_of_fill.start((missing % fill_chars) as usize)]);
     text(if on_the_left {

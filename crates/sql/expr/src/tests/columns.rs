@@ -217,6 +217,7 @@ impl Scope for WithSubquery {
         Ok(BoundSubquery {
             id: SubqueryId(0),
             fixed: false,
+            has_effect: false,
             rows: 1,
             columns: vec![(ty(TypeCode::LongLong), Coercibility::Numeric)],
         })

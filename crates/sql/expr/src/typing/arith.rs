@@ -12,6 +12,10 @@ use crate::types::{self, EvalType};
 /// The compiled `l op r`.
 pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment: u8) -> Result<Expr> {
     let (l, r) = (numeric_operand(l)?, numeric_operand(r)?);
+    let (l, r) = match op {
+        ArithOp::IntDiv => (l, r),
+        _ => (l.into_chosen_number(), r.into_chosen_number()),
+    };
     let l = cast::exact_parameter(l, &r.ty);
     let r = cast::exact_parameter(r, &l.ty);
     let (lk, rk) = (number_kind(&l.ty), number_kind(&r.ty));

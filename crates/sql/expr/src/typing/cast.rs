@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Collation, FieldType, TimeKind, TypeCode};
+use ilmenite_types::{Collation, Datum, FieldType, TimeKind, TypeCode};
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo};
 
 use crate::kernel::cast::{CastTarget, checked_fsp};
@@ -60,13 +60,36 @@ pub fn coerced(x: Expr, ty: &FieldType) -> Expr {
 
 /// Drivers send decimals as texts. A parameter is a decimal beside one: money is not to become a double on its way.
 pub(crate) fn exact_parameter(x: Expr, beside: &FieldType) -> Expr {
-    if !(is_text_parameter(&x) && beside.tp == TypeCode::NewDecimal) {
+    if !(is_text_for_a_parameter(&x) && beside.tp == TypeCode::NewDecimal) {
         return x;
     }
     implicit(
         x,
         types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE),
     )
+}
+
+/// A parameter that came as a text, or a choice between such and exact numbers, as `COALESCE(?, 0)`.
+pub(crate) fn is_text_for_a_parameter(x: &Expr) -> bool {
+    let is_number = |arg: &Expr| {
+        let of = match (&arg.op, &arg.args[..]) {
+            (Op::Cast { .. }, [of]) => of,
+            // It is a text by now.
+            (
+                Op::Const {
+                    value: Datum::Bytes(text),
+                    ..
+                },
+                _,
+            ) => return crate::value::exact_number(text).is_some(),
+            _ => arg,
+        };
+        of.ty.is_integer() || of.ty.tp == TypeCode::NewDecimal
+    };
+    is_text_parameter(x)
+        || (matches!(x.op, Op::Coalesce)
+            && x.args.iter().any(is_text_parameter)
+            && x.args.iter().all(|arg| is_text_parameter(arg) || is_number(arg)))
 }
 
 pub(crate) fn is_text_parameter(x: &Expr) -> bool {
@@ -266,6 +289,41 @@ pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
 }
 
 impl Expr {
+    /// Where a double is wanted. A choice between a document and a number is a text, but the document that is chosen is asked for its
+    /// number, not for its quotes.
+    pub(crate) fn into_chosen_number(mut self) -> Expr {
+        if !self.chooses_document() {
+            return self;
+        }
+        if !matches!(self.op, Op::Case) {
+            return implicit(self.args.remove(0), types::double());
+        }
+        let last = self.args.len() - 1;
+        let args = self
+            .args
+            .into_iter()
+            .enumerate()
+            .map(|(at, arg)| match at % 2 == 1 || at == last {
+                true => coerced(arg.into_chosen_number(), &types::double()),
+                false => arg,
+            });
+        Expr::new(Op::Case, args.collect(), types::double())
+    }
+
+    fn chooses_document(&self) -> bool {
+        match (&self.op, &self.args[..]) {
+            _ if !self.ty.is_string() => false,
+            (Op::Cast { implicit: true, .. }, [of]) => of.ty.tp == TypeCode::Json,
+            (Op::Case, args) => args
+                .iter()
+                .skip(1)
+                .step_by(2)
+                .chain(args.last())
+                .any(Expr::chooses_document),
+            _ => false,
+        }
+    }
+
     /// What counts as a number without being one by type: hexadecimal literals, and moments given as text.
     pub(crate) fn into_number(self) -> Expr {
         match self.is_moment_as_text() {

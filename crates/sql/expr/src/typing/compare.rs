@@ -63,12 +63,16 @@ pub(crate) fn settle_among(
     }
     // A hexadecimal literal is a string, but a number beside numbers.
     if is_number(l) || is_number(r) {
-        convert_both(l, r, Expr::into_number);
+        convert_both(l, r, |side| side.into_number().into_chosen_number());
     }
     if let Some(comparer) = as_column(l, r).or_else(|| as_column(r, l)) {
         return Ok(comparer);
     }
+    let is_exact = |kind| matches!(kind, EvalType::Int | EvalType::Decimal);
+    let is_choice = |side: &Expr| !side.args.is_empty() && cast::is_text_for_a_parameter(side);
     Ok(match (types::eval_type(&l.ty), types::eval_type(&r.ty)) {
+        (kind, _) if is_exact(kind) && is_choice(r) => Comparer::Decimal,
+        (_, kind) if is_exact(kind) && is_choice(l) => Comparer::Decimal,
         (EvalType::String, EvalType::String | EvalType::Duration)
         | (EvalType::Duration, EvalType::String) => {
             let collation = match of_all {

@@ -26,6 +26,8 @@ pub(crate) use {account::*, backup::*, ddl::*, load::*, name::*, sequence::*, se
 pub struct Parsed {
     /// As written, without the semicolon.
     pub text: Arc<str>,
+    /// Where the next statement of the text begins: behind this one's semicolon. 0 without one.
+    pub next_at: usize,
     pub digest: crate::digest::Digest,
     /// Of an EXPLAIN: the digest of the statement that it is about.
     pub explained_digest: Option<u64>,

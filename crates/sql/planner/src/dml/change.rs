@@ -197,9 +197,15 @@ fn checks_of_views(binder: &mut Binder<'_>, level: usize, targets: &[usize]) -> 
     for (view, condition) in std::mem::take(&mut binder.blocks[level].view_checks) {
         let reads = binder.sources_of(level, &condition);
         if let Some(target) = targets.iter().position(|source| reads & (1 << source) != 0) {
+            let (block, source) = (&binder.blocks[level], targets[target]);
+            let table = block.sources[source].table();
+            let mut generated = block.used_columns(source);
+            generated
+                .retain(|(column, _)| table.is_some_and(|table| table.info.columns[*column].is_generated()));
             checks.push(RowCheck {
                 target,
                 condition,
+                generated,
                 view,
             });
         }

@@ -40,6 +40,8 @@ pub struct RowCheck {
     pub target: usize,
     /// Over the row that assignments change; for INSERT over the new row.
     pub condition: Expr,
+    /// Generated columns of the target that this row has, and where.
+    pub generated: Vec<(usize, Slot)>,
     pub view: String,
 }
 

@@ -205,6 +205,10 @@ fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<V
     let owners: Vec<Option<(usize, usize)>> = (0..binder.blocks[level].width)
         .map(|slot| binder.blocks[level].owner(slot))
         .collect();
+    let table = binder.blocks[level].sources[base].table();
+    let columns = table.into_iter().flat_map(|table| table.info.public_columns());
+    let generated = columns.filter(|column| column.is_generated());
+    let generated: Vec<_> = generated.map(|column| (column.offset, column.offset)).collect();
     let mut done = BTreeSet::new();
     let mut checks = Vec::new();
     for (view, condition) in asked {
@@ -222,6 +226,7 @@ fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<V
         checks.push(RowCheck {
             target: 0,
             condition,
+            generated: generated.clone(),
             view,
         });
     }

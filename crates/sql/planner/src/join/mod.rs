@@ -47,6 +47,9 @@ impl Binder<'_> {
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<Joined> {
+        // Those with an effect see a row when all else has let it pass, and the one before has gone on its way.
+        let (last, conditions): (Vec<Expr>, _) = conditions.into_iter().partition(Expr::has_effect);
+        self.blocks[level].may_lose_rows |= !last.is_empty();
         let mut conditions = self.settled(conditions);
         let mut tree = self.join_subqueries(level, tree, &mut conditions)?;
         if !self.origins.is_empty() {
@@ -77,7 +80,9 @@ impl Binder<'_> {
                 self.inner_first(level, &mut tree);
             }
         }
-        self.plan_tree(level, tree, conditions, order, limit)
+        let Joined { node, ordered } = self.plan_tree(level, tree, conditions, order, limit)?;
+        let node = crate::ops::filter(node, last);
+        Ok(Joined { node, ordered })
     }
 
     /// An outer join whose NULL-extended rows a condition above throws away is an inner join.

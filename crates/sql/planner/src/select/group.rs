@@ -17,6 +17,9 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op, SqlMode, WindowCall};
 use ilmenite_types::FieldFlags;
 
+/// Each row is copied for each of them, with all of them.
+const MAX_ROLLUP_KEYS: usize = 127;
+
 impl Binder<'_> {
     pub(super) fn group_keys(&mut self, level: usize, group_by: &GroupByExpr) -> Result<Vec<Expr>> {
         let GroupByExpr::Expressions(list, modifiers) = group_by else {
@@ -27,10 +30,17 @@ impl Binder<'_> {
             [GroupByWithModifier::Rollup] => true,
             [other, ..] => return Err(Error::syntax(format!("'{other}'"))),
         };
+        if has_levels && list.len() > MAX_ROLLUP_KEYS {
+            return Err(Error::too_many_columns());
+        }
         let mut keys: Vec<Expr> = Vec::with_capacity(list.len());
         for ast in list {
             let expr = match ordinal(ast, self.blocks[level].selected.len()) {
-                Ok(Some(at)) => self.blocks[level].selected[at].expr.clone(),
+                Ok(Some(at)) => {
+                    let selected = &self.blocks[level].selected[at].expr;
+                    self.env.options.count_copies(selected, 1)?;
+                    selected.clone()
+                }
                 Ok(None) => self.expr(level, Clause::GroupBy, ast)?,
                 Err(_) => return Err(Error::unknown_column(ast, Clause::GroupBy.as_str())),
             };

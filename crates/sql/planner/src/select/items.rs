@@ -18,6 +18,9 @@ pub(super) struct Item {
     pub column: ResultColumn,
 }
 
+/// No result has more columns.
+const MAX_ITEMS: usize = u16::MAX as usize;
+
 impl Binder<'_> {
     pub(super) fn items(
         &mut self,
@@ -25,10 +28,17 @@ impl Binder<'_> {
         projection: &[SelectItem],
         has_from: bool,
     ) -> Result<Vec<Item>> {
-        let mut items: Vec<Item> = Vec::with_capacity(projection.len());
+        let (mut items, mut counted) = (Vec::<Item>::with_capacity(projection.len()), 0);
         for item in projection {
             // Subqueries may name what is selected before them.
             self.names_known(level, &items);
+            // Each `*` is a copy of all that it stands for.
+            if items.len() > MAX_ITEMS {
+                return Err(Error::too_many_columns());
+            }
+            for item in &items[std::mem::replace(&mut counted, items.len())..] {
+                self.env.options.count_copies(&item.expr, 1)?;
+            }
             match item {
                 SelectItem::UnnamedExpr(ast) => {
                     let expr = self.expr(level, Clause::Fields, ast)?;

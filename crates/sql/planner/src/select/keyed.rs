@@ -77,7 +77,11 @@ impl Binder<'_> {
         let items = clauses.items.iter().map(|item| &item.expr);
         let mut others = args.chain(items).chain(&clauses.keys).chain(&clauses.having);
         let joins_by_outer = |tree: &FromTree| self.joins_by_outer(tree) || self.is_lateral(level, tree);
+        // The one group of all rows is there for a key without rows, too: what HAVING takes away could not be told from that.
+        let judges_all = clauses.grouped && clauses.keys.is_empty() && !clauses.having.is_empty();
         if !clauses.windows.is_empty()
+            || self.blocks[level].rollup
+            || judges_all
             || others.any(|expr| self.reads_around(expr))
             || clauses.tree.as_ref().is_none_or(joins_by_outer)
         {
@@ -89,6 +93,12 @@ impl Binder<'_> {
             if !self.reads_around(&condition) {
                 clauses.conditions.push(condition);
             } else if let Some((inner, outer, comparer)) = self.key(&condition) {
+                // Groups have to be of the values that the condition takes for equal.
+                let own = Comparer::for_type(inner.field_type());
+                let groups_alike = comparer == own || (own, &comparer) == (Comparer::Int, &Comparer::Decimal);
+                if (clauses.grouped || clauses.distinct) && !groups_alike {
+                    return Err(cannot());
+                }
                 let at = place(&mut clauses.items, inner, width);
                 if clauses.grouped {
                     clauses.keys.push(inner.clone());

@@ -14,9 +14,15 @@ use crate::{Node, NodeKind, Slot, SortKey, Window};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, WindowCall};
 
+/// As in MySQL. Each is two more levels of the plan.
+const MAX_WINDOWS: usize = 127;
+
 impl Binder<'_> {
     /// The WINDOW clause. What is wrong in it is so whether the window is used or not.
     pub(super) fn name_windows(&mut self, level: usize, windows: &[NamedWindowDefinition]) -> Result<()> {
+        if windows.len() > MAX_WINDOWS {
+            return Err(Error::too_many_windows(MAX_WINDOWS));
+        }
         for (at, NamedWindowDefinition(name, _)) in windows.iter().enumerate() {
             if windows[..at]
                 .iter()
@@ -68,6 +74,9 @@ impl Binder<'_> {
             };
             places.push((at, windows[at].calls.len()));
             windows[at].calls.push(call);
+            if windows.len() > MAX_WINDOWS {
+                return Err(Error::too_many_windows(MAX_WINDOWS));
+            }
         }
         let mut width = row.exprs.len();
         let mut node = match row.is_computed() {

@@ -303,8 +303,7 @@ impl Altering<'_> {
             self.actions.push(Action::Comment(comment.clone()));
         }
         if let Some(next) = options.auto_increment {
-            let next = i64::try_from(next).unwrap_or(i64::MAX);
-            self.actions.push(Action::AutoIncrement(next));
+            self.actions.push(Action::AutoIncrement(next as i64));
         }
         if options.auto_id_cache.is_some() {
             self.actions.push(Action::AutoIdCache(auto_id_cache(options)));

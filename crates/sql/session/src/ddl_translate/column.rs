@@ -270,6 +270,25 @@ fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
     expression_text(&expr)
 }
 
+/// A default's text, with the sequences of database `to` in the place of those of `from`.
+pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<String> {
+    if !default.contains("nextval(") {
+        return Ok(default.to_owned());
+    }
+    let mut expr = ilmenite_parser::parse_expression(default)?;
+    // Defaults read no columns: nothing else has a name of two parts.
+    let _ = sql::visit_expressions_mut(&mut expr, |expr| {
+        if let sql::Expr::CompoundIdentifier(parts) = expr
+            && let [database, _] = &mut parts[..]
+            && database.value.to_lowercase() == from.lower
+        {
+            database.value = to.to_owned();
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(expression_text(&expr))
+}
+
 enum Literal {
     Number(String),
     Text(String),

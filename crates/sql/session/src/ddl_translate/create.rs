@@ -81,9 +81,7 @@ pub(super) fn create_table(
         collate: collation.name().into(),
         columns,
         comment: options.comment.clone().unwrap_or_default(),
-        auto_inc_id: options
-            .auto_increment
-            .map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX)),
+        auto_inc_id: options.auto_increment.map_or(0, |n| n as i64),
         auto_id_cache: auto_id_cache(options),
         checks: Checks {
             list: create.checks.iter().map(check_info).collect(),

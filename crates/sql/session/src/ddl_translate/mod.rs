@@ -25,6 +25,7 @@ use ilmenite_types::{Collation, DateFlags};
 use jiff::tz::TimeZone;
 
 use crate::context::Warnings;
+pub(crate) use column::with_sequences_of;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
 pub(crate) use partition::check_partitions_named;

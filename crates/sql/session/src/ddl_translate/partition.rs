@@ -131,7 +131,17 @@ pub(super) fn partition_change(
         _ if matches!(partition.kind, PartitionKind::Hash | PartitionKind::Key) => {
             NewPartitions::Spread(0, new)
         }
-        _ => NewPartitions::Add(new),
+        _ => match partition.definitions.iter().find(|one| one.takes_others()) {
+            // It may have rows that belong to the new ones.
+            Some(rest) => {
+                let anew = PartitionDefinition {
+                    id: 0,
+                    ..rest.clone()
+                };
+                NewPartitions::Reorganize(vec![rest.name.clone()], [anew].into_iter().chain(new).collect())
+            }
+            None => NewPartitions::Add(new),
+        },
     })
 }
 

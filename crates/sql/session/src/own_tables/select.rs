@@ -96,7 +96,7 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let (auto_id, row_ids) = catalog.private_counters(id);
     let counts = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     if table.columns.iter().any(|column| counts(column.field_type.flags)) {
-        table.auto_inc_id = i64::try_from(auto_id.saturating_add(1)).unwrap_or(i64::MAX);
+        table.auto_inc_id = auto_id.saturating_add(1) as i64;
     }
     let filled = AdoptTable {
         schema: Name::new(database),

@@ -38,16 +38,17 @@ async fn change(
     let now_ms = engine.store.timestamp().await?.millis();
     let mut attempts = CHANGE.begin();
     loop {
+        // Also "there is nothing to do" and a refusal must follow from what another node has written just now.
+        engine.load_settings().await?;
         let mark = engine.accounts_mark();
         let (operation, changes) = compute(ctx, now_ms)?;
         check_administrator_left(ctx, operation, &changes)?;
         let done = changes.is_empty() || Account::store(&engine.catalog, Some(&mark), changes).await?;
-        if !done && !attempts.again().await {
-            return Err(Error::lock_wait_timeout());
-        }
-        engine.load_settings().await?;
         if done {
-            return Ok(());
+            return ctx.spread_settings().await;
+        }
+        if !attempts.again().await {
+            return Err(Error::lock_wait_timeout());
         }
         ctx.warnings.clear();
     }
@@ -350,7 +351,7 @@ fn merge(object: &mut Map<String, Value>, patch: Map<String, Value>) {
 }
 
 pub(super) fn check_name(user: &str) -> Result<()> {
-    if user.chars().count() > 32 {
+    if user.chars().count() > crate::account::USER_CHARS_MAX {
         return Err(Error::user_name_too_long(user));
     }
     Ok(())

@@ -116,12 +116,29 @@ pub(super) fn database(ctx: &SessionContext, name: &str, if_not_exists: bool) ->
     Ok(rows)
 }
 
-/// The statement that makes a table, a view or a sequence of `schema`.
-pub(crate) fn create_text(table: &TableInfo, schema: &str, zone: &TimeZone) -> String {
+/// What makes a table, a view or a sequence of `schema` in a session of UTC, so that it goes on counting behind the `taken` values.
+pub(crate) fn create_text(table: &TableInfo, schema: &str, taken: u64) -> String {
+    let name = &table.name.original;
     match (&table.view, &table.sequence) {
-        (Some(view), _) => create_view_text(&table.name.original, view),
-        (_, Some(sequence)) => create_sequence_text(&table.name.original, sequence),
-        _ => create_table_text(table, schema, None, zone),
+        (Some(view), _) => create_view_text(name, view),
+        (_, Some(of)) if taken == 0 && of.first == of.start => create_sequence_text(name, of),
+        (_, Some(of)) => {
+            let (create, name) = (create_sequence_text(name, of), identifier(name));
+            let last = of.value(taken.clamp(1, of.count().max(1)));
+            let restart = format!("{create};\nALTER SEQUENCE {name} RESTART WITH {last}");
+            match taken {
+                0 => restart,
+                _ => format!("{restart};\nDO NEXTVAL({name})"),
+            }
+        }
+        _ => {
+            let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+            let next = table
+                .public_columns()
+                .any(counts)
+                .then(|| taken.saturating_add(1));
+            create_table_text(table, schema, next, &TimeZone::UTC)
+        }
     }
 }
 

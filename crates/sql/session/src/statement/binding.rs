@@ -66,7 +66,7 @@ pub(crate) async fn binding(
         .catalog
         .put_settings(Settings::Bindings, vec![(name, row)])
         .await?;
-    ctx.engine.load_settings().await?;
+    ctx.spread_settings().await?;
     Ok(StatementOutcome {
         affected,
         ..StatementOutcome::default()

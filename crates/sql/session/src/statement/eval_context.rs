@@ -91,6 +91,7 @@ pub(crate) fn variable_type(name: &str) -> Result<FieldType> {
 /// What a session says about how expressions are read.
 pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
     BuildOptions {
+        copied_bytes: Default::default(),
         sql_mode: ctx.vars.sql_mode,
         database: ctx.database.clone(),
         collation: ctx.vars.collation_connection,

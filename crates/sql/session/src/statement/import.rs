@@ -24,6 +24,7 @@ use crate::variables::Scope;
 const VARIABLES: &[&str] = &[
     "auto_increment_increment",
     "auto_increment_offset",
+    "block_encryption_mode",
     "character_set_client",
     "character_set_connection",
     "collation_connection",

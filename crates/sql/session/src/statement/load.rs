@@ -230,7 +230,7 @@ async fn suits(ctx: &SessionContext, load: &LoadData, table: &TableInfo) -> Resu
     }
     // Numbers that this node has in hand would be passed over.
     let is_unused = gives_numbers(load, table).is_none()
-        || ctx.engine.catalog.next_auto_id(table.id).await? <= table.auto_inc_id.max(1) as u64;
+        || ctx.engine.catalog.next_auto_id(table.id).await? <= (table.auto_inc_id as u64).max(1);
     Ok(is_unused && !written::of_table(store, table.id).await?.locked)
 }
 

@@ -71,7 +71,7 @@ struct Settings {
     switches: Switches,
     collation: Collation,
     utf8mb4_collation: Collation,
-    decoded_params: Vec<usize>,
+    param_collations: Vec<(usize, Collation)>,
     /// Views are read with the rights of others.
     accounts: u64,
     user: Arc<crate::privilege::UserPrivileges>,
@@ -87,7 +87,7 @@ impl Settings {
             div_precision_increment: ctx.vars.div_precision_increment,
             collation: ctx.vars.collation_connection,
             utf8mb4_collation: ctx.vars.utf8mb4_collation,
-            decoded_params: ctx.decoded_params.clone(),
+            param_collations: ctx.param_collations.clone(),
             accounts: ctx.engine.accounts_generation(),
             user: ctx.privileges.clone(),
         }
@@ -101,7 +101,7 @@ impl Settings {
             && self.div_precision_increment == ctx.vars.div_precision_increment
             && self.collation == ctx.vars.collation_connection
             && self.utf8mb4_collation == ctx.vars.utf8mb4_collation
-            && self.decoded_params == ctx.decoded_params
+            && self.param_collations == ctx.param_collations
             && self.accounts == ctx.engine.accounts_generation()
             && (Arc::ptr_eq(&self.user, &ctx.privileges) || self.user == ctx.privileges)
     }
@@ -288,7 +288,7 @@ fn same_tables(ctx: &SessionContext, tables: &StatementTables) -> Result<bool> {
         if !named.access.in_view
             && let Some(own) = ctx.own_tables.find(&named.database, &named.name)
         {
-            if Arc::ptr_eq(own, &named.found.info) {
+            if Arc::ptr_eq(own, &named.found.info) && ctx.own_tables.is_whole(own.id, &ctx.engine.catalog) {
                 continue;
             }
             return Ok(false);

@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ilmenite_catalog::{Pinned, Referral, TableRef};
+use ilmenite_catalog::{Pinned, Referral, SchemaView, TableId, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_planner::{
     Extent, PlanContext, Privilege, Rights, TableUse, VirtualTable, same_name, split_name, virtual_schema,
 };
 use ilmenite_store::TxnMode;
-use ilmenite_types::FieldType;
+use ilmenite_types::{Collation, FieldType};
 use sqlparser::ast::{
     Expr, FromTable, Insert, ObjectName, SetExpr, Statement, TableWithJoins, Visit, visit_relations,
 };
@@ -180,6 +180,7 @@ impl StatementTables {
             if !named.access.writes || keys.is_empty() {
                 continue;
             }
+            check_ties_stand(&ctx.engine.catalog.view(), &named.found.info)?;
             let follows = |r: &Referral| r.on_delete.changes_rows() || r.on_update.changes_rows();
             let parents = keys.own.iter().filter_map(|key| Some((key.parent?.table, false)));
             let children = keys.referred_by.iter().map(|r| (r.child.table, follows(r)));
@@ -215,6 +216,7 @@ impl StatementTables {
             return Ok(Vec::new());
         }
         if let Some(info) = ctx.own_tables.find(database, table).filter(|_| !access.in_view) {
+            ctx.own_tables.check_whole(info.id, &ctx.engine.catalog).await?;
             let known = ctx.engine.known_tables.get(&ctx.engine.store, info).await?;
             let found = TableUse {
                 database: database.into(),
@@ -271,6 +273,7 @@ impl StatementTables {
                     return Ok(behind);
                 }
                 Pinned::Changed => attempts += 1,
+                Pinned::Deadlocked => return Err(Error::deadlock()),
                 Pinned::Locked => {
                     let wait = lock_wait.get_or_insert_with(|| TableLockWait::begin(ctx));
                     wait.until_changed(ctx).await?;
@@ -421,11 +424,37 @@ impl PlanContext for PlanView<'_> {
         self.ctx.user_vars.get(name)
     }
 
-    fn is_decoded(&self, parameter: usize) -> bool {
-        self.ctx.decoded_params.binary_search(&parameter).is_ok()
+    fn parameter_collation(&self, parameter: usize) -> Option<Collation> {
+        let known = &self.ctx.param_collations;
+        let found = known.binary_search_by_key(&parameter, |(at, _)| *at);
+        found.ok().map(|at| known[at].1)
     }
 
     fn system_variable_type(&self, name: &str) -> Result<FieldType> {
         variable_type(name)
+    }
+}
+
+/// A table that `pinned` is tied to may have given way to another, as by an import. Rows of that one would not be looked at: 1412.
+fn check_ties_stand(view: &SchemaView, pinned: &TableInfo) -> Result<()> {
+    fn tied(table: &TableInfo) -> impl Iterator<Item = TableId> {
+        let parents = table
+            .foreign_keys
+            .own
+            .iter()
+            .filter_map(|key| Some(key.parent?.table));
+        parents.chain(
+            table
+                .foreign_keys
+                .referred_by
+                .iter()
+                .map(|referral| referral.child.table),
+        )
+    }
+    let has_lost_one = tied(pinned).any(|id| view.table_by_id(id).is_none());
+    let has_new_one = |now: &TableRef| tied(now).any(|id| tied(pinned).all(|known| known != id));
+    match has_lost_one && view.table_by_id(pinned.id).is_some_and(has_new_one) {
+        true => Err(Error::table_changed()),
+        false => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ilmenite_base::rng;
 
-use super::{ok, rows};
+use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
@@ -142,5 +142,49 @@ async fn an_index_on_a_cast_serves_sessions_of_its_collation() {
         .await;
         assert_eq!(plan.concat().contains("IndexRangeScan"), is_used, "{plan:?}");
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_is_not_public_costs_no_row_and_no_value() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for statement in [
+        "CREATE TABLE t (id INT PRIMARY KEY, u INT)",
+        "CREATE TABLE c (id INT PRIMARY KEY, v VARCHAR(9), KEY (v))",
+        "INSERT INTO t VALUES (1, 1)",
+        "INSERT INTO c VALUES (1, '1')",
+        "SET ilmenite_ddl_postpone_publish = ON",
+        "ALTER TABLE t ADD UNIQUE (u)",
+    ] {
+        ok(s, statement).await;
+    }
+    for statement in [
+        "REPLACE INTO t VALUES (2, 1)",
+        "INSERT IGNORE INTO t VALUES (2, 1)",
+        "INSERT INTO t VALUES (2, 1) ON DUPLICATE KEY UPDATE id = 9",
+    ] {
+        assert_eq!(fails(s, statement).await, 1062, "{statement}");
+    }
+    ok(s, "REPLACE INTO t VALUES (1, 1)").await;
+    assert_eq!(rows(s, "SELECT * FROM t").await, ["1|1"]);
+    // An open transaction holds the change at its first step.
+    let holder = &mut node.session();
+    ok(holder, "BEGIN").await;
+    ok(holder, "SELECT * FROM c").await;
+    ok(s, "SET ilmenite_ddl_async = ON").await;
+    ok(s, "ALTER TABLE c MODIFY v INT").await;
+    let has_copy = |s: &crate::context::SessionContext| {
+        s.engine.catalog.view().table("test", "c").unwrap().columns.len() > 2
+    };
+    for waited in 0.. {
+        if has_copy(s) {
+            break;
+        }
+        assert!(waited < 6000, "the change does not begin");
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    fails(s, "INSERT IGNORE INTO c VALUES (2, 'abc')").await;
+    ok(holder, "COMMIT").await;
     node.stop().await;
 }

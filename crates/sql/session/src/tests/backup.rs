@@ -237,3 +237,32 @@ async fn a_damaged_backup_is_named_and_restores_nothing() {
     assert!(error.message.contains("there is no backup"), "{error}");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_does_not_lean_on_its_original() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let directory = tempfile::tempdir().unwrap();
+    let all = place(&directory, "all");
+    for statement in [
+        "CREATE SEQUENCE s NOCACHE",
+        "CREATE TABLE t (id BIGINT DEFAULT NEXTVAL(s) PRIMARY KEY, p BIGINT, CONSTRAINT up FOREIGN KEY (p) REFERENCES t (id))",
+        "CREATE TABLE big (id BIGINT UNSIGNED AUTO_INCREMENT PRIMARY KEY)",
+        "INSERT INTO t (p) VALUES (NULL)",
+        "INSERT INTO big VALUES (9223372036854775807), (9223372036854775808)",
+        &format!("BACKUP DATABASE test TO '{all}'"),
+        &format!("RESTORE DATABASE test TO copy FROM '{all}'"),
+        &format!("RESTORE TABLE test.t TO t_then FROM '{all}'"),
+        "ALTER TABLE t_then ADD z INT",
+        "INSERT INTO copy.t (p) VALUES (1)",
+        "INSERT INTO copy.big VALUES ()",
+    ] {
+        ok(a, statement).await;
+    }
+    assert_eq!(rows(a, "SELECT NEXTVAL(test.s), NEXTVAL(copy.s)").await, ["2|3"]);
+    assert_eq!(
+        fails(a, &format!("RESTORE TABLE test.t TO `x ` FROM '{all}'")).await,
+        1103
+    );
+    node.stop().await;
+}

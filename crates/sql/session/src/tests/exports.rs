@@ -378,3 +378,36 @@ async fn a_backup_shares_no_object_that_is_gone_or_damaged() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn definitions_go_on_counting_and_keep_their_moments() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let dir = tempfile::tempdir().unwrap();
+    for statement in [
+        "SET time_zone = '+05:00'",
+        "CREATE SEQUENCE s INCREMENT BY 3 NOCACHE",
+        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, n INT DEFAULT NEXTVAL(s), at TIMESTAMP DEFAULT '2020-01-01 05:00:00')",
+        "INSERT INTO t (id) VALUES (1), (50)",
+        "DELETE FROM t",
+        &format!("EXPORT DATABASE test TO {} FORMAT 'sql'", uri(dir.path(), "")),
+        "DROP TABLE t",
+        "DROP SEQUENCE s",
+    ] {
+        ok(s, statement).await;
+    }
+    for file in ["test.s-schema-sequence.sql", "test.t-schema.sql"] {
+        for statement in std::fs::read_to_string(dir.path().join(file))
+            .unwrap()
+            .split_terminator(";\n")
+        {
+            ok(s, statement).await;
+        }
+    }
+    ok(s, "INSERT INTO t VALUES ()").await;
+    assert_eq!(
+        rows(s, "SELECT id > 50, n, at FROM t").await,
+        ["1|7|2020-01-01 00:00:00"]
+    );
+    node.stop().await;
+}

@@ -87,3 +87,38 @@ async fn long_lists_find_their_rows_by_unique_keys() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_spill_and_rows_in_columns_are_those_of_memory() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for statement in [
+        "SET time_zone = '+00:00', cte_max_recursion_depth = 100000",
+        "CREATE TABLE z (id INT PRIMARY KEY, ts TIMESTAMP NULL, pad VARCHAR(220))",
+        "INSERT INTO z WITH RECURSIVE r (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM r WHERE n < 7199) \
+         SELECT n, TIMESTAMP'2023-10-29 00:00:00' + INTERVAL n SECOND, CONCAT(n, REPEAT('x', 200)) FROM r",
+        "CREATE TABLE copy LIKE z",
+        "CREATE TABLE p (a INT, g DOUBLE)",
+        "INSERT INTO p VALUES (1, 0.3333), (2, 0.6667), (3, 1)",
+        "SET time_zone = 'Europe/Berlin', tidb_mem_quota_query = 2097152",
+    ] {
+        ok(s, statement).await;
+    }
+    // The second hour of two that clocks show alike.
+    let sorted =
+        "SELECT id FROM (SELECT id, ROW_NUMBER() OVER (ORDER BY ts, pad) n FROM z) d WHERE n IN (3600, 3601)";
+    assert_eq!(rows(s, sorted).await, ["3599", "3600"]);
+    let grouped = "SELECT LENGTH(pad), COUNT(*) c FROM z GROUP BY pad ORDER BY c, pad LIMIT 1";
+    assert_eq!(rows(s, grouped).await, ["201|1"]);
+    for least in [0, 10_000] {
+        ok(s, &format!("SET ilmenite_vectorized_min_rows = {least}")).await;
+        assert_eq!(
+            rows(s, "SELECT COUNT(*) FROM p x JOIN p y ON x.a / 3 = y.g").await,
+            ["1"]
+        );
+        let case = "SELECT SUM(CASE WHEN (SELECT COUNT(*) FROM p) > 1 THEN a WHEN (SELECT a FROM p) > 0 THEN 2 END) FROM p";
+        assert_eq!(rows(s, case).await, ["6"]);
+        ok(s, "INSERT INTO copy (id) SELECT a FROM p WHERE a IN (1, 2, 3, 'x') ON DUPLICATE KEY UPDATE pad = ''").await;
+    }
+    node.stop().await;
+}

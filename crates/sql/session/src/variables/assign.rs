@@ -424,5 +424,5 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
         .put_settings(Settings::Variables, vec![(def.name.to_string(), stored)])
         .await?;
     // With all that follows from it; and no look that began earlier takes it back.
-    engine.load_settings().await
+    ctx.spread_settings().await
 }

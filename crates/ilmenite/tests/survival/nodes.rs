@@ -1,0 +1,81 @@
+//! What a session does on one node holds on the others.
+
+use std::time::Duration;
+
+use mysql_async::prelude::Queryable;
+
+use super::refused;
+use super::support::cluster::Cluster;
+use super::support::{rows, run, value, wait_until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_lock_has_one_holder_among_all_nodes() {
+    let mut cluster = Cluster::start(2, &[], &[]).await;
+    let (mut a, mut b) = (cluster.nodes[0].connect().await, cluster.nodes[1].connect().await);
+    assert_eq!(
+        rows(&mut a, "SELECT GET_LOCK('x', 0), GET_LOCK('x', 0)").await,
+        [["1", "1"]]
+    );
+    let asked = "SELECT GET_LOCK('x', 0.1), IS_FREE_LOCK('x'), RELEASE_LOCK('x'), IS_USED_LOCK('x')";
+    let holder = value(&mut a, "SELECT CONNECTION_ID()").await;
+    assert_eq!(rows(&mut b, asked).await, [["0", "0", "0", &holder]]);
+    for is_free in ["0", "1"] {
+        assert_eq!(value(&mut a, "SELECT RELEASE_LOCK('x')").await, "1");
+        assert_eq!(value(&mut b, "SELECT GET_LOCK('x', 0)").await, is_free);
+    }
+    let (had, _) = tokio::join!(value(&mut a, "SELECT GET_LOCK('x', 60)"), b.disconnect());
+    assert_eq!(had, "1", "it goes with its connection");
+    let mut b = cluster.nodes[1].connect().await;
+    cluster.nodes[0].kill();
+    assert_eq!(
+        value(&mut b, "SELECT GET_LOCK('x', 100)").await,
+        "1",
+        "and with its node"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_and_variables_are_in_force_everywhere_when_their_statement_ends() {
+    let cluster = Cluster::start(2, &[], &[]).await;
+    let (mut a, mut b) = (cluster.nodes[0].connect().await, cluster.nodes[1].connect().await);
+    run(&mut a, "CREATE TABLE t (a INT)").await;
+    for round in 1..=15 {
+        run(&mut a, "CREATE USER u").await;
+        run(&mut b, "GRANT SELECT ON test.t TO u").await;
+        let mut u = super::connect_as(&cluster.nodes[1], "u").await;
+        run(&mut a, "REVOKE SELECT ON test.t FROM u").await;
+        assert_eq!(refused(&mut u, "SELECT * FROM test.t").await, 1142);
+        run(&mut b, "DROP USER IF EXISTS u").await;
+        run(&mut a, &format!("SET GLOBAL group_concat_max_len = {round}000")).await;
+        let known = value(&mut b, "SELECT @@global.group_concat_max_len").await;
+        assert_eq!(known, format!("{round}000"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_of_a_node_that_was_taken_for_dead_learn_what_they_have_lost() {
+    let cluster = Cluster::start(2, &[], &[]).await;
+    let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
+    let (stays, away) = (&cluster.nodes[owner], &cluster.nodes[1 - owner]);
+    let (mut staging, mut locking) = (away.connect().await, away.connect().await);
+    run(&mut staging, "CREATE TEMPORARY TABLE staged (id INT PRIMARY KEY)").await;
+    run(&mut staging, "INSERT INTO staged VALUES (1)").await;
+    assert_eq!(value(&mut locking, "SELECT GET_LOCK('x', 0)").await, "1");
+    away.signal("STOP");
+    let mut other = stays.connect().await;
+    assert_eq!(value(&mut other, "SELECT GET_LOCK('x', 100)").await, "1");
+    wait_until(120, "its table is removed", || async {
+        stays.log().contains("a table that nobody has")
+    })
+    .await;
+    away.signal("CONT");
+    for tries in 0.. {
+        assert!(tries < 600, "the connection that had the lock goes on");
+        if locking.ping().await.is_err() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(refused(&mut staging, "SELECT * FROM staged").await, 1194);
+    run(&mut staging, "DROP TEMPORARY TABLE staged").await;
+}

@@ -1,0 +1,39 @@
+//! Is each row in the partition where statements look for it?
+
+use bytes::Bytes;
+use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_codec::key::{decode_record_handle, record_range};
+use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
+
+use crate::StoredPlaces;
+use crate::error::Result;
+
+/// Whether `table` has no place, or another one than its partition `place`, for a row of the table or partition `rows_of`.
+///
+/// Errors: `Cancelled`, and those of the store.
+pub async fn has_misplaced_row(
+    store: &StoreRef,
+    table: &TableInfo,
+    (rows_of, place): (TableId, TableId),
+    ts: Timestamp,
+    is_to_stop: impl Fn() -> bool,
+) -> Result<bool> {
+    let Some(mut places) = StoredPlaces::of(table)? else {
+        return Ok(false);
+    };
+    let (start, end) = record_range(rows_of);
+    let mut scan = store.scan(KeyRange::new(start, end), ts, crate::scan::stored())?;
+    let mut batch = KvBatch::new();
+    while scan.next_batch(&mut batch).await? {
+        if is_to_stop() {
+            return Err(ilmenite_store::Error::Cancelled.into());
+        }
+        for (key, row) in batch.iter() {
+            if places.place(&Bytes::copy_from_slice(row), decode_record_handle(key)?)? != Some(place) {
+                return Ok(true);
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(false)
+}
