@@ -73,7 +73,9 @@ async fn only_partitions_that_may_have_rows_are_read() {
         ("ld WHERE a > 2", "p1,p2"),
         ("ts WHERE t < '2020-01-01'", "p0"),
         ("ts WHERE t = '2020-01-01'", "p1"),
-        ("y WHERE d < '2000-01-01'", "p0"),
+        // '2000-00-00' is less, and in the second.
+        ("y WHERE d < '2000-01-01'", "p0,p1"),
+        ("y WHERE d <= '1999-12-31'", "p0"),
         ("y WHERE d <= '2000-01-01'", "p0,p1"),
         ("y WHERE d = '2005-01-01'", "p1"),
         ("y WHERE d >= '2010-01-01'", "p2"),
@@ -82,7 +84,7 @@ async fn only_partitions_that_may_have_rows_are_read() {
         ("td WHERE d >= '2020-01-15' AND d < '2020-02-01'", "p0,p1"),
         ("td WHERE d BETWEEN '2020-01-15' AND '2020-01-20'", "p1"),
         ("td WHERE d > '2020-01-02 10:00:00'", "all"),
-        ("ym WHERE d >= '2020-01-15' AND d < '2020-02-01'", "p1"),
+        ("ym WHERE d >= '2020-01-15' AND d < '2020-02-01'", "p1,p2"),
     ] {
         assert_eq!(
             read(s, &format!("SELECT * FROM {from}")).await,
