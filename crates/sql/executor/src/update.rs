@@ -142,6 +142,20 @@ impl<'p> Assigning<'p> {
     }
 }
 
+/// What the assignment gives for that row, as its column has it.
+fn value_of(
+    table: &WritableTable,
+    assignment: &AssignmentPlan,
+    row: &[Datum],
+    eval: &EvalContext,
+) -> Result<Datum> {
+    let (value, from) = (
+        assignment.value.eval_exact(row, eval)?,
+        assignment.value.field_type(),
+    );
+    column_value(table, assignment.column, value, from, eval, false)
+}
+
 fn assign(
     table: &WritableTable,
     assignment: &AssignmentPlan,
@@ -154,15 +168,7 @@ fn assign(
     if is_itself || table.info().columns[assignment.column].is_generated() {
         return Ok(());
     }
-    let value = assignment.value.eval_exact(working, eval)?;
-    let value = column_value(
-        table,
-        assignment.column,
-        value,
-        assignment.value.field_type(),
-        eval,
-        false,
-    )?;
+    let value = value_of(table, assignment, working, eval)?;
     let info = &table.info().columns[assignment.column];
     if value == Datum::Null && info.field_type.is_not_null() {
         return Err(Error::column_cannot_be_null(&info.name));
@@ -309,15 +315,7 @@ async fn changed_before(
             now[assignment.column] = new[assignment.column].clone();
         } else if changed(&old, &now) {
             let ty = &table.info().columns[assignment.column].field_type;
-            let value = assignment.value.eval(&[], eval)?;
-            let value = column_value(
-                table,
-                assignment.column,
-                value,
-                assignment.value.field_type(),
-                eval,
-                false,
-            )?;
+            let value = value_of(table, assignment, &[], eval)?;
             now[assignment.column] = to_utc(value, ty, &eval.time_zone)?;
         }
     }

@@ -396,11 +396,8 @@ impl SessionTxn {
         if open.reads_committed() {
             work.read_ts = store.timestamp().await?;
         }
-        if let Err(error) = whole {
-            // It would not read its own writes.
-            Box::pin(work.abandon(self)).await;
-            return Err(error.into());
-        }
+        // It would not read its own writes: as a deadlock's victim it is rolled back.
+        whole?;
         Ok(work)
     }
 
