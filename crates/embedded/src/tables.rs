@@ -7,6 +7,7 @@
 //!
 //! The engine's interfaces for this are those it has for its own crates: hence the exact version of it in Cargo.toml.
 
+mod block;
 mod source;
 
 use std::sync::Arc;

@@ -8,53 +8,43 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use lsm_tree::table::block::BlockType;
-use lsm_tree::table::data_block::DataBlockParsedItem;
-use lsm_tree::table::util::SliceIndexes;
-use lsm_tree::table::{Block, BlockHandle, DataBlock, GlobalTableId, IndexBlock};
-use lsm_tree::{CompressionType, InternalValue, Memtable, Result, SeqNo, Slice, Table, TreeId, ValueType};
+use lsm_tree::table::{Block, BlockHandle, GlobalTableId};
+use lsm_tree::{CompressionType, InternalValue, Memtable, Result, SeqNo, Table, TreeId, ValueType};
+
+use super::block::{Entries, Handles, Item};
 
 /// Entries in the order of their keys, of each key the newest below a sequence number.
 pub(crate) struct Source {
     seqno: SeqNo,
-    /// What is still to be loaded.
     rest: Rest,
-    /// The bytes of the block that is read, or of part of the memtable, and their entries.
-    data: Slice,
-    items: Vec<Item>,
-    /// The next of them.
-    next: usize,
-    /// The block, as long as not all behind the items is among them.
-    part: Option<Part>,
-    /// The head: its key, and where its value is.
+    /// The head, and its key.
+    head: Item,
     key: Vec<u8>,
-    head: Head,
     ended: bool,
 }
 
-#[derive(Default)]
-struct Head {
-    seqno: SeqNo,
-    value: (usize, usize),
-    tombstone: bool,
+enum Rest {
+    Blocks(Box<Blocks>),
+    Memtable(Recent),
 }
 
-/// A block read here and there: where one key is looked up, most of its entries are of no use.
-struct Part {
-    block: DataBlock,
-    /// What is to be added to the entries' sequence numbers.
-    base: SeqNo,
-    /// The next entries begin here, and how many to read of them.
-    from: Vec<u8>,
-    count: usize,
-}
+impl Rest {
+    #[inline]
+    fn next(&mut self) -> Result<Option<Item>> {
+        match self {
+            Rest::Blocks(blocks) => blocks.next(),
+            Rest::Memtable(recent) => Ok(recent.next()),
+        }
+    }
 
-/// Entries read at first where a block is entered by a key.
-const FIRST_ENTRIES: usize = 4;
-
-struct Item {
-    prefix: (usize, usize),
-    rest: (usize, usize),
-    head: Head,
+    /// What the last item lies in.
+    #[inline]
+    fn data(&self) -> &[u8] {
+        match self {
+            Rest::Blocks(blocks) => blocks.entries.as_ref().map_or(&[], |entries| &entries.data),
+            Rest::Memtable(recent) => &recent.data,
+        }
+    }
 }
 
 impl Source {
@@ -75,6 +65,7 @@ impl Source {
             tables: tables[first..].iter().cloned().collect(),
             from: from.to_vec(),
             table: None,
+            entries: None,
         };
         Source::new(Rest::Blocks(Box::new(blocks)), from, seqno)
     }
@@ -85,6 +76,8 @@ impl Source {
             memtable,
             behind: (from.to_vec(), SeqNo::MAX),
             ahead: 1,
+            data: Vec::new(),
+            items: VecDeque::new(),
         };
         Source::new(Rest::Memtable(recent), from, seqno)
     }
@@ -93,15 +86,10 @@ impl Source {
         let mut source = Source {
             seqno,
             rest,
-            data: Slice::empty(),
-            items: Vec::new(),
-            next: 0,
-            part: None,
+            head: Item::default(),
             key: Vec::new(),
-            head: Head::default(),
             ended: false,
         };
-        // The first block begins before what is wanted.
         while source.advance()? {
             if source.key[..] > *from {
                 return Ok(Some(source));
@@ -120,7 +108,7 @@ impl Source {
 
     pub(super) fn value(&self) -> &[u8] {
         let (start, end) = self.head.value;
-        &self.data[start..end]
+        &self.rest.data()[start..end]
     }
 
     pub(super) fn is_tombstone(&self) -> bool {
@@ -134,27 +122,21 @@ impl Source {
 
     /// Goes on to the next key. `false`: there is none.
     pub(super) fn advance(&mut self) -> Result<bool> {
-        loop {
-            while self.next >= self.items.len() {
-                if !self.load_more()? {
-                    self.ended = true;
-                    return Ok(false);
-                }
-            }
-            let item = &self.items[self.next];
-            let prefix = &self.data[item.prefix.0..item.prefix.1];
-            let rest = &self.data[item.rest.0..item.rest.1];
-            self.next += 1;
-            let visible = item.head.seqno < self.seqno;
-            if visible && !is_joined(&self.key, prefix, rest) {
+        while let Some(item) = self.rest.next()? {
+            let data = self.rest.data();
+            let prefix = &data[item.prefix.0..item.prefix.1];
+            let rest = &data[item.rest.0..item.rest.1];
+            if item.seqno < self.seqno && !is_joined(&self.key, prefix, rest) {
                 debug_assert!(*self.key < *[prefix, rest].concat(), "keys of a source ascend");
                 self.key.clear();
                 self.key.extend_from_slice(prefix);
                 self.key.extend_from_slice(rest);
-                self.head = Head { ..item.head };
+                self.head = item;
                 return Ok(true);
             }
         }
+        self.ended = true;
+        Ok(false)
     }
 
     /// Goes on to the first key at or behind `to`, if it is not there yet.
@@ -162,115 +144,11 @@ impl Source {
         if self.ended || *self.key >= *to {
             return Ok(());
         }
-        let data = &self.data;
-        let is_before = |item: &Item| {
-            let prefix = &data[item.prefix.0..item.prefix.1];
-            let rest = &data[item.rest.0..item.rest.1];
-            match to.split_at_checked(prefix.len()) {
-                Some((start, end)) => (prefix, rest) < (start, end),
-                None => *prefix < *to,
-            }
-        };
-        if !self.items.last().is_none_or(is_before) {
-            self.next += self.items[self.next..].partition_point(is_before);
-        } else if self.part.is_none() || !self.enter_part(to) {
-            self.next = self.items.len();
-            match &mut self.rest {
-                Rest::Memtable(recent) => recent.seek(to),
-                Rest::Blocks(blocks) => {
-                    blocks.seek(to);
-                    if let Some((block, base)) = blocks.next()? {
-                        self.part = Some(Part {
-                            block,
-                            base,
-                            from: Vec::new(),
-                            count: 0,
-                        });
-                        self.enter_part(to);
-                    }
-                }
-            }
-        }
-        while self.advance()? && *self.key < *to {}
-        Ok(())
-    }
-
-    /// Goes on at `to` in the block that is read in parts. `false`: it ends before.
-    fn enter_part(&mut self, to: &[u8]) -> bool {
-        if let Some(part) = &mut self.part {
-            to.clone_into(&mut part.from);
-            part.count = FIRST_ENTRIES;
-        }
-        self.load_part()
-    }
-
-    /// The next entries of the block that is read in parts. `false`: there are none.
-    fn load_part(&mut self) -> bool {
-        let Some(mut part) = self.part.take() else {
-            return false;
-        };
-        let mut entries = part.block.iter();
-        entries.seek(&part.from);
-        self.items.clear();
-        self.next = 0;
-        self.items
-            .extend(entries.take(part.count).map(|item| Item::new(&item, part.base)));
-        if !self.data.as_ptr_range().eq(&part.block.inner.data.as_ptr_range()) {
-            self.data = part.block.inner.data.clone();
-        }
-        let Some(last) = self.items.last() else {
-            return false;
-        };
-        if self.items.len() == part.count {
-            part.from.clear();
-            part.from
-                .extend_from_slice(&self.data[last.prefix.0..last.prefix.1]);
-            part.from.extend_from_slice(&self.data[last.rest.0..last.rest.1]);
-            // The last one comes again.
-            part.count = 4 * part.count + 1;
-            self.part = Some(part);
-        }
-        true
-    }
-
-    fn load_more(&mut self) -> Result<bool> {
-        if self.load_part() {
-            return Ok(true);
-        }
-        self.items.clear();
-        self.next = 0;
         match &mut self.rest {
-            Rest::Blocks(blocks) => {
-                let Some((block, base)) = blocks.next()? else {
-                    return Ok(false);
-                };
-                self.items.extend(block.iter().map(|item| Item::new(&item, base)));
-                self.data = block.inner.data;
-            }
-            Rest::Memtable(recent) => {
-                let Some(data) = recent.copy_next(&mut self.items) else {
-                    return Ok(false);
-                };
-                self.data = data;
-            }
+            Rest::Blocks(blocks) => blocks.seek(to),
+            Rest::Memtable(recent) => recent.seek(to),
         }
-        Ok(true)
-    }
-}
-
-impl Item {
-    /// `base`: what is to be added to the entry's sequence number.
-    fn new(item: &DataBlockParsedItem, base: SeqNo) -> Item {
-        let of = |at: &SliceIndexes| (at.0, at.1);
-        Item {
-            prefix: item.prefix.as_ref().map_or((0, 0), of),
-            rest: of(&item.key),
-            head: Head {
-                seqno: item.seqno + base,
-                value: item.value.as_ref().map_or((0, 0), of),
-                tombstone: item.value_type.is_tombstone(),
-            },
-        }
+        self.advance().map(drop)
     }
 }
 
@@ -283,10 +161,8 @@ fn is_joined(key: &[u8], prefix: &[u8], rest: &[u8]) -> bool {
         && key.starts_with(prefix)
 }
 
-enum Rest {
-    Blocks(Box<Blocks>),
-    Memtable(Recent),
-}
+/// How many entries are copied at once, where one after another is read.
+const MAX_AHEAD: usize = 64;
 
 /// A memtable, copied piece by piece, as it changes all the time.
 struct Recent {
@@ -294,17 +170,31 @@ struct Recent {
     /// The entry copied last, or one before what is wanted.
     behind: (Vec<u8>, SeqNo),
     ahead: usize,
+    /// The last piece, and what is left of its entries.
+    data: Vec<u8>,
+    items: VecDeque<Item>,
 }
 
 impl Recent {
     fn seek(&mut self, to: &[u8]) {
-        to.clone_into(&mut self.behind.0);
-        self.behind.1 = SeqNo::MAX;
-        self.ahead = 1;
+        let before = self.items.partition_point(|item| item.is_before(&self.data, to));
+        self.items.drain(..before);
+        if self.items.is_empty() {
+            to.clone_into(&mut self.behind.0);
+            self.behind.1 = SeqNo::MAX;
+            self.ahead = 1;
+        }
     }
 
-    /// Some more entries, and their bytes. `None`: there are no more.
-    fn copy_next(&mut self, items: &mut Vec<Item>) -> Option<Slice> {
+    #[inline]
+    fn next(&mut self) -> Option<Item> {
+        if self.items.is_empty() {
+            self.copy_next();
+        }
+        self.items.pop_front()
+    }
+
+    fn copy_next(&mut self) {
         let (key, seqno) = &self.behind;
         let from = if key.is_empty() {
             Bound::Unbounded
@@ -312,29 +202,31 @@ impl Recent {
             let behind = InternalValue::from_components(&key[..], [], *seqno, ValueType::Value);
             Bound::Excluded(behind.key)
         };
-        let range = (from, Bound::Unbounded);
-        let mut data = Vec::new();
-        let mut last = None;
-        for entry in self.memtable.items.range(range).take(self.ahead) {
+        let data = &mut self.data;
+        data.clear();
+        for entry in self
+            .memtable
+            .items
+            .range((from, Bound::Unbounded))
+            .take(self.ahead)
+        {
             let (key, start) = (entry.key(), data.len());
             data.extend_from_slice(&key.user_key);
             let mid = data.len();
             data.extend_from_slice(entry.value());
-            items.push(Item {
+            self.items.push_back(Item {
                 prefix: (0, 0),
                 rest: (start, mid),
-                head: Head {
-                    seqno: key.seqno,
-                    value: (mid, data.len()),
-                    tombstone: key.is_tombstone(),
-                },
+                seqno: key.seqno,
+                value: (mid, data.len()),
+                tombstone: key.is_tombstone(),
             });
-            last = Some(entry);
         }
-        let last = last?;
-        self.behind = (last.key().user_key.to_vec(), last.key().seqno);
+        if let Some(last) = self.items.back() {
+            data[last.rest.0..last.rest.1].clone_into(&mut self.behind.0);
+            self.behind.1 = last.seqno;
+        }
         self.ahead = (2 * self.ahead).min(MAX_AHEAD);
-        Some(data.into())
     }
 }
 
@@ -342,55 +234,64 @@ impl Recent {
 struct Blocks {
     tree: TreeId,
     tables: VecDeque<Table>,
-    /// Blocks are skipped whose keys are all below this.
+    /// Entries before this are passed over.
     from: Vec<u8>,
     table: Option<OpenTable>,
+    /// Of the block that its index gave last.
+    entries: Option<Entries>,
 }
-
-/// How many blocks at once an index is asked for, and how many entries a memtable, where one after another is read.
-const MAX_AHEAD: usize = 64;
 
 struct OpenTable {
     table: Table,
     id: GlobalTableId,
     file: OnceCell<File>,
-    index: IndexBlock,
-    /// Of a table with an index in two levels: where the last one read of the second lies.
-    second: Option<(BlockHandle, IndexBlock)>,
-    /// The last entry of the last block that the index gave; its next ones end behind it.
-    done: (Vec<u8>, SeqNo),
-    /// The next blocks, and how many to ask for when there are no more.
-    next: VecDeque<BlockHandle>,
-    ahead: usize,
+    index: Handles,
+    /// Of a table with an index in two levels: the block of the second that the first gave last.
+    second: Option<Handles>,
 }
 
 impl Blocks {
-    /// Goes on at the block that has the first key at or behind `to`, which lies in none read before.
     fn seek(&mut self, to: &[u8]) {
+        if let (Some(entries), Some(open)) = (&mut self.entries, &self.table)
+            && !open.second.as_ref().unwrap_or(&open.index).ends_before(to)
+        {
+            return entries.seek(to);
+        }
+        self.entries = None;
         to.clone_into(&mut self.from);
         let ends_before = |table: &Table| **table.metadata.key_range.max() < *to;
-        match &mut self.table {
-            Some(open) if !ends_before(&open.table) => open.seek(to),
-            _ => {
-                self.table = None;
-                self.tables.drain(..self.tables.partition_point(ends_before));
+        if self.table.as_ref().is_none_or(|open| ends_before(&open.table)) {
+            self.table = None;
+            self.tables.drain(..self.tables.partition_point(ends_before));
+        }
+    }
+
+    #[inline]
+    fn next(&mut self) -> Result<Option<Item>> {
+        loop {
+            if let Some(item) = self.entries.as_mut().and_then(Entries::next) {
+                return Ok(Some(item));
+            }
+            self.entries = self.next_block()?;
+            if self.entries.is_none() {
+                return Ok(None);
             }
         }
     }
 
-    /// The next block, and what is to be added to its sequence numbers.
-    fn next(&mut self) -> Result<Option<(DataBlock, SeqNo)>> {
+    fn next_block(&mut self) -> Result<Option<Entries>> {
         loop {
             let Some(open) = &mut self.table else {
                 let Some(table) = self.tables.pop_front() else {
                     return Ok(None);
                 };
-                self.table = Some(OpenTable::new(table, self.tree, &self.from)?);
+                self.table = Some(OpenTable::new(table, self.tree)?);
                 continue;
             };
-            if let Some(handle) = open.next_handle()? {
-                let block = open.block(handle)?;
-                return Ok(Some((DataBlock::new(block), open.table.global_seqno())));
+            if let Some(handle) = open.next_handle(&self.from)? {
+                let mut entries = Entries::new(open.block(handle)?, open.table.global_seqno());
+                entries.seek(&self.from);
+                return Ok(Some(entries));
             }
             self.table = None;
         }
@@ -398,7 +299,7 @@ impl Blocks {
 }
 
 impl OpenTable {
-    fn new(table: Table, tree: TreeId, from: &[u8]) -> Result<OpenTable> {
+    fn new(table: Table, tree: TreeId) -> Result<OpenTable> {
         let id = (tree, table.metadata.id).into();
         let file = OnceCell::new();
         let index = index_block(&table, id, &file, table.regions.tli)?;
@@ -408,45 +309,25 @@ impl OpenTable {
             file,
             index,
             second: None,
-            done: (from.to_vec(), SeqNo::MAX),
-            next: VecDeque::new(),
-            ahead: 1,
         })
     }
 
-    fn seek(&mut self, to: &[u8]) {
-        to.clone_into(&mut self.done.0);
-        self.done.1 = SeqNo::MAX;
-        self.next.clear();
-        self.ahead = 1;
-    }
-
-    fn next_handle(&mut self) -> Result<Option<BlockHandle>> {
-        if self.next.is_empty() {
-            let last = match self.table.regions.index {
-                None => take_behind(&self.index, &self.done, self.ahead, &mut self.next),
-                Some(_) => self.ask_second()?,
+    /// The next block that does not end before `from`.
+    fn next_handle(&mut self, from: &[u8]) -> Result<Option<BlockHandle>> {
+        if self.table.regions.index.is_none() {
+            return Ok(self.index.next(from));
+        }
+        loop {
+            if let Some(second) = self.second.as_mut().filter(|_| !self.index.ends_before(from))
+                && let Some(handle) = second.next(from)
+            {
+                return Ok(Some(handle));
+            }
+            let Some(at) = self.index.next(from) else {
+                return Ok(None);
             };
-            let Some(last) = last else { return Ok(None) };
-            self.done = last;
-            self.ahead = (2 * self.ahead).min(MAX_AHEAD);
+            self.second = Some(index_block(&self.table, self.id, &self.file, at)?);
         }
-        Ok(self.next.pop_front())
-    }
-
-    /// What the block of the second level has that is next.
-    fn ask_second(&mut self) -> Result<Option<(Vec<u8>, SeqNo)>> {
-        let mut at = VecDeque::new();
-        if take_behind(&self.index, &self.done, 1, &mut at).is_none() {
-            return Ok(None);
-        }
-        let second = match self.second.take().filter(|(of, _)| of.offset() == at[0].offset()) {
-            Some(second) => second,
-            None => (at[0], index_block(&self.table, self.id, &self.file, at[0])?),
-        };
-        let last = take_behind(&second.1, &self.done, self.ahead, &mut self.next);
-        self.second = Some(second);
-        Ok(last)
     }
 
     /// A block of entries, from the engine's cache if it is there. Others go there while there is room: a scan must not
@@ -465,43 +346,15 @@ impl OpenTable {
     }
 }
 
-/// Up to `count` blocks of an index that end behind this entry, and the last one's own last.
-fn take_behind(
-    index: &IndexBlock,
-    (key, seqno): &(Vec<u8>, SeqNo),
-    count: usize,
-    out: &mut VecDeque<BlockHandle>,
-) -> Option<(Vec<u8>, SeqNo)> {
-    let bytes = index.as_slice();
-    let part = |at: &SliceIndexes| &bytes[at.0..at.1];
-    let mut iter = index.iter();
-    if !iter.seek(key, *seqno) {
-        return None;
-    }
-    let mut last = None;
-    for item in iter.take(count) {
-        out.push_back(BlockHandle::new(item.offset, item.size));
-        last = Some(item);
-    }
-    let last = last?;
-    let prefix = last.prefix.as_ref().map(part).unwrap_or_default();
-    Some(([prefix, part(&last.end_key)].concat(), last.seqno))
-}
-
 /// A block of a table's index: the engine keeps them in its cache, too.
-fn index_block(
-    table: &Table,
-    id: GlobalTableId,
-    file: &OnceCell<File>,
-    at: BlockHandle,
-) -> Result<IndexBlock> {
+fn index_block(table: &Table, id: GlobalTableId, file: &OnceCell<File>, at: BlockHandle) -> Result<Handles> {
     if let Some(block) = table.cache.get_block(id, at.offset()) {
-        return Ok(IndexBlock::new(block));
+        return Ok(Handles::new(block));
     }
     let compression = table.metadata.index_block_compression;
     let block = read(table, file, at, BlockType::Index, compression)?;
     table.cache.insert_block(id, at.offset(), block.clone());
-    Ok(IndexBlock::new(block))
+    Ok(Handles::new(block))
 }
 
 fn read(

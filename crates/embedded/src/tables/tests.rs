@@ -169,7 +169,32 @@ fn indexes_of_two_levels_are_read() {
                 assert_eq!(in_tables(&tables, &from), in_engine(&keyspace, &snapshot, &from));
             }
         }
+        for step in [1, 2, 7, 300] {
+            let mut iter = tables.behind(&[]).unwrap();
+            for key in keys.iter().step_by(step) {
+                iter.seek(key).unwrap();
+                assert!(iter.advance().unwrap());
+                assert_eq!(iter.entry().0, key);
+            }
+        }
     }
+}
+
+/// Restarts take four bytes where a block is longer than 64 KiB.
+#[test]
+fn long_blocks_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Database::builder(dir.path()).open().unwrap();
+    let options = || options(3).data_block_size_policy(BlockSizePolicy::all(1 << 20));
+    let keyspace = db.keyspace("k", options).unwrap();
+    (0..70).for_each(|i| keyspace.insert(key(i), vec![i as u8; 20_000]).unwrap());
+    keyspace.rotate_memtable_and_wait().unwrap();
+    let taken = (0..100).find_map(|_| {
+        let (snapshot, tables) = with_tables(&db, &keyspace);
+        Some((snapshot, tables?))
+    });
+    let ((snapshot, tables), random) = (taken.unwrap(), &mut StdRng::seed_from_u64(0));
+    (0..10).for_each(|_| look_up(&tables, &snapshot, &keyspace, random));
 }
 
 #[test]

@@ -1,0 +1,249 @@
+//! The blocks of the engine's tables, read in place. Its own decoder goes through `std::io` for each byte, which was half of the time
+//! that it takes to find a key. The format is that of `lsm-tree` 3; blocks come with their checksums verified.
+//!
+//! ```text
+//! block       := entry*  0xff  restart*  (a hash index)  trailer
+//! restart     := where an entry begins, u16 or u32; the entries between two restarts share the start of their keys with the first
+//! trailer     := entries for each restart u8, bytes of a restart u8, restarts u32, where they begin u32, 21 bytes more
+//! data entry  := type u8, seqno, [bytes shared], key length, key, [value length, value]         (numbers are LEB128)
+//! index entry := 0 u8, offset of a block, its size, seqno, key length, its last key             (each is a restart)
+//! ```
+
+use std::cmp::Ordering;
+
+use lsm_tree::table::{Block, BlockHandle, BlockOffset};
+use lsm_tree::{SeqNo, Slice};
+
+const TRAILER_BYTES: usize = 31;
+const END_OF_ENTRIES: u8 = 0xff;
+/// The types of entries without a value.
+const TOMBSTONES: [u8; 2] = [1, 2];
+
+/// Start and end within some bytes.
+pub(super) type Span = (usize, usize);
+
+/// An entry, whose key is in two parts.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Item {
+    pub prefix: Span,
+    pub rest: Span,
+    pub seqno: SeqNo,
+    pub value: Span,
+    pub tombstone: bool,
+}
+
+impl Item {
+    #[inline]
+    pub(super) fn is_before(&self, data: &[u8], to: &[u8]) -> bool {
+        let (prefix, rest) = (
+            &data[self.prefix.0..self.prefix.1],
+            &data[self.rest.0..self.rest.1],
+        );
+        let (start, end) = to.split_at(prefix.len().min(to.len()));
+        order(prefix, start).then_with(|| order(rest, end)).is_lt()
+    }
+}
+
+/// `cmp`, without a call: keys are short.
+#[inline]
+fn order(mut a: &[u8], mut b: &[u8]) -> Ordering {
+    while let (Some((x, of_a)), Some((y, of_b))) = (a.split_first_chunk::<8>(), b.split_first_chunk::<8>()) {
+        if x != y {
+            return u64::from_be_bytes(*x).cmp(&u64::from_be_bytes(*y));
+        }
+        (a, b) = (of_a, of_b);
+    }
+    a.iter().cmp(b)
+}
+
+#[inline]
+fn number(data: &[u8], at: &mut usize) -> u64 {
+    let (mut number, mut shift) = (0, 0);
+    loop {
+        let byte = data[*at];
+        *at += 1;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return number;
+        }
+        shift += 7;
+    }
+}
+
+/// Bytes behind their length.
+#[inline]
+fn span(data: &[u8], at: &mut usize) -> Span {
+    let len = number(data, at) as usize;
+    *at += len;
+    (*at - len, *at)
+}
+
+#[derive(Clone, Copy)]
+struct Restarts {
+    interval: u8,
+    width: usize,
+    count: usize,
+    at: usize,
+}
+
+impl Restarts {
+    fn of(data: &[u8]) -> Restarts {
+        let trailer = &data[data.len() - TRAILER_BYTES..];
+        let word = |at: usize| u32::from_le_bytes(std::array::from_fn(|nth| trailer[at + nth])) as usize;
+        Restarts {
+            interval: trailer[0],
+            width: trailer[1].into(),
+            count: word(2),
+            at: word(6),
+        }
+    }
+
+    #[inline]
+    fn get(&self, data: &[u8], nth: usize) -> usize {
+        let at = self.at + nth * self.width;
+        match self.width {
+            2 => u16::from_le_bytes([data[at], data[at + 1]]).into(),
+            _ => u32::from_le_bytes([data[at], data[at + 1], data[at + 2], data[at + 3]]) as usize,
+        }
+    }
+
+    /// The first from `low` on whose key is not before `to`; `count` if there is none. `numbers`: those before an entry's key.
+    #[inline]
+    fn search(&self, data: &[u8], mut low: usize, numbers: usize, to: &[u8]) -> usize {
+        // What is looked for next is often near.
+        let (mut high, mut middle) = (self.count, low);
+        while low < high {
+            let mut at = self.get(data, middle) + 1;
+            for _ in 0..numbers {
+                number(data, &mut at);
+            }
+            let (start, end) = span(data, &mut at);
+            match order(&data[start..end], to).is_lt() {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+            middle = low.midpoint(high);
+        }
+        low
+    }
+}
+
+/// The entries of a data block, forward.
+pub(super) struct Entries {
+    pub data: Slice,
+    /// What is to be added to their sequence numbers.
+    base: SeqNo,
+    restarts: Restarts,
+    place: Place,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Place {
+    at: usize,
+    /// The next restart, and the entries until it.
+    restart: usize,
+    left: u8,
+    /// Where the key of the last one begins.
+    shared: usize,
+}
+
+impl Entries {
+    pub(super) fn new(block: Block, base: SeqNo) -> Entries {
+        Entries {
+            restarts: Restarts::of(&block.data),
+            data: block.data,
+            base,
+            place: Place::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn next(&mut self) -> Option<Item> {
+        let (data, place) = (&self.data[..], &mut self.place);
+        let kind = data[place.at];
+        if kind == END_OF_ENTRIES {
+            return None;
+        }
+        let mut at = place.at + 1;
+        let seqno = number(data, &mut at) + self.base;
+        let shared = if place.left == 0 {
+            0
+        } else {
+            number(data, &mut at) as usize
+        };
+        let rest = span(data, &mut at);
+        if place.left == 0 {
+            (place.restart, place.left, place.shared) = (place.restart + 1, self.restarts.interval, rest.0);
+        }
+        let tombstone = TOMBSTONES.contains(&kind);
+        let value = if tombstone { (0, 0) } else { span(data, &mut at) };
+        (place.at, place.left) = (at, place.left - 1);
+        Some(Item {
+            prefix: (place.shared, place.shared + shared),
+            rest,
+            seqno,
+            value,
+            tombstone,
+        })
+    }
+
+    /// Goes on so that the next is the first at or behind `to`, unless it is beyond that.
+    pub(super) fn seek(&mut self, to: &[u8]) {
+        let behind = self.restarts.search(&self.data, self.place.restart, 1, to);
+        if behind > self.place.restart {
+            self.place = Place {
+                at: self.restarts.get(&self.data, behind - 1),
+                restart: behind - 1,
+                ..Place::default()
+            };
+        }
+        loop {
+            let before = self.place;
+            if !self.next().is_some_and(|item| item.is_before(&self.data, to)) {
+                self.place = before;
+                return;
+            }
+        }
+    }
+}
+
+/// The blocks that a block of an index names, forward.
+pub(super) struct Handles {
+    data: Slice,
+    restarts: Restarts,
+    next: usize,
+    /// The last key of the one that was given last.
+    last_key: Span,
+}
+
+impl Handles {
+    pub(super) fn new(block: Block) -> Handles {
+        let restarts = Restarts::of(&block.data);
+        assert_eq!(restarts.interval, 1, "keys of an index are whole");
+        Handles {
+            data: block.data,
+            restarts,
+            next: 0,
+            last_key: (0, 0),
+        }
+    }
+
+    /// The next one that does not end before `from`.
+    pub(super) fn next(&mut self, from: &[u8]) -> Option<BlockHandle> {
+        let data = &self.data[..];
+        self.next = self.restarts.search(data, self.next, 3, from);
+        if self.next == self.restarts.count {
+            return None;
+        }
+        let mut at = self.restarts.get(data, self.next) + 1;
+        let [offset, size, _seqno] = std::array::from_fn(|_| number(data, &mut at));
+        self.last_key = span(data, &mut at);
+        self.next += 1;
+        Some(BlockHandle::new(BlockOffset(offset), size as u32))
+    }
+
+    /// Of the one that was given last.
+    pub(super) fn ends_before(&self, to: &[u8]) -> bool {
+        order(&self.data[self.last_key.0..self.last_key.1], to).is_lt()
+    }
+}
