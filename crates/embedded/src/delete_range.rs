@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use fjall::Readable;
+use fjall::{Readable, UserKey};
 
 use crate::core::Core;
 use crate::format;
@@ -56,18 +56,16 @@ pub(crate) fn delete_range(core: &Core, range: &KeyRange) -> Result<()> {
     Ok(())
 }
 
-fn bounds(segment: &Segment) -> (Bound<&[u8]>, Bound<&[u8]>) {
-    (Bound::Included(&segment.start[..]), Bound::Unbounded)
-}
-
 fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
     let mut removed = false;
+    // Behind what is removed, whose tombstones each batch would else have to pass.
+    let mut start = Bound::Included(UserKey::from(&segment.start[..]));
     loop {
         let mut batch = keyspaces.db.batch();
         let mut bytes = 0;
         let mut ended = true;
         let snapshot = keyspaces.db.snapshot();
-        for entry in snapshot.range::<&[u8], _>(&segment.keyspace.inner, bounds(segment)) {
+        for entry in snapshot.range(&segment.keyspace.inner, (start.clone(), Bound::Unbounded)) {
             let entry = entry.key().map_err(|e| keyspaces.map_error(e))?;
             let Some((key, _)) = format::split(&entry) else {
                 return Err(segment.keyspace.damaged("an entry that is no version"));
@@ -80,9 +78,9 @@ fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
                 break;
             }
             bytes += entry.len();
-            batch.remove(&segment.keyspace.inner, entry);
+            batch.remove(&segment.keyspace.inner, entry.clone());
             if batch.len() >= DELETE_BATCH_ENTRIES || bytes >= DELETE_BATCH_BYTES {
-                ended = false;
+                (start, ended) = (Bound::Excluded(entry), false);
                 break;
             }
         }

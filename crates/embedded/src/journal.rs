@@ -5,6 +5,9 @@
 //! end, and behind synced batches there is nothing torn. Here both are told apart, while nothing has been changed yet.
 //! Each of our batches carries its number and the number of the newest batch known to be synced when it was written.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
@@ -58,6 +61,11 @@ fn take_u32(bytes: &mut &[u8]) -> Option<usize> {
 
 /// The batch at the start of `bytes`, if a whole and intact one is there.
 fn parse(bytes: &[u8]) -> Option<Batch> {
+    parse_with(bytes, |_| ())
+}
+
+/// `keyspace` is told the id of each item's.
+fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
     let mut rest = bytes;
     if take(&mut rest, 1)? != [START] {
         return None;
@@ -70,7 +78,8 @@ fn parse(bytes: &[u8]) -> Option<Batch> {
         let item = rest;
         match take(&mut rest, 1)? {
             [ITEM] => {
-                take(&mut rest, 2 + 8)?;
+                take(&mut rest, 2)?;
+                keyspace(u64::from_le_bytes(take(&mut rest, 8)?.try_into().ok()?));
                 let key_len = u16::from_le_bytes(take(&mut rest, 2)?.try_into().ok()?);
                 take_u32(&mut rest)?;
                 let value_len = take_u32(&mut rest)?;
@@ -111,25 +120,68 @@ fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
     None
 }
 
-/// Checks all journals in `path`. `watermark`: the number of a batch that is known to be synced.
-pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
-    let mut journals: Vec<(u64, PathBuf)> = Vec::new();
-    for entry in std::fs::read_dir(path).map_err(|e| map_io(path, &e))? {
-        let file = entry.map_err(|e| map_io(path, &e))?.path();
+/// The oldest first.
+fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut journals = BTreeMap::<u64, PathBuf>::new();
+    for entry in fs::read_dir(path)? {
+        let file = entry?.path();
         if file.extension().is_some_and(|e| e == "jnl") {
-            let number = file
-                .file_stem()
-                .and_then(|s| s.to_str())
-                .and_then(|s| s.parse().ok());
-            let number = number.ok_or_else(|| damaged(&file, "not a journal's name".into()))?;
-            journals.push((number, file));
+            let Some(number) = file.file_stem().and_then(|s| s.to_str()?.parse().ok()) else {
+                let detail = format!("{} is not a journal's name", file.display());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
+            };
+            journals.insert(number, file);
         }
     }
-    journals.sort();
+    Ok(journals.into_values().collect())
+}
+
+/// How many keyspaces have entries in the journals before the newest.
+pub(crate) fn sealed_keyspaces(path: &Path) -> io::Result<usize> {
+    let mut ids = BTreeSet::new();
+    for file in list(path)?.iter().rev().skip(1) {
+        whole_batches(file, |id| _ = ids.insert(id))?;
+    }
+    Ok(ids.len())
+}
+
+fn whole_batches(file: &Path, mut keyspace: impl FnMut(u64)) -> io::Result<Vec<u8>> {
+    let (mut bytes, mut end) = (fs::read(file)?, 0);
+    while let Some(batch) = parse_with(&bytes[end..], &mut keyspace) {
+        end += batch.len;
+    }
+    bytes.truncate(end);
+    Ok(bytes)
+}
+
+/// Puts the batches of all journals, which are checked, into the newest. After a crash some may be there twice, which replays to
+/// the same.
+pub(crate) fn join(path: &Path) -> io::Result<()> {
+    let journals = list(path)?;
+    let Some((newest, sealed @ [_, ..])) = journals.split_last() else {
+        return Ok(());
+    };
+    let temporary = path.join("journal.new");
+    let written = fs::File::create(&temporary).and_then(|mut joined| {
+        for file in &journals {
+            joined.write_all(&whole_batches(file, |_| ())?)?;
+        }
+        joined.sync_all()
+    });
+    // It may have taken the last room on the disk.
+    written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    fs::rename(temporary, newest)?;
+    fs::File::open(path)?.sync_all()?;
+    sealed.iter().try_for_each(fs::remove_file)
+}
+
+/// Checks all journals in `path`. `watermark`: the number of a batch that is known to be synced.
+pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
+    let journals = list(path).map_err(|e| map_io(path, &e))?;
     let last_journal = journals.len().saturating_sub(1);
     let mut newest: Option<u64> = None;
-    for (i, (_, file)) in journals.iter().enumerate() {
-        let bytes = std::fs::read(file).map_err(|e| map_io(file, &e))?;
+    for (i, file) in journals.iter().enumerate() {
+        let bytes = fs::read(file).map_err(|e| map_io(file, &e))?;
         let mut at = 0;
         while let Some(batch) = parse(&bytes[at..]) {
             at += batch.len;
@@ -160,7 +212,7 @@ pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
     }
     // No mark at all: everything was flushed, and the store's own row will tell.
     match (newest, journals.last()) {
-        (Some(newest), Some((_, file))) if newest < watermark => Err(damaged(
+        (Some(newest), Some(file)) if newest < watermark => Err(damaged(
             file,
             format!("ends with batch {newest}, although batches up to {watermark} were synced"),
         )),

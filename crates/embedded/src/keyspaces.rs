@@ -376,10 +376,7 @@ impl Keyspaces {
     /// it, and goes only once everything in it is in tables: in a quiet store perhaps never. So, if any was dropped
     /// since the last call, memtables become tables, provided that these take at most `room_bytes`.
     pub(crate) fn free_dropped(&self, room_bytes: u64) -> Result<()> {
-        let of_rows = self.all();
-        let own = self.two_phase.iter().flat_map(|own| [&own.locks, &own.status]);
-        let all = of_rows.iter().map(|keyspace| &keyspace.inner);
-        let all: Vec<&Keyspace> = all.chain([&self.meta]).chain(own).collect();
+        let all = self.of_engine();
         let in_memory: u64 = all
             .iter()
             .map(|keyspace| keyspace.tree.active_memtable().size())
@@ -387,7 +384,19 @@ impl Keyspaces {
         if in_memory > room_bytes || !self.any_dropped.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
-        for keyspace in all {
+        self.seal(&all)
+    }
+
+    /// All that the engine has: those of rows, and our own.
+    pub(crate) fn of_engine(&self) -> Vec<Keyspace> {
+        let of_rows = self.all().into_iter().map(|keyspace| keyspace.inner.clone());
+        let own = self.two_phase.iter().flat_map(|own| [&own.locks, &own.status]);
+        of_rows.chain(own.chain([&self.meta]).cloned()).collect()
+    }
+
+    /// Has their memtables written to tables.
+    pub(crate) fn seal(&self, keyspaces: &[Keyspace]) -> Result<()> {
+        for keyspace in keyspaces {
             keyspace.rotate_memtable().map_err(|e| self.map_error(e))?;
         }
         Ok(())

@@ -5,7 +5,8 @@
 //! those who serve the store over the network, transactions in two phases. The files, in the order of the data:
 //!
 //! **What there is.** A value lies in the engine under its key and its commit timestamp (`format`), in one of the
-//! `keyspaces`; the store's own rows are in one without versions (`meta`); `registry` keeps the engine's list of them small.
+//! `keyspaces`; the store's own rows are in one without versions (`meta`); `registry` keeps the engine's list of them small,
+//! `backlog` what it has to do for them at a start.
 //! `oracle` is the store's time. `transactions` has
 //! what is known of those under way: when they began, and what they hold (`locks`; and in `twophase::index`, what those of
 //! two phases have prewritten). `core` holds all of it together.
@@ -47,6 +48,7 @@
 
 pub mod twophase;
 
+mod backlog;
 mod commit;
 mod compaction;
 mod core;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fjall::PersistMode;
 
+use crate::backlog;
 use crate::commit::committer;
 use crate::commit::queue::Queue;
 use crate::compaction::{self, Turns};
@@ -112,6 +113,7 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
     let filters = compaction::filter_factory(&turns);
     let db = watermark::guarded(path, || {
         registry::compact(path)?;
+        backlog::reduce(path, backlog::MAX_TASKS)?;
         fjall::Database::builder(path)
             .worker_threads(compaction::THREADS)
             .cache_size(options.cache_bytes - range_cache_bytes)

@@ -10,6 +10,7 @@ use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::metrics::METRICS;
 use crate::shutdown::Shutdown;
+use crate::staged::CommitTimes;
 use ilmenite_store::{Result, Timestamp};
 
 /// Entries read, and at most removed, between two pauses.
@@ -104,7 +105,7 @@ impl Sweep<'_> {
         resume: &mut Option<UserKey>,
     ) -> Result<bool> {
         let (mut read, mut bytes) = (0, 0);
-        let snapshot = keyspaces.db.snapshot();
+        let snapshot = keyspaces.view();
         let start = resume.clone();
         let start = match &start {
             Some(key) => Bound::Excluded(&key[..]),
@@ -112,7 +113,7 @@ impl Sweep<'_> {
         };
         for entry in snapshot.range::<&[u8], _>(&self.keyspace.inner, (start, Bound::Unbounded)) {
             let (entry, raw) = entry.into_inner().map_err(|e| keyspaces.map_error(e))?;
-            bytes += self.entry(&entry, &raw, batch)?;
+            bytes += self.entry(&entry, &raw, &snapshot.times, batch)?;
             *resume = Some(entry);
             read += 1;
             if read >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
@@ -134,7 +135,13 @@ impl Sweep<'_> {
     }
 
     /// Returns the bytes of what is to go.
-    fn entry(&mut self, entry: &UserKey, raw: &UserValue, batch: &mut OwnedWriteBatch) -> Result<usize> {
+    fn entry(
+        &mut self,
+        entry: &UserKey,
+        raw: &UserValue,
+        times: &CommitTimes,
+        batch: &mut OwnedWriteBatch,
+    ) -> Result<usize> {
         let lock_record = format::is_lock_record(raw);
         let value = match lock_record {
             true => Some(None),
@@ -155,9 +162,10 @@ impl Sweep<'_> {
             self.key.clear();
             self.key.extend_from_slice(key);
         }
-        if ts > self.safe_point {
+        // Not by where it lies: the safe point may stand between a piece and its commit.
+        if !times.sees(ts, self.safe_point) {
             if !first || value.is_none() {
-                self.leave(ts);
+                self.leave(times.of(ts).unwrap_or(ts));
             }
         } else if self.covered || lock_record {
             // A lock record only stands in the way of transactions that are older.

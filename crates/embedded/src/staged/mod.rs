@@ -239,15 +239,14 @@ impl Staged {
         }
     }
 
-    /// The greatest safe point up to `wanted`: before the pieces of transactions that go on, and never between a piece and
-    /// its commit, where versions older than the piece may still be read.
+    /// The greatest safe point up to `wanted`: not behind the start of a transaction that has pieces and goes on.
     pub(crate) fn safe_point(&self, wanted: Timestamp) -> Timestamp {
         let Some(known) = self.current().1 else {
             return wanted;
         };
         let needed = known.pieces.values().filter(|piece| match piece.fate {
             Fate::Open | Fate::Committing => true,
-            Fate::Committed(commit_ts) => wanted < commit_ts,
+            Fate::Committed(_) => false,
             // Until a sweep knows it: it would take its versions for committed ones.
             Fate::RolledBack => piece.writing.strong_count() > 0,
         });

@@ -199,15 +199,16 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
             piece.writing.strong_count() == 0 && !piece.partitions.iter().any(is_there)
         }
     };
-    let (done, kept): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        known.pieces.iter().partition(|(_, piece)| is_done(piece));
+    let done = known.pieces.iter().filter(|(_, piece)| is_done(piece));
+    let done: BTreeMap<_, _> = done.collect();
     if done.is_empty() {
         return Ok(());
     }
     let mut batch = keyspaces.db.batch();
     for (ts, piece) in &done {
         batch.remove(&keyspaces.meta, piece_key(**ts));
-        if !kept.values().any(|other| other.txn == piece.txn) {
+        // All that it commits is done at once. With a piece that was undone it does not go: the transaction may just be committing.
+        if let Fate::Committed(_) = piece.fate {
             batch.remove(&keyspaces.meta, commit_key(piece.txn));
         }
     }

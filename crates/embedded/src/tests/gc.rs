@@ -4,7 +4,7 @@ use super::*;
 use crate::read;
 use ilmenite_store::{StoreRef, Transaction, TxnMode};
 
-fn open_gc(dir: &tempfile::TempDir) -> Arc<EmbeddedStore> {
+pub(super) fn open_gc(dir: &tempfile::TempDir) -> Arc<EmbeddedStore> {
     let options = EmbeddedOptions {
         gc_life_time: Duration::ZERO,
         // Rounds are run by the tests.
@@ -22,7 +22,7 @@ async fn versions(s: &EmbeddedStore, key: &str) -> usize {
         .len()
 }
 
-async fn settle() {
+pub(super) async fn settle() {
     // Life time zero still counts whole milliseconds.
     tokio::time::sleep(Duration::from_millis(5)).await;
 }

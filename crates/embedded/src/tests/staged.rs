@@ -127,6 +127,26 @@ async fn what_was_rolled_back_goes_with_a_sweep() {
 }
 
 #[tokio::test]
+async fn what_a_piece_replaces_stays_for_readers_before_its_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = super::gc::open_gc(&dir);
+    write(&s, &[("pA1", Some("older"))]).await;
+    write(&s, &[("pA1", Some("old")), ("pA2", Some("old"))]).await;
+    let large = s.begin_timestamp().await.unwrap();
+    stage(&s, large, &[("pA1", Some("new")), ("pA2", None)])
+        .await
+        .unwrap();
+    let reader = s.begin_timestamp().await.unwrap();
+    commit(&s, large).await;
+    super::gc::settle().await;
+    assert_eq!(s.run_gc().unwrap(), 1);
+    let read = scan_all(&*s, KeyRange::default(), reader, ScanOptions::default()).await;
+    assert_eq!(read, pairs(&[("pA1", "old"), ("pA2", "old")]));
+    s.unlock(reader, None).await.unwrap();
+    assert_eq!(s.run_gc().unwrap(), 3);
+}
+
+#[tokio::test]
 async fn a_key_that_changed_since_the_beginning_is_a_conflict() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
