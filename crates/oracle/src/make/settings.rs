@@ -21,7 +21,7 @@ pub(crate) const DEFAULT_SETTINGS: &str = "SET optimizer_switch = DEFAULT, ilmen
     tidb_executor_concurrency = DEFAULT, tidb_mem_quota_query = DEFAULT";
 
 impl Maker {
-    /// SET statements: no optimisation and no index join; few off and no hash join; in columns on 1 to 8 threads; little memory.
+    /// SET statements: no optimisation and no index join; few off and no hash join, or merge joins only; in columns on 1 to 8 threads; little memory.
     pub(crate) fn settings(&mut self) -> Vec<Tree> {
         let off = |name: &&str| format!("optimizer_switch = '{name}=off'");
         let few: Vec<&str> = SWITCHES
@@ -41,6 +41,7 @@ impl Maker {
         vec![
             switched_off(SWITCHES, "index_join"),
             switched_off(&few, "hash_join"),
+            switched_off(&few, "hash_join=off,index_join"),
             Tree::fixed(
                 "SET {}",
                 vec![Tree::list(

@@ -1,7 +1,8 @@
-//! Joins: by index (`index`), by hash, every pair (`hash`, and `parts` for what does not fit the memory); and semi joins.
+//! Joins: by index (`index`), by hash, every pair (`hash`, and `parts` for what does not fit the memory), of sorted sides (`merge`); and semi joins.
 
 mod hash;
 mod index;
+mod merge;
 mod parts;
 
 use std::sync::Arc;
@@ -18,11 +19,13 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, SubqueryId};
 use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, SemiJoin, Slot};
 use index::IndexJoin;
+use merge::MergeJoin;
 
 pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
     Ok(match &join.method {
         JoinMethod::Index => Box::new(IndexJoin::new(join)?),
         JoinMethod::Hash { keys } => Box::new(HashJoin::new(join, keys)?),
+        JoinMethod::Merge { keys } => Box::new(MergeJoin::new(join, keys)?),
         JoinMethod::Loop => Box::new(HashJoin::new(join, &[])?),
         JoinMethod::Apply { subquery, columns } => Box::new(Apply {
             subquery: [SubqueryId(*subquery)],

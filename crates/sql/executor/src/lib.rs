@@ -2,7 +2,7 @@
 //!
 //! A statement comes planned, with what it may use ([`StatementEnv`]) and a transaction; nothing here knows a session.
 //!
-//! - `runtime`: operators pull batches of rows from each other; `scan`, `join`, `agg`, `keyed` correlated subqueries at once, `sort`, `window`, `sets`, `cte`, `recursive`, `simple` are the operators,
+//! - `runtime`: operators pull batches of rows from each other; `scan` (and `intersect`), `join`, `agg`, `keyed` correlated subqueries at once, `sort`, `window`, `sets`, `cte`, `recursive`, `simple` are the operators,
 //!   `columns` runs parts of plans that read much in columns and on all cores; `spill` is where those put what does not fit, `partition` finds rows in it, `aside` has it in parts that are dealt with one after another (for joins, and in `once` for DISTINCT);
 //! - `query`: a query's rows to the client; `attempt`: one attempt at a statement that writes or locks; `retry`: whether
 //!   there is to be another;
@@ -20,6 +20,7 @@ mod columns;
 mod cte;
 mod env;
 mod insert;
+mod intersect;
 mod join;
 mod keyed;
 mod load;

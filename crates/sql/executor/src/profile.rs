@@ -28,6 +28,7 @@ pub struct Profile {
 #[derive(Default)]
 pub(crate) struct Operator {
     rows: AtomicU64,
+    left_out: AtomicU64,
     loops: AtomicU64,
     time_ns: AtomicU64,
     in_columns: AtomicBool,
@@ -37,6 +38,8 @@ pub(crate) struct Operator {
 #[derive(Debug, Clone, Copy)]
 pub struct Measured {
     pub rows: u64,
+    /// Rows that runtime filters left out.
+    pub left_out: u64,
     /// How often it was begun, or asked for another outer row.
     pub loops: u64,
     /// With its inputs; in columns without, and of all threads together.
@@ -70,6 +73,7 @@ impl Profile {
         let operator = operators.get(&node)?;
         let measured = Measured {
             rows: operator.rows.load(Ordering::Relaxed),
+            left_out: operator.left_out.load(Ordering::Relaxed),
             loops: operator.loops.load(Ordering::Relaxed),
             time: Duration::from_nanos(operator.time_ns.load(Ordering::Relaxed)),
             in_columns: operator.in_columns.load(Ordering::Relaxed),
@@ -87,6 +91,10 @@ pub(crate) fn operator_of(node: &Node) -> Option<Arc<Operator>> {
 impl Operator {
     pub(crate) fn begin(&self, loops: usize) {
         self.loops.fetch_add(loops as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn leave_out(&self, rows: usize) {
+        self.left_out.fetch_add(rows as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn add(&self, rows: usize, began: Instant) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ahash::AHashSet;
 use async_trait::async_trait;
 use ilmenite_planner::Recursive;
+use ilmenite_types::Datum;
 
 use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, row_bytes};
 use super::simple::group_key;
@@ -53,6 +54,21 @@ impl<'p> RecursiveExecutor<'p> {
         Ok(true)
     }
 
+    fn without_signs(&self, rows: &mut [Row]) -> Result<()> {
+        for (slot, name) in &self.node.unsigned {
+            for row in rows.iter_mut() {
+                if let Datum::Decimal(value) = &row[*slot] {
+                    let value = value
+                        .to_string()
+                        .parse()
+                        .map_err(|_| Error::out_of_range(name, 1))?;
+                    row[*slot] = Datum::UInt(value);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Takes out the rows that came before.
     fn only_new(&mut self, rows: &mut Vec<Row>, rt: &Runtime<'_>) -> Result<()> {
         let Some(keys) = &self.node.distinct else {
@@ -85,6 +101,7 @@ impl Executor for RecursiveExecutor<'_> {
                 }
                 continue;
             }
+            self.without_signs(out)?;
             self.only_new(out, rt)?;
             if !out.is_empty() {
                 let memory = self.memory[0].get_or_insert_with(|| MemoryGuard::new(rt));

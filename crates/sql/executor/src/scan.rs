@@ -10,6 +10,7 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
 use super::runtime::{Executor, MemoryGuard, Runtime, detach, holds};
+use crate::intersect::Candidates;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
@@ -34,6 +35,8 @@ pub(crate) struct TableAccess<'p> {
     extension: Extension,
     /// Of one row the index may have several entries.
     multi_valued: bool,
+    /// No other rows are fetched.
+    candidates: Option<Box<Candidates>>,
 }
 
 impl<'p> TableAccess<'p> {
@@ -41,6 +44,7 @@ impl<'p> TableAccess<'p> {
         TableAccess {
             scan,
             scratch: Vec::new(),
+            candidates: None,
             extension: scan.readers.extension.clone(),
             multi_valued: match &scan.path {
                 Path::Table { .. } => false,
@@ -280,7 +284,7 @@ impl<'p> TableAccess<'p> {
         let zone = rt.eval.time_zone.clone();
         let before = out.len();
         let (data, entries) = batch.into_parts();
-        let count = entries.len();
+        let (count, named) = (entries.len(), pending.len());
         for (start, mid, end) in entries {
             let key = data.slice(start as usize..mid as usize);
             let value = data.slice(mid as usize..end as usize);
@@ -304,6 +308,10 @@ impl<'p> TableAccess<'p> {
                     }
                 }
             }
+        }
+        if let Some(candidates) = &self.candidates {
+            let new = pending.split_off(named).into_iter();
+            pending.extend(new.filter(|key| candidates.has(key)));
         }
         // Few rows must not hold on to the whole batch.
         let kept = out.len() - before;
@@ -547,6 +555,7 @@ impl Executor for TableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.position.is_none() {
             let ranges = self.access.ranges_for(&[], rt).await?;
+            self.access.candidates = Candidates::of(self.access.scan, rt).await?.map(Box::new);
             self.position = Some(Position::new(&self.access, ranges, None));
         }
         match &mut self.position {

@@ -116,6 +116,11 @@ pub trait Scope {
         Err(Error::not_supported_yet("an assignment to a variable here"))
     }
 
+    /// May a function read this sequence here, or move it?
+    fn check_sequence(&mut self, _database: &str, _name: &str, _moves: bool) -> Result<()> {
+        Ok(())
+    }
+
     /// The type of a system variable; 1193 when there is none.
     fn system_variable(&mut self, name: &str, _global: bool) -> Result<FieldType> {
         Err(Error::unknown_system_variable(name))

@@ -664,7 +664,7 @@ pub const FEATURES: &[Feature] = &[
     ),
     done(
         Hint,
-        "HASH_JOIN, INL_JOIN, NO_HASH_JOIN, NO_INDEX_JOIN",
+        "HASH_JOIN, INL_JOIN, MERGE_JOIN, NO_HASH_JOIN, NO_INDEX_JOIN",
         "SELECT /*+ HASH_JOIN(t) */ id FROM t",
     ),
     done(
@@ -674,14 +674,14 @@ pub const FEATURES: &[Feature] = &[
     ),
     done(
         Hint,
-        "USE_INDEX, FORCE_INDEX, INDEX, IGNORE_INDEX, NO_INDEX",
+        "USE_INDEX, FORCE_INDEX, INDEX, IGNORE_INDEX, NO_INDEX, USE_INDEX_MERGE, INDEX_MERGE",
         "SELECT /*+ USE_INDEX(t, PRIMARY) */ id FROM t",
     ),
     other(
         Hint,
         Support::Warned(8061),
         "any other",
-        "SELECT /*+ MERGE_JOIN(t) */ id FROM t",
+        "SELECT /*+ STREAM_AGG() */ id FROM t",
     ),
 ];
 

@@ -9,7 +9,10 @@ pub struct Hint<'t> {
 }
 
 /// What the planner goes by, behind SELECT. The names are TiDB's and MySQL's.
-const PLANNED: [&str; 14] = [
+const PLANNED: [&str; 17] = [
+    "MERGE_JOIN",
+    "USE_INDEX_MERGE",
+    "INDEX_MERGE",
     "NO_HASH_JOIN",
     "NO_INDEX_JOIN",
     "HASH_JOIN",

@@ -1,5 +1,6 @@
 //! How one table is read: by its rows' keys, or by an index.
 
+mod intersect;
 mod key;
 mod keyset;
 mod merge;
@@ -66,6 +67,8 @@ pub(crate) struct Choice {
     pub by_key: bool,
     pub filter: Vec<Expr>,
     pub index_filter: Vec<Expr>,
+    /// See `TableScan::intersected`; each with the entries that it reads.
+    pub intersected: Vec<(Path, f64)>,
     /// See `Readers::branches`.
     pub branches: Vec<Vec<ColumnBound>>,
     pub scan_rows: f64,
@@ -144,7 +147,9 @@ impl Binder<'_> {
         if let Some(candidate) = candidates[..chosen].last_mut() {
             candidate.is_chosen = true;
         }
-        let (key, best) = best.ok_or_else(|| Error::bug(format!("table {} has no path", table.info.name)))?;
+        let (key, mut best) =
+            best.ok_or_else(|| Error::bug(format!("table {} has no path", table.info.name)))?;
+        access.intersect(&key, &mut best);
         Ok(Choice {
             by_key,
             branches: access.bounds_of_branches(&key, &best),
@@ -168,7 +173,9 @@ impl Binder<'_> {
         readers.branches = choice.branches;
         // An index over all partitions has one range of keys for all of them.
         let in_one = readers.entries.as_ref().is_some_and(EntryReader::selects);
+        let other = |(path, rows)| intersect::scan_of_entries(table, &source.alias, path, rows);
         Ok(TableScan {
+            intersected: choice.intersected.into_iter().map(other).collect::<Result<_>>()?,
             table: table.info.clone(),
             alias: source.alias.clone(),
             width: block.width,
@@ -346,6 +353,7 @@ impl<'a> Access<'a> {
             cost,
             candidates: Vec::new(),
             branches: Vec::new(),
+            intersected: Vec::new(),
         })
     }
 

@@ -351,6 +351,8 @@ pub(crate) struct IndexHints {
     /// USE and FORCE: only these (lower case); an empty list with `only` means the table itself.
     pub only: Option<Vec<String>>,
     pub ignore: Vec<String>,
+    /// It is read by several keys wherever it can be.
+    pub merges: bool,
     /// Which of the table's partitions are read, and where its rows may go.
     pub partitions: Option<Vec<usize>>,
 }

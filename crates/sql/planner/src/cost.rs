@@ -53,6 +53,11 @@ pub(crate) fn of_path(path: &Path, rows: f64, left_by_index: f64) -> f64 {
     }
 }
 
+/// What is gained where so many entries of another index leave but some of the rows that would be fetched.
+pub(crate) fn spared(entries: f64, fetched: f64, left: f64) -> f64 {
+    (fetched - left) * FETCH_ROW - SEEK - entries * (SCAN_ENTRY + HASH_PROBE) - fetched * JOINED_ROW
+}
+
 /// Putting rows in order.
 pub(crate) fn sorted(rows: f64) -> f64 {
     rows.max(1.0) * rows.log2().max(1.0) * SORT_ROW

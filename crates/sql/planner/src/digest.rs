@@ -40,7 +40,13 @@ impl Planned {
                 }
             }
         };
-        let mut tree = |root: &'p Node| visit(root, &mut |node| step(node).into_iter().for_each(&mut *look));
+        let mut steps = |node: &'p Node| {
+            step(node).into_iter().for_each(&mut *look);
+            if let NodeKind::Table(scan) = &node.kind {
+                scan.intersected.iter().map(read).for_each(&mut *look);
+            }
+        };
+        let mut tree = |root: &'p Node| visit(root, &mut steps);
         root.into_iter().for_each(&mut tree);
         for subquery in self.subqueries() {
             tree(&subquery.plan.root);
@@ -69,6 +75,7 @@ fn step(node: &Node) -> Option<PlanStep<'_>> {
         NodeKind::Cte(_) => "CTEFullScan",
         NodeKind::Join(join) => match join.method {
             JoinMethod::Hash { .. } => "HashJoin",
+            JoinMethod::Merge { .. } => "MergeJoin",
             JoinMethod::Index => "IndexJoin",
             JoinMethod::Loop => "LoopJoin",
             JoinMethod::Apply { .. } => "Apply",

@@ -392,7 +392,10 @@ impl Binder<'_> {
         hints: &[ast::TableIndexHints],
         readable: Extent,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
-        if self.env.context.virtual_table(database, table).is_none() {
+        if self.env.context.virtual_table(database, table).is_some() {
+            // Nobody looks at which of its columns are read.
+            self.env.check(Privilege::Select, database, table)?;
+        } else {
             let found = self.env.context.table(database, table, !self.views.is_empty())?;
             if found.info.view.is_some() {
                 if let Some(key) = hints.iter().flat_map(|hint| &hint.index_names).next() {

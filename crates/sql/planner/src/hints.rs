@@ -13,8 +13,10 @@ use crate::switches::Optimization;
 pub(crate) struct JoinHints {
     /// Looked up by an index for each row they are joined to.
     pub by_index: u64,
-    /// Joined by a hash table.
+    /// Joined by a hash table, or …
     pub by_hash: u64,
+    /// … those of them that are read beside the other side, both in order.
+    pub by_merge: u64,
     /// Joined first, one after another.
     pub first: Vec<u64>,
 }
@@ -44,8 +46,9 @@ impl Binder<'_> {
             all_unless(Optimization::IndexJoin),
         );
         self.blocks[level].hints = JoinHints {
-            by_index,
+            by_index: by_index & !by_hash,
             by_hash,
+            by_merge: by_index & by_hash,
             first: Vec::new(),
         };
         let mut as_written = false;
@@ -62,7 +65,7 @@ impl Binder<'_> {
         if matches!(&name[..], "STRAIGHT_JOIN" | "JOIN_FIXED_ORDER") {
             return true;
         }
-        if name.ends_with("INDEX") {
+        if name.contains("INDEX") && !name.ends_with("JOIN") {
             self.take_index_hint(level, &name, hint);
             return false;
         }
@@ -78,6 +81,7 @@ impl Binder<'_> {
         match &name[..] {
             "INL_JOIN" | "NO_HASH_JOIN" => hints.by_index |= all,
             "HASH_JOIN" | "NO_INDEX_JOIN" => hints.by_hash |= all,
+            "MERGE_JOIN" => (hints.by_hash, hints.by_merge) = (hints.by_hash | all, hints.by_merge | all),
             _ => hints.first = sources,
         }
         false
@@ -99,7 +103,9 @@ impl Binder<'_> {
             return self.warn_of(&hint);
         }
         let hints = &mut self.blocks[level].sources[source].hints;
+        hints.merges |= name.ends_with("MERGE");
         match name {
+            "USE_INDEX_MERGE" | "INDEX_MERGE" if indexes.is_empty() => {}
             "IGNORE_INDEX" | "NO_INDEX" => hints.ignore.extend(indexes),
             _ => hints.only.get_or_insert_default().extend(indexes),
         }

@@ -276,6 +276,19 @@ impl Scope for BlockScope<'_, '_> {
         Ok(())
     }
 
+    /// Who runs the statement is asked when it runs; in a view its definer has to have the right, too.
+    fn check_sequence(&mut self, database: &str, name: &str, moves: bool) -> Result<()> {
+        let privilege = if moves {
+            crate::Privilege::Insert
+        } else {
+            crate::Privilege::Select
+        };
+        match self.binder.views.is_empty() {
+            true => Ok(()),
+            false => self.binder.env.check(privilege, database, name),
+        }
+    }
+
     fn system_variable(&mut self, name: &str, global: bool) -> Result<FieldType> {
         let mut variables = self.binder.env.variables.borrow_mut();
         let used = (name.to_owned(), global);

@@ -1,17 +1,16 @@
 //! Plans: operators, what each reads, and by which path.
 
+mod scan;
+
 use std::ops::Range;
 use std::sync::Arc;
 
-use ilmenite_catalog::{IndexId, TableRef};
 use ilmenite_expr::{AggregateCall, Coercibility, Comparer, Expr, JsonTable, WindowCall};
 use ilmenite_types::{Datum, FieldType};
 
 use crate::context::VirtualTable;
 use crate::lock_mode::LockMode;
-use crate::partitions::PartitionedScan;
-use crate::ranges::ColumnBound;
-use crate::readers::Readers;
+pub use scan::{Path, TableScan};
 
 /// One column of a result set, with all that the protocol's column definition carries.
 #[derive(Debug, Clone, PartialEq)]
@@ -283,101 +282,6 @@ impl Limit {
     }
 }
 
-/// Reading one table, by one path.
-#[derive(Debug)]
-pub struct TableScan {
-    pub table: TableRef,
-    /// As the statement calls it.
-    pub alias: String,
-    /// Of the rows made.
-    pub width: usize,
-    /// (position in `TableInfo::columns`, slot).
-    pub columns: Vec<(usize, Slot)>,
-    /// Where the row's key goes, for locking and writing.
-    pub key_slot: Option<Slot>,
-    /// Where the stored row itself goes, for writing.
-    pub raw_slot: Option<Slot>,
-    pub path: Path,
-    /// `None`: the table is in one piece.
-    pub partitions: Option<Box<PartitionedScan>>,
-    /// Conditions bound a key's columns, whether it is read by that key or not.
-    pub by_key: bool,
-    /// What the index's own columns decide, before the row is fetched.
-    pub index_filter: Vec<Expr>,
-    pub filter: Vec<Expr>,
-    pub reverse: bool,
-    /// The rows must come in the path's order.
-    pub keep_order: bool,
-    /// So many are enough, if this is all that is asked of the table.
-    pub limit: Option<u64>,
-    /// Of the entries that are equal in so many of the index's first columns only the first is read.
-    pub skip: Option<usize>,
-    /// Rows in the ranges, before filters.
-    pub scan_rows: f64,
-    pub readers: Readers,
-}
-
-impl TableScan {
-    fn exprs(&self) -> Vec<&Expr> {
-        let filters = self.filter.iter().chain(&self.index_filter);
-        filters.chain(self.bound_exprs()).collect()
-    }
-
-    fn is_of_one_key(&self) -> bool {
-        let bounds = match &self.path {
-            Path::Table { bounds, point: true } => bounds,
-            Path::Index {
-                bounds,
-                point: true,
-                covering: true,
-                ..
-            } => bounds,
-            _ => return false,
-        };
-        self.readers.bound_subqueries.is_empty()
-            && self.partitions.is_none()
-            && bounds.iter().all(|bound| bound.points() == Some(1))
-    }
-
-    /// What the ranges of keys are worked out from: of a table that is joined by them, the other rows' values.
-    pub fn bound_exprs(&self) -> Vec<&Expr> {
-        let mut exprs = Vec::new();
-        let of_partitions = self.partitions.iter().flat_map(|scan| scan.bounds());
-        let bounds = self.path.bounds().iter().chain(of_partitions);
-        bounds.for_each(|bound| bound.exprs(&mut exprs));
-        exprs
-    }
-}
-
-#[derive(Debug, Clone)]
-pub enum Path {
-    /// Rows by key: `bounds` on the columns of the clustered primary key; none of them for a full scan.
-    Table { bounds: Vec<ColumnBound>, point: bool },
-    Index {
-        index: IndexId,
-        bounds: Vec<ColumnBound>,
-        /// All bounds are points and the index is unique: each gives one row at most.
-        point: bool,
-        covering: bool,
-    },
-}
-
-impl Path {
-    pub fn is_point(&self) -> bool {
-        matches!(
-            self,
-            Path::Table { point: true, .. } | Path::Index { point: true, .. }
-        )
-    }
-
-    /// On the first columns of its key.
-    pub(crate) fn bounds(&self) -> &[ColumnBound] {
-        match self {
-            Path::Table { bounds, .. } | Path::Index { bounds, .. } => bounds,
-        }
-    }
-}
-
 #[derive(Debug)]
 pub struct VirtualScan {
     pub table: Arc<dyn VirtualTable>,
@@ -414,6 +318,8 @@ pub struct Recursive {
     pub step: Node,
     /// UNION without ALL: rows that are equal in these come once.
     pub distinct: Option<Vec<Comparer>>,
+    /// Columns of unsigned integers, with their names: steps may give decimals, which have to be such.
+    pub unsigned: Vec<(Slot, String)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -461,6 +367,8 @@ pub struct Join {
 pub enum JoinMethod {
     /// The right side is kept in a hash table. (left, right, how to compare).
     Hash { keys: Vec<(Expr, Expr, Comparer)> },
+    /// Both sides come in the order of their keys, ascending, and are read side by side. (left, right).
+    Merge { keys: Vec<(SortKey, SortKey)> },
     /// The right side is a `Table` node whose bounds read from the left row.
     Index,
     /// Every pair.

@@ -13,8 +13,8 @@ use super::query::Tail;
 use super::sets::converted;
 use crate::{Node, NodeKind, QueryPlan, Recursive, ResultColumn, SubqueryPlan, Union};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, SubqueryId};
-use ilmenite_types::FieldFlags;
+use ilmenite_expr::{Comparer, SubqueryId, common_type};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 /// Its queries, in the two kinds there must be.
 struct Parts<'q> {
@@ -63,12 +63,16 @@ impl Binder<'_> {
         let seeds = self.body(seeds, None, Tail::default())?;
         let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
         for (at, column) in columns.iter_mut().enumerate() {
+            if matches!(column.field_type.tp, TypeCode::Enum | TypeCode::Set) {
+                // Steps may give any text, and members of other lists.
+                column.field_type = common_type(&[&column.value(at); 2], "UNION")?.0;
+            }
             let ty = &mut column.field_type;
             ty.flags.set(FieldFlags::NOT_NULL, false);
             if ty.is_integer() {
                 // Steps may count beyond what the first rows' type holds.
-                ty.tp = ilmenite_types::TypeCode::LongLong;
-            } else if ty.tp == ilmenite_types::TypeCode::NewDecimal {
+                ty.tp = TypeCode::LongLong;
+            } else if ty.tp == TypeCode::NewDecimal {
                 ty.flen = 65;
             }
             if let Some(name) = cte.columns.get(at) {
@@ -89,7 +93,18 @@ impl Binder<'_> {
             if plan.columns.len() != columns.len() {
                 return Err(Error::different_column_counts());
             }
-            inputs.push(converted(plan, &columns));
+            // A cast would make a huge number of a negative one: see `Recursive::unsigned`.
+            let mut wanted = columns.to_vec();
+            for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
+                if is_unsigned(wanted) && !is_unsigned(given) {
+                    wanted.field_type = FieldType {
+                        flen: 65,
+                        decimal: 0,
+                        ..FieldType::new(TypeCode::NewDecimal)
+                    };
+                }
+            }
+            inputs.push(converted(plan, &wanted));
         }
         self.ctes.pop();
         let rows = inputs.iter().map(|input| input.rows).sum();
@@ -109,6 +124,11 @@ impl Binder<'_> {
             seeds: converted(seeds, &columns),
             step: Node::new(rows, NodeKind::Union(Box::new(union))),
             distinct: distinct.then(comparers),
+            unsigned: (0..)
+                .zip(columns.iter())
+                .filter(|(_, column)| is_unsigned(column))
+                .map(|(at, column)| (at, column.name.clone()))
+                .collect(),
         };
         // How often it goes on nobody knows.
         let rows = recursive.seeds.rows * 10.0;
@@ -118,6 +138,10 @@ impl Binder<'_> {
         }
         Ok(QueryPlan::of(root, columns.to_vec()))
     }
+}
+
+fn is_unsigned(column: &ResultColumn) -> bool {
+    column.field_type.is_integer() && column.field_type.is_unsigned()
 }
 
 fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<Parts<'q>> {

@@ -87,7 +87,7 @@ impl Matches {
 
 pub(super) struct HashStep {
     keys: Vec<Expr>,
-    table: KeyTable,
+    pub table: Arc<KeyTable>,
     matches: Matches,
     joining: Joining,
     _memory: MemoryGuard,
@@ -123,7 +123,7 @@ impl HashStep {
         memory.grow((table.memory_bytes() + matches.memory_bytes()) as u64)?;
         Ok(HashStep {
             keys: keys.iter().map(|(left, ..)| left.clone()).collect(),
-            table,
+            table: Arc::new(table),
             matches,
             joining: Joining::new(join, Vec::new(), needed),
             _memory: memory,

@@ -15,6 +15,7 @@ use ilmenite_types::column::Place;
 
 use super::join::{Joining, Matches, Probe};
 use super::needed::Needed;
+use super::runtime_filter::RuntimeFilter;
 use super::scan::{Reading, TableSource};
 use crate::profile::{Operator, operator_of};
 use crate::scan::TableAccess;
@@ -50,14 +51,19 @@ pub(super) struct Found {
 
 impl LookupStep {
     /// `needed`: of joined rows, by whoever comes after.
-    pub(super) fn new(join: &Join, scan: &Arc<TableScan>, needed: Needed) -> LookupStep {
+    pub(super) fn new(
+        join: &Join,
+        scan: &Arc<TableScan>,
+        needed: Needed,
+        filters: &[RuntimeFilter],
+    ) -> LookupStep {
         let read = |later: &[Expr]| needed.clone().and(&join.conditions).and(later);
         let (source, later) = TableSource::joined(scan, &join.right_slots, read);
         let needed = read(&later);
         let is_exact = source.keeps_all() && later.is_empty() && join.conditions.is_empty();
         LookupStep {
             first_only: is_exact && !join.kind.gives_pairs(),
-            source,
+            source: source.filtered_by(filters, &join.right),
             joining: Joining::new(join, later, needed),
             outer: Needed::of(scan.bound_exprs()).into_slots(),
             right: operator_of(&join.right).map(Operator::in_columns),

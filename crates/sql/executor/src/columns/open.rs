@@ -6,16 +6,18 @@ use ilmenite_base::lanes::{self, Lane};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
-use ilmenite_planner::{Aggregate, Join, JoinMethod, Needs, Node, NodeKind, Slot};
+use ilmenite_planner::{Aggregate, Join, JoinKind, JoinMethod, Needs, Node, NodeKind, Slot};
 
 use super::groups::{Grouping, Groups};
 use super::join::HashStep;
 use super::lookup::LookupStep;
 use super::needed::Needed;
+use super::runtime_filter::RuntimeFilter;
 use super::scan::{TableSource, all};
 use super::semi::SemiStep;
 use super::stream::{Part, Pipeline, Source, Step, Stream};
 use super::suits;
+use crate::intersect::Candidates;
 use crate::runtime::{MemoryGuard, Runtime, build};
 
 /// The rows of a part of a plan.
@@ -23,13 +25,19 @@ pub(super) async fn stream(node: &Node, rt: &Runtime<'_>) -> Result<Stream> {
     // Workers begin where this goes on: with those who take long.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
-    Stream::start(pipeline(node, Needed::all(), rt).await?, None, rt).await
+    Stream::start(pipeline(node, Needed::all(), &[], rt).await?, None, rt).await
 }
 
-fn pipeline<'f>(node: &'f Node, needed: Needed, rt: &'f Runtime<'_>) -> BoxFuture<'f, Result<Pipeline>> {
+/// Rows that `filters` do not let pass may be left out.
+fn pipeline<'f>(
+    node: &'f Node,
+    needed: Needed,
+    filters: &'f [RuntimeFilter],
+    rt: &'f Runtime<'_>,
+) -> BoxFuture<'f, Result<Pipeline>> {
     Box::pin(async move {
         if !suits::runs_in_columns(node) {
-            let (batches, memory) = rows_of(node, needed, rt).await?;
+            let (batches, memory) = rows_of(node, needed, &[], rt).await?;
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
         // Those of expressions that run in columns are the same for all rows.
@@ -37,12 +45,12 @@ fn pipeline<'f>(node: &'f Node, needed: Needed, rt: &'f Runtime<'_>) -> BoxFutur
         rt.subqueries.prepare(rt, &subqueries, &[]).await?;
         let made = match &node.kind {
             NodeKind::Table(scan) => {
-                let source = TableSource::new(scan.clone(), needed);
-                Pipeline::of(Source::Table(source))
+                let source = TableSource::new(scan.clone(), needed, Candidates::of(scan, rt).await?);
+                Pipeline::of(Source::Table(Box::new(source.filtered_by(filters, node))))
             }
             NodeKind::Filter { input, conditions } => {
                 let below = needed.and(conditions);
-                pipeline(input, below, rt)
+                pipeline(input, below, filters, rt)
                     .await?
                     .then(Step::Filter(conditions.clone()))
             }
@@ -50,11 +58,11 @@ fn pipeline<'f>(node: &'f Node, needed: Needed, rt: &'f Runtime<'_>) -> BoxFutur
                 let wanted = |(at, expr): (Slot, &Expr)| needed.has(at).then(|| expr.clone());
                 let exprs: Vec<_> = exprs.iter().enumerate().map(wanted).collect();
                 let below = Needed::of(exprs.iter().flatten());
-                pipeline(input, below, rt).await?.then(Step::Project(exprs))
+                pipeline(input, below, &[], rt).await?.then(Step::Project(exprs))
             }
             NodeKind::Cut { input, width } => {
                 let below = Needed::only((0..*width).filter(|slot| needed.has(*slot)));
-                let below = pipeline(input, below, rt).await?;
+                let below = pipeline(input, below, &[], rt).await?;
                 below.then(Step::Cut(*width))
             }
             NodeKind::Derived(derived) => {
@@ -62,29 +70,34 @@ fn pipeline<'f>(node: &'f Node, needed: Needed, rt: &'f Runtime<'_>) -> BoxFutur
                 let columns = derived.columns.iter().filter(|(_, slot)| wanted.has(*slot));
                 let columns: Vec<_> = columns.copied().collect();
                 let below = Needed::only(columns.iter().map(|(column, _)| *column));
-                let placed = pipeline(&derived.query.root, below, rt).await?.then(Step::Place {
-                    columns,
-                    width: derived.width,
-                });
+                let placed = pipeline(&derived.query.root, below, &[], rt)
+                    .await?
+                    .then(Step::Place {
+                        columns,
+                        width: derived.width,
+                    });
                 placed.then(Step::Filter(derived.filter.clone()))
             }
             NodeKind::SemiJoin(join) => {
                 let step = Step::Semi(SemiStep::new(join, rt).await?);
-                pipeline(&join.input, needed.and(&join.left), rt)
+                pipeline(&join.input, needed.and(&join.left), filters, rt)
                     .await?
                     .then(step)
             }
             NodeKind::Join(join) => match (&join.method, &join.right.kind) {
-                (JoinMethod::Hash { keys }, _) => hash_join(join, keys, needed, rt).await?,
+                (JoinMethod::Hash { keys }, _) => hash_join(join, keys, needed, filters, rt).await?,
                 (JoinMethod::Index, NodeKind::Table(scan)) => {
                     let below = needed
                         .clone()
                         .and(&join.conditions)
                         .and(&scan.filter)
                         .and(&scan.index_filter);
-                    let left = pipeline(&join.left, below.and(scan.bound_exprs()), rt).await?;
+                    let (for_left, for_right) = parted(filters, join);
+                    let left = pipeline(&join.left, below.and(scan.bound_exprs()), &for_left, rt).await?;
                     let left = spread(left, join.left.rows, rt).await?;
-                    left.then(Step::Lookup(Box::new(LookupStep::new(join, scan, needed))))
+                    left.then(Step::Lookup(Box::new(LookupStep::new(
+                        join, scan, needed, &for_right,
+                    ))))
                 }
                 _ => return Err(Error::bug("a join of another kind in columns")),
             },
@@ -98,21 +111,33 @@ fn pipeline<'f>(node: &'f Node, needed: Needed, rt: &'f Runtime<'_>) -> BoxFutur
     })
 }
 
+/// Those that may go to the left side of a join, and to the right.
+fn parted(filters: &[RuntimeFilter], join: &Join) -> (Vec<RuntimeFilter>, Vec<RuntimeFilter>) {
+    let is_right = |slot: &Slot| join.right_slots.contains(slot);
+    (
+        RuntimeFilter::within(filters, |slot| !is_right(slot)),
+        RuntimeFilter::within(filters, |slot| is_right(slot) && join.kind == JoinKind::Inner),
+    )
+}
+
 async fn hash_join(
     join: &Join,
     keys: &[(Expr, Expr, Comparer)],
     needed: Needed,
+    filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<Pipeline> {
+    let (mut for_left, for_right) = parted(filters, join);
     let joined = needed.and(&join.conditions);
     let of_right = joined.clone().and(keys.iter().map(|(_, right, _)| right));
-    let (pieces, memory) = rows_of(&join.right, of_right, rt).await?;
+    let (pieces, memory) = rows_of(&join.right, of_right, &for_right, rt).await?;
     let step = HashStep::new(join, keys, joined.clone(), pieces, memory, rt)?;
     if step.gives_nothing() {
         return Ok(Pipeline::of_kept(Vec::new(), None));
     }
     let of_left = joined.and(keys.iter().map(|(left, ..)| left));
-    let left = pipeline(&join.left, of_left, rt).await?;
+    for_left.extend(RuntimeFilter::new(join, keys, &step.table));
+    let left = pipeline(&join.left, of_left, &for_left, rt).await?;
     Ok(left.then(Step::Join(Box::new(step))))
 }
 
@@ -148,9 +173,14 @@ async fn all_of(pipeline: Pipeline, rt: &Runtime<'_>) -> Result<(Vec<Batch>, Mem
 }
 
 /// All rows of a side that is kept, which may come by row.
-async fn rows_of(node: &Node, needed: Needed, rt: &Runtime<'_>) -> Result<(Vec<Batch>, MemoryGuard)> {
+async fn rows_of(
+    node: &Node,
+    needed: Needed,
+    filters: &[RuntimeFilter],
+    rt: &Runtime<'_>,
+) -> Result<(Vec<Batch>, MemoryGuard)> {
     if suits::runs_in_columns(node) {
-        return all_of(pipeline(node, needed, rt).await?, rt).await;
+        return all_of(pipeline(node, needed, filters, rt).await?, rt).await;
     }
     let mut memory = MemoryGuard::new(rt);
     let mut pieces = Vec::new();
@@ -174,7 +204,7 @@ async fn groups(aggregate: &Aggregate, rt: &Runtime<'_>) -> Result<Batch> {
     };
     let args: Vec<Expr> = aggregate.calls.iter().flat_map(of_calls).collect();
     let needed = Needed::of(args.iter().chain(&aggregate.keys).chain(&aggregate.firsts));
-    let input = pipeline(&aggregate.input, needed, rt).await?;
+    let input = pipeline(&aggregate.input, needed, &[], rt).await?;
     let grouping = Grouping::new(aggregate);
     let mut stream = Stream::start(input, Some(grouping.clone()), rt).await?;
     let mut memory = MemoryGuard::new(rt);

@@ -8,7 +8,7 @@ use ilmenite_codec::StoredRows;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::{Batch, rows_where};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::{EntryReader, Path, Slot, TableScan};
+use ilmenite_planner::{EntryReader, Node, Path, Slot, TableScan};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_table::stored_scan_options;
 use ilmenite_types::column::{NO_ROW, Place};
@@ -16,6 +16,9 @@ use ilmenite_types::{Column, Datum};
 
 use super::join::gathered;
 use super::needed::Needed;
+use super::runtime_filter::RuntimeFilter;
+use crate::intersect::Candidates;
+use crate::profile::{Operator, operator_of};
 use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
@@ -34,6 +37,11 @@ pub(super) struct TableSource {
     filter: Vec<Expr>,
     /// Slots that somebody reads after the filter.
     needed: Needed,
+    /// No other rows are fetched.
+    candidates: Option<Candidates>,
+    runtime_filters: Vec<RuntimeFilter>,
+    /// Counts the rows that these leave out.
+    operator: Option<Arc<Operator>>,
 }
 
 /// What stored rows are read with.
@@ -45,12 +53,25 @@ pub(super) struct Reading {
 
 impl TableSource {
     /// The table by itself.
-    pub(super) fn new(scan: Arc<TableScan>, needed: Needed) -> TableSource {
+    pub(super) fn new(scan: Arc<TableScan>, needed: Needed, candidates: Option<Candidates>) -> TableSource {
         TableSource {
             index_filter: scan.index_filter.clone(),
             filter: scan.filter.clone(),
             scan,
             needed,
+            candidates,
+            runtime_filters: Vec::new(),
+            operator: None,
+        }
+    }
+
+    /// By those of the filters that read nothing but this table, which is `node`'s.
+    pub(super) fn filtered_by(self, filters: &[RuntimeFilter], node: &Node) -> TableSource {
+        let is_own = |slot: &Slot| self.scan.columns.iter().any(|(_, own)| own == slot);
+        TableSource {
+            runtime_filters: RuntimeFilter::within(filters, is_own),
+            operator: operator_of(node),
+            ..self
         }
     }
 
@@ -71,10 +92,9 @@ impl TableSource {
         let (filter, others) = split(&scan.filter);
         later.extend(others);
         let source = TableSource {
-            scan: scan.clone(),
             index_filter,
             filter,
-            needed: needed(&later),
+            ..TableSource::new(scan.clone(), needed(&later), None)
         };
         (source, later)
     }
@@ -148,7 +168,8 @@ impl TableSource {
         reading: &Reading,
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
-        let kept = if self.index_filter.is_empty() {
+        let is_held = |filter: &RuntimeFilter| filter.slots.iter().all(|slot| reader.slots.contains(slot));
+        let kept = if self.index_filter.is_empty() && !self.runtime_filters.iter().any(is_held) {
             entries_read(reader, &entries)?
         } else {
             let filter = &self.index_filter;
@@ -158,7 +179,10 @@ impl TableSource {
         let mut keys = Vec::with_capacity(kept.len());
         for at in kept {
             let (key, value) = (entries.key(at as usize), entries.value(at as usize));
-            keys.push((KeyRange::point(reader.row_key(key, value)?), at));
+            let key = reader.row_key(key, value)?;
+            if self.candidates.as_ref().is_none_or(|of| of.has(&key)) {
+                keys.push((KeyRange::point(key), at));
+            }
         }
         keys.sort_unstable_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         let mut ranges: VecDeque<KeyRange> = keys.iter().map(|(range, _)| range.clone()).collect();
@@ -242,6 +266,13 @@ impl TableSource {
                 return Ok((batch, named));
             }
         }
+        for filter in &self.runtime_filters {
+            read(&Needed::only(filter.slots.iter().copied()), &named, &mut batch)?;
+            self.leave_out(filter, &mut batch, &mut named, eval)?;
+        }
+        if named.is_empty() {
+            return Ok((batch, named));
+        }
         read(&self.needed, &named, &mut batch)?;
         self.forget_others(&mut batch);
         Ok((batch, named))
@@ -275,10 +306,31 @@ impl TableSource {
         for (slot, column) in reader.slots.iter().zip(columns) {
             batch.columns[*slot] = Some(Arc::new(Column::of_datums(column)));
         }
-        let kept = rows_where(filter, &batch, named, eval)?;
+        let mut kept = rows_where(filter, &batch, named, eval)?;
         let mut batch = batch.take(&kept);
+        for filter in &self.runtime_filters {
+            self.leave_out(filter, &mut batch, &mut kept, eval)?;
+        }
         self.forget_others(&mut batch);
         Ok((batch, kept))
+    }
+
+    /// `named`: what each row of the batch comes from.
+    fn leave_out(
+        &self,
+        filter: &RuntimeFilter,
+        batch: &mut Batch,
+        named: &mut Vec<u32>,
+        eval: &EvalContext,
+    ) -> Result<()> {
+        if let Some(kept) = filter.rows_of(batch, eval)? {
+            self.operator
+                .iter()
+                .for_each(|of| of.leave_out(batch.rows - kept.len()));
+            *batch = batch.take(&kept);
+            *named = kept.iter().map(|at| named[*at as usize]).collect();
+        }
+        Ok(())
     }
 
     fn forget_others(&self, batch: &mut Batch) {

@@ -34,7 +34,7 @@ pub(super) struct Pipeline {
 }
 
 pub(super) enum Source {
-    Table(TableSource),
+    Table(Box<TableSource>),
     Batches(Kept),
 }
 

@@ -71,7 +71,7 @@ impl ExprBuilder<'_> {
     }
 
     /// Database and name.
-    fn sequence_name(&self, name: &Ast) -> Result<Vec<Expr>> {
+    fn sequence_name(&mut self, name: &Ast, moves: bool) -> Result<Vec<Expr>> {
         let (database, name) = match name {
             Ast::Identifier(name) => (None, name),
             Ast::CompoundIdentifier(parts) => match &parts[..] {
@@ -83,6 +83,7 @@ impl ExprBuilder<'_> {
         };
         let database = database.or(self.options.database.as_ref());
         let database = database.ok_or_else(Error::no_database_selected)?;
+        self.scope.check_sequence(database, &name.value, moves)?;
         Ok(vec![self.string(database), self.string(&name.value)])
     }
 
@@ -144,7 +145,7 @@ impl ExprBuilder<'_> {
             }
             ("NEXTVAL" | "LASTVAL", [Ast::Identifier(_) | Ast::CompoundIdentifier(_)])
             | ("SETVAL", [Ast::Identifier(_) | Ast::CompoundIdentifier(_), _]) => {
-                let mut named = self.sequence_name(args[0])?;
+                let mut named = self.sequence_name(args[0], name != "LASTVAL")?;
                 named.extend(self.operands(&args[1..])?);
                 self.call_built(name, named)
             }

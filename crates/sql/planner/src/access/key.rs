@@ -2,8 +2,11 @@
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
 
+use crate::binder::Binder;
 use crate::keys::{handle_behind, has_unsigned_handle};
 use crate::ranges::ColumnBound;
+use crate::switches::Optimization;
+use crate::{Path, Slot, TableScan};
 
 /// A key that a table can be read by.
 pub(super) struct Key<'k> {
@@ -131,4 +134,27 @@ pub(super) fn order_given(
     }
     bounds.extend(halved.map(ColumnBound::not_null));
     (true, reverse.unwrap_or(false))
+}
+
+impl Binder<'_> {
+    /// Do the rows of a scan that is planned already come sorted by these, ascending?
+    pub(crate) fn comes_in_order(&self, scan: &TableScan, by: &[Slot]) -> bool {
+        let column = |slot: &Slot| Some((scan.columns.iter().find(|(_, at)| at == slot)?.0, false));
+        let wanted: Option<Vec<_>> = by.iter().map(column).collect();
+        let extended = self.env.may(Optimization::IndexExtensions);
+        let key = match scan.path {
+            Path::Table { .. } => Some(Key::of_rows(&scan.table)),
+            Path::Index { index, .. } => {
+                let index = scan.table.index_by_id(index).filter(|index| !index.multi_valued);
+                index.map(|index| Key::of_index(&scan.table, index, extended))
+            }
+        };
+        let mut bounds = scan.path.bounds().to_vec();
+        scan.partitions.is_none()
+            && !scan.path.is_point()
+            && wanted.zip(key).is_some_and(|(wanted, key)| {
+                order_given(&scan.table, &key, &mut bounds, &wanted) == (true, scan.reverse)
+            })
+            && bounds.len() == scan.path.bounds().len()
+    }
 }

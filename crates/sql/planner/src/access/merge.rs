@@ -42,6 +42,7 @@ impl Binder<'_> {
             self.columns_read(request.level, request.source, or, &mut columns);
             is_bounded && columns.iter().all(|column| *column == columns[0])
         };
+        let is_hinted = self.blocks[request.level].sources[request.source].hints.merges;
         let ors = request
             .conditions
             .iter()
@@ -50,7 +51,7 @@ impl Binder<'_> {
         for (at, _) in ors.take(MAX_ORS) {
             if let Some(merged) = self
                 .by_branches(request, at)?
-                .filter(|merged| merged.cost < best.cost)
+                .filter(|merged| merged.cost < best.cost || (is_hinted && best.choices.len() == 1))
             {
                 best = merged;
             }

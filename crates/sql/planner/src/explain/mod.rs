@@ -426,6 +426,13 @@ impl Writer<'_> {
                     .collect();
                 ("HashJoin", format!("{kind}, equal:[{}]", keys.join(", ")))
             }
+            JoinMethod::Merge { keys } => {
+                let keys = keys.iter().map(|(l, r)| format!("eq({}, {})", l.text, r.text));
+                (
+                    "MergeJoin",
+                    format!("{kind}, equal:[{}]", Vec::from_iter(keys).join(", ")),
+                )
+            }
             JoinMethod::Index => ("IndexJoin", kind.to_owned()),
             JoinMethod::Loop => ("HashJoin", format!("CARTESIAN {kind}")),
             JoinMethod::Apply { .. } => ("Apply", kind.to_owned()),

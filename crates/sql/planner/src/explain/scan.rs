@@ -17,24 +17,11 @@ impl Writer<'_> {
                 partitions.describe(&scan.table, self.eval)
             );
         }
-        let (index, point, covering) = match &scan.path {
+        let (point, covering) = match &scan.path {
             Path::Table { point, .. } => return self.by_rows(scan, *point, table, rows, place),
-            Path::Index {
-                index,
-                point,
-                covering,
-                ..
-            } => (*index, *point, *covering),
+            Path::Index { point, covering, .. } => (*point, *covering),
         };
-        let Some(index) = scan.table.index_by_id(index) else {
-            return;
-        };
-        let columns: Vec<&str> = index
-            .columns
-            .iter()
-            .map(|part| part.name.original.as_str())
-            .collect();
-        let access = format!("{table}, index:{}({})", index.name, columns.join(", "));
+        let access = by_index(scan, &table);
         if point {
             let below = self.selection(place, &scan.filter, rows);
             self.leaf(
@@ -79,7 +66,11 @@ impl Writer<'_> {
 
     /// Entries of an index first, then the rows of those that are left.
     fn lookup(&mut self, scan: &TableScan, scanned: Operator<'_>, table: String, rows: f64, place: &Place) {
-        self.leaf(place, Operator::new("IndexLookUp", rows));
+        let operator = match scan.intersected.is_empty() {
+            true => Operator::new("IndexLookUp", rows),
+            false => Operator::new("IndexMerge", rows).info("type: intersection"),
+        };
+        self.leaf(place, operator);
         let filtered = |name, conditions| Operator::new(name, rows).in_store().info(list_text(conditions));
         let build = place.input(false);
         if scan.index_filter.is_empty() {
@@ -94,6 +85,13 @@ impl Writer<'_> {
         } else {
             let below = self.parent(&build, filtered("Selection(Build)", &scan.index_filter));
             self.leaf(&below, scanned);
+        }
+        for other in &scan.intersected {
+            let scanned = Operator::new("IndexRangeScan(Build)", other.scan_rows).in_store();
+            self.leaf(
+                &build,
+                scanned.access(by_index(other, &table)).info(self.details(other)),
+            );
         }
         let probe = place.input(true);
         let (fetch, below) = if scan.filter.is_empty() {
@@ -135,6 +133,22 @@ impl Writer<'_> {
             Err(_) => "range: decided by values".into(),
         }
     }
+}
+
+/// The table, and the index that it is read by.
+fn by_index(scan: &TableScan, table: &str) -> String {
+    let index = match scan.path {
+        Path::Index { index, .. } => scan.table.index_by_id(index),
+        Path::Table { .. } => None,
+    };
+    index.map_or_else(String::new, |index| {
+        let columns = index.columns.iter().map(|part| part.name.original.as_str());
+        format!(
+            "{table}, index:{}({})",
+            index.name,
+            Vec::from_iter(columns).join(", ")
+        )
+    })
 }
 
 fn kind_of(scan: &TableScan, full: &'static str, range: &'static str) -> &'static str {

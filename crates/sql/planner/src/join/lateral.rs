@@ -100,6 +100,7 @@ impl Binder<'_> {
             kind: JoinKind::Inner,
             left: Node::new(1.0, NodeKind::Dual { width }),
             left_set: 0,
+            keeps_order: false,
             right_set: 1 << source,
             on: Vec::new(),
             rows: 1.0,

@@ -1,4 +1,4 @@
-//! How two sides are joined: by an index for each left row, by a hash table, or every pair.
+//! How two sides are joined: by an index for each left row, by a hash table, side by side (`sorted`), or every pair.
 
 use super::graph::{Input, classes};
 use super::unit::Unit;
@@ -22,6 +22,8 @@ pub(super) struct Sides {
     pub on: Vec<Expr>,
     /// Expected of the join.
     pub rows: f64,
+    /// Somebody relies on the order of the left rows.
+    pub keeps_order: bool,
 }
 
 impl Binder<'_> {
@@ -33,6 +35,7 @@ impl Binder<'_> {
         (left, left_set): (Node, u64),
         right: Unit,
         on: Vec<Expr>,
+        keeps_order: bool,
     ) -> Result<Node> {
         let mut sides = Sides {
             kind,
@@ -41,6 +44,7 @@ impl Binder<'_> {
             rows: left.rows,
             left,
             on,
+            keeps_order,
         };
         if let Some(subquery) = self.query_of(level, &right) {
             return Ok(self.by_run(level, sides, right, subquery));
@@ -138,8 +142,12 @@ impl Binder<'_> {
     }
 
     /// By what is equal on both sides, or every pair.
-    pub(super) fn by_rows(&self, level: usize, sides: Sides, right: Node) -> Node {
+    pub(super) fn by_rows(&self, level: usize, mut sides: Sides, mut right: Node) -> Node {
+        let merged = self.merged(level, &mut sides, &mut right);
         let (mut keys, mut conditions) = (Vec::new(), Vec::new());
+        if merged.is_some() {
+            conditions = std::mem::take(&mut sides.on);
+        }
         for condition in sides.on {
             let sources = |expr: &Expr| self.sources_of(level, expr);
             let Some((l, r)) = equality(&condition, sides.left_set, sides.right_set, sources) else {
@@ -166,9 +174,10 @@ impl Binder<'_> {
             right,
             few_wanted: false,
             right_slots: (0..block.width).filter(is_right).collect(),
-            method: match keys.is_empty() {
-                true => JoinMethod::Loop,
-                false => JoinMethod::Hash { keys },
+            method: match merged {
+                Some(keys) => JoinMethod::Merge { keys },
+                None if keys.is_empty() => JoinMethod::Loop,
+                None => JoinMethod::Hash { keys },
             },
             conditions,
         };

@@ -1,7 +1,7 @@
 //! FROM and WHERE as a plan: outer joins made inner where that is the same, and conditions pushed to where they can be decided.
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
-//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
+//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
 //! `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
@@ -14,6 +14,7 @@ mod merge;
 mod method;
 mod order;
 mod semi;
+mod sorted;
 mod source;
 mod subquery;
 mod unit;
@@ -51,7 +52,11 @@ impl Binder<'_> {
         let (last, conditions): (Vec<Expr>, _) = conditions.into_iter().partition(Expr::has_effect);
         self.blocks[level].may_lose_rows |= !last.is_empty();
         let mut conditions = self.settled(conditions);
-        let mut tree = self.join_subqueries(level, tree, &mut conditions)?;
+        // A join with a subquery would come behind the lateral table, whose input the subquery is to choose.
+        let mut tree = match self.is_lateral(level, &tree) {
+            true => tree,
+            false => self.join_subqueries(level, tree, &mut conditions)?,
+        };
         if !self.origins.is_empty() {
             let plain = Vec::from_iter(
                 conditions
@@ -188,6 +193,8 @@ impl Binder<'_> {
         // row waits until they are few, unless nothing makes them fewer.
         let alone = units.len() == 1;
         let all_waits = !alone || pending.iter().any(|condition| self.is_semi_join(condition));
+        // JSON_TABLE fails for what is no JSON: rows that are not wanted must not come to it.
+        let all_waits = all_waits && (alone || !units.iter().any(|unit| self.is_lateral(level, &unit.tree)));
         let mut constants = Vec::new();
         let (mut between, mut late) = (Vec::new(), Vec::new());
         // Whether a subquery finds a table's rows depends on what else is asked of them.
@@ -337,7 +344,8 @@ impl Binder<'_> {
                 if let Some(enough) = enough.filter(|_| outer.ordered) {
                     outer.node.rows = outer.node.rows.min(enough as f64);
                 }
-                let node = self.outer_join(level, kind, (outer.node, left_set), right, on)?;
+                let keeps_order = outer.ordered && !order.is_empty();
+                let node = self.outer_join(level, kind, (outer.node, left_set), right, on, keeps_order)?;
                 Ok(Joined {
                     node: self.kept(node, above)?,
                     ordered: outer.ordered,

@@ -206,6 +206,7 @@ impl Binder<'_> {
             right_set: graph.sources(right),
             on: graph.between(way.left, right),
             rows: way.rows,
+            keeps_order: leading.is_some(),
         };
         let node = match single {
             Some(Side::Condition(condition, _)) => self.kept(left, vec![condition])?,

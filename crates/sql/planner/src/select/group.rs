@@ -7,7 +7,7 @@ use sqlparser::ast::{GroupByExpr, GroupByWithModifier};
 use super::clauses::Clauses;
 
 use super::items::Item;
-use super::rollup::{grouping_of, order_of_levels, rolled_up};
+use super::rollup::{by_levels, grouping_of, order_of_levels, rolled_up};
 use crate::binder::{Binder, Clause};
 use crate::condition::{same_expr, walk};
 use crate::query::ordinal;
@@ -159,9 +159,12 @@ impl Binder<'_> {
             let given = std::mem::replace(expr, Expr::null());
             *expr = self.rewrite_all(given, &mut subqueries, &mut |node| place(node, number, clause))?;
         }
-        if self.blocks[level].rollup && order.is_empty() && !clauses.distinct {
-            *order = order_of_levels(keys);
+        // Where ORDER BY leaves it open, too.
+        let is_rolled_up = self.blocks[level].rollup;
+        if is_rolled_up && !clauses.distinct {
+            order.extend(order_of_levels(keys));
         }
+        let is_read_in_order = is_rolled_up && (clauses.distinct || !windows.is_empty());
         let rows = if key_count == 0 {
             1.0
         } else {
@@ -175,7 +178,11 @@ impl Binder<'_> {
             firsts,
         };
         let width = key_count + call_count + aggregate.firsts.len();
-        Ok((Node::new(rows, NodeKind::Aggregate(Box::new(aggregate))), width))
+        let groups = Node::new(rows, NodeKind::Aggregate(Box::new(aggregate)));
+        match is_read_in_order {
+            true => Ok((by_levels(groups, width, keys), width)),
+            false => Ok((groups, width)),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! FROM and WHERE of a SELECT, read in the order that lets it stop soonest.
 
 use ilmenite_error::Result;
-use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op};
+use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::clauses::Clauses;
@@ -78,7 +78,10 @@ impl Binder<'_> {
         {
             self.ask_for_first(level, *source, &clauses.order, rows);
         }
-        let wanted = if single {
+        // `ROW_NUMBER() OVER ()` counts in the order that a key gives: pages are numbered so.
+        let is_bare = |call: &WindowCall| call.partition.is_empty() && call.order.is_empty();
+        let is_numbered = !clauses.grouped && !clauses.distinct && clauses.windows.iter().all(is_bare);
+        let wanted = if single || is_numbered {
             self.wanted_order(level, &clauses.order)
         } else {
             None
@@ -91,7 +94,7 @@ impl Binder<'_> {
             .or(tail.asked.enough);
         let enough = enough.filter(|_| single && may_stop && in_order);
         let joined = self.plan_from(level, tree, conditions, wanted.as_deref().unwrap_or(&[]), enough)?;
-        Ok((joined.node, joined.ordered && wanted.is_some()))
+        Ok((joined.node, joined.ordered && wanted.is_some() && single))
     }
 
     /// Where no key gives the rows of the result in their order, but one gives the beginning of it.

@@ -6,7 +6,7 @@ use ilmenite_expr::Expr;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use crate::condition::same_expr;
-use crate::ops::{project, whole_row};
+use crate::ops::{cut, project, sort, sort_key, whole_row};
 use crate::text::expr_text;
 use crate::{Node, NodeKind};
 
@@ -63,4 +63,12 @@ pub(super) fn order_of_levels(keys: &[Expr]) -> Vec<(Expr, bool)> {
     let of_key = |(at, key)| [is_left_out(&[at], keys.len()), key_at(at, key)];
     let order = keys.iter().enumerate().flat_map(of_key);
     order.map(|expr| (expr, false)).collect()
+}
+
+/// The rows of the groups, which have that width, in that order.
+pub(super) fn by_levels(groups: Node, width: usize, keys: &[Expr]) -> Node {
+    let mut row = whole_row(width);
+    let order = order_of_levels(keys).into_iter();
+    let order = order.map(|(key, _)| sort_key(&mut row, key, false)).collect();
+    cut(sort(project(groups, row), order, None), width)
 }

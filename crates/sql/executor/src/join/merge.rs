@@ -1,0 +1,139 @@
+//! Joins of sides that both come in the order of their keys: of the right one only the rows of one key are kept.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use async_trait::async_trait;
+use ilmenite_error::{Error, Result};
+use ilmenite_planner::{Join, Node, SortKey};
+use ilmenite_types::Datum;
+
+use super::Matching;
+use super::hash::{Kept, Trial};
+use crate::result::Row;
+use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
+
+/// Rows one at a time.
+struct Side<'p> {
+    /// `None`: it has ended.
+    executor: Option<Box<dyn Executor + 'p>>,
+    rows: VecDeque<Row>,
+}
+
+impl<'p> Side<'p> {
+    fn new(node: &'p Node) -> Result<Self> {
+        Ok(Side {
+            executor: Some(build(node)?),
+            rows: VecDeque::new(),
+        })
+    }
+
+    async fn next(&mut self, rt: &Runtime<'_>) -> Result<Option<Row>> {
+        if let Some(executor) = self.executor.as_mut().filter(|_| self.rows.is_empty()) {
+            rt.env.statement.turn().await?;
+            let mut batch = Vec::new();
+            match executor.next(rt, &mut batch).await? {
+                true => self.rows = batch.into(),
+                false => self.executor = None,
+            }
+        }
+        Ok(self.rows.pop_front())
+    }
+}
+
+pub(super) struct MergeJoin<'p> {
+    keys: &'p [(SortKey, SortKey)],
+    few_wanted: bool,
+    matching: Matching<'p>,
+    left: Side<'p>,
+    right: Side<'p>,
+    /// The first right row of the key that was met last, and all rows of it.
+    group: Option<(Row, Kept)>,
+    current: Option<Trial>,
+}
+
+impl<'p> MergeJoin<'p> {
+    pub(super) fn new(join: &'p Join, keys: &'p [(SortKey, SortKey)]) -> Result<Self> {
+        Ok(MergeJoin {
+            keys,
+            few_wanted: join.few_wanted,
+            matching: Matching::new(join),
+            left: Side::new(&join.left)?,
+            right: Side::new(&join.right)?,
+            group: None,
+            current: None,
+        })
+    }
+
+    fn order(&self, left: &[Datum], right: &[Datum], rt: &Runtime<'_>) -> Result<Ordering> {
+        for (l, r) in self.keys {
+            let order = l.comparer.sort_order(&left[l.slot], &right[r.slot], &rt.eval)?;
+            if order.is_ne() {
+                return Ok(order);
+            }
+        }
+        Ok(Ordering::Equal)
+    }
+
+    /// Goes on to the right rows that are equal to `left`: whether there are any.
+    async fn seek(&mut self, left: &[Datum], rt: &Runtime<'_>) -> Result<bool> {
+        if self.keys.iter().any(|(key, _)| left[key.slot] == Datum::Null) {
+            return Ok(false);
+        }
+        if let Some((first, _)) = &self.group
+            && self.order(left, first, rt)?.is_eq()
+        {
+            return Ok(true);
+        }
+        self.group = None;
+        let is_one_enough = !self.matching.kind.gives_pairs() && self.matching.conditions.is_empty();
+        while let Some(right) = self.right.next(rt).await? {
+            match self.order(left, &right, rt)? {
+                Ordering::Greater => {}
+                Ordering::Equal if is_one_enough && self.group.is_some() => {}
+                Ordering::Equal => {
+                    let (_, kept) = self.group.get_or_insert_with(|| (right.clone(), Kept::new(rt)));
+                    if kept.add(Vec::new(), right).is_some() {
+                        return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
+                    }
+                }
+                Ordering::Less => {
+                    self.right.rows.push_front(right);
+                    break;
+                }
+            }
+        }
+        Ok(self.group.is_some())
+    }
+}
+
+#[async_trait]
+impl Executor for MergeJoin<'_> {
+    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        out.clear();
+        while out.len() < BATCH_ROWS {
+            if let (Some(trial), Some((_, kept))) = (&mut self.current, &self.group)
+                && trial.go_on(kept, &self.matching, rt, out).await?
+            {
+                break;
+            }
+            self.current = None;
+            if self.few_wanted && !out.is_empty() && self.left.rows.is_empty() {
+                break;
+            }
+            let is_over = self.group.is_none() && self.right.executor.is_none();
+            if is_over && !self.matching.kind.gives_left(false) {
+                break;
+            }
+            let Some(left) = self.left.next(rt).await? else {
+                break;
+            };
+            if self.seek(&left, rt).await? {
+                self.current = Some(Trial::new(left, Some(Vec::new())));
+            } else if self.matching.kind.gives_left(false) {
+                out.push(left);
+            }
+        }
+        Ok(!out.is_empty())
+    }
+}

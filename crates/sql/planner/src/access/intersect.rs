@@ -1,0 +1,97 @@
+//! Intersection of indexes: for `a = 1 AND b = 2` the entries of `b` tell which of the rows that `a` leads to are worth fetching. All
+//! conditions stay among the filters, so whoever runs the plan may do without.
+
+use ilmenite_error::Result;
+
+use super::key::Key;
+use super::{Access, Choice};
+use crate::switches::Optimization;
+use crate::{Path, Readers, TableScan, TableUse, cost};
+
+/// Beside the one that is read by.
+const MAX_INDEXES: usize = 3;
+/// Fewer rows are fetched in hardly more time than it takes to begin with another index.
+const FEW_ROWS: f64 = 200.0;
+
+impl Access<'_> {
+    /// Adds to the choice of `key` those other indexes that spare more than they cost.
+    pub(super) fn intersect(&self, key: &Key<'_>, choice: &mut Choice) {
+        let fetches = matches!(
+            choice.path,
+            Path::Index {
+                covering: false,
+                point: false,
+                ..
+            }
+        );
+        // Without statistics all indexes look alike. Under a LIMIT the first rows may do.
+        let stops_early = self.request.limit.is_some() && choice.ordered;
+        let may_pay = self.estimate.is_some() && choice.scan_rows >= FEW_ROWS && !stops_early;
+        let is_hinted = self.source.hints.merges;
+        if !(fetches && (may_pay || is_hinted))
+            || self.request.available != 0
+            || self.partitions.is_some()
+            || !self.binder.env.may(Optimization::IndexMerge)
+        {
+            return;
+        }
+        let mut others = Vec::new();
+        for other in self.keys() {
+            let bounds = self.bounded(&other, self.request.conditions, false).bounds;
+            if let Some(index) = other.index.filter(|_| !bounds.is_empty()) {
+                others.push((self.rows_in(&other, &bounds), index.id, bounds));
+            }
+        }
+        others.sort_by(|(a, ..), (b, ..)| a.total_cmp(b));
+        // What is asked of these columns is decided before a row is fetched.
+        let mut decided = Vec::from_iter(key.columns.iter().map(|column| column.at));
+        let index_filter = choice.index_filter.iter();
+        let mut fetched = choice.scan_rows * self.estimate.as_ref().map_or(1.0, |of| of.left(index_filter));
+        for (entries, index, bounds) in others {
+            let left = (fetched * entries / self.table.rows.max(1.0))
+                .max(choice.rows)
+                .min(fetched);
+            let gain = cost::spared(entries, fetched, left);
+            if choice.intersected.len() == MAX_INDEXES
+                || bounds.iter().any(|bound| decided.contains(&bound.column))
+                || (gain <= 0.0 && !is_hinted)
+            {
+                continue;
+            }
+            decided.extend(bounds.iter().map(|bound| bound.column));
+            fetched = left;
+            choice.cost = (choice.cost - gain).max(cost::SEEK);
+            let path = Path::Index {
+                index,
+                bounds,
+                point: false,
+                covering: true,
+            };
+            choice.intersected.push((path, entries));
+        }
+    }
+}
+
+/// Reads of an index nothing but which rows its entries are of.
+pub(super) fn scan_of_entries(table: &TableUse, alias: &str, path: Path, entries: f64) -> Result<TableScan> {
+    Ok(TableScan {
+        table: table.info.clone(),
+        alias: alias.to_owned(),
+        width: 0,
+        columns: Vec::new(),
+        key_slot: None,
+        raw_slot: None,
+        readers: Readers::new(&table.info, &path, &None, &[], 0, &[])?,
+        path,
+        partitions: None,
+        by_key: true,
+        index_filter: Vec::new(),
+        filter: Vec::new(),
+        intersected: Vec::new(),
+        reverse: false,
+        keep_order: false,
+        limit: None,
+        skip: None,
+        scan_rows: entries,
+    })
+}

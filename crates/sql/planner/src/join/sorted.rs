@@ -1,0 +1,138 @@
+//! Merge joins: both sides in the order of what is equal in them, so that only the right rows of one key are kept at a time.
+//!
+//! A hash table, which runs in columns, is faster for as long as it fits the memory. So sides are merged where they come in that order
+//! anyway, are very large, and the right one has one row of each key: those of a key cannot go to disk; and they are sorted for it only where a hint asks for that.
+
+use std::sync::Arc;
+
+use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
+use ilmenite_types::TypeCode;
+
+use super::method::Sides;
+use crate::binder::Binder;
+use crate::condition::equality;
+use crate::ops::sort;
+use crate::text::expr_text;
+use crate::{JoinMethod, Node, NodeKind, Slot, SortKey};
+
+/// Rows of which a hash table takes about the memory that a statement has by default.
+const MANY_ROWS: f64 = 10_000_000.0;
+
+/// (left, right)
+type Pair = (SortKey, SortKey);
+
+impl Binder<'_> {
+    /// The keys, if the sides are to be merged: their conditions are then taken out of `sides`, and both come in that order.
+    pub(super) fn merged(&self, level: usize, sides: &mut Sides, right: &mut Node) -> Option<Vec<Pair>> {
+        let hinted = self.blocks[level].hints.by_merge;
+        let is_hinted = sides.left_set & !hinted == 0 || sides.right_set & !hinted == 0;
+        let is_worth_it = right.rows >= MANY_ROWS && sides.left.rows >= MANY_ROWS / 10.0;
+        if !is_hinted && !is_worth_it {
+            return None;
+        }
+        let (mut pairs, mut others) = (Vec::new(), Vec::new());
+        for condition in &sides.on {
+            let sources = |expr: &Expr| self.sources_of(level, expr);
+            match equality(condition, sides.left_set, sides.right_set, sources) {
+                // All pairs of rows that the other keys leave would be tried.
+                Some((left, right)) => pairs.push(pair_of(condition, left, right)?),
+                None => others.push(condition.clone()),
+            }
+        }
+        let left_key: fn(&Pair) -> &SortKey = |(left, _)| left;
+        let right_key: fn(&Pair) -> &SortKey = |(_, right)| right;
+        let equated = slots(&pairs, right_key);
+        let is_equated = |key: &Vec<Slot>| key.iter().all(|slot| equated.contains(slot));
+        if pairs.is_empty() || !(is_hinted || self.keys_of_rows(right).iter().any(is_equated)) {
+            return None;
+        }
+        let is_left_sorted = self.arrange(&sides.left, &mut pairs, left_key);
+        let is_right_sorted = match is_left_sorted {
+            true => self.is_sorted(right, &slots(&pairs, right_key)),
+            false => self.arrange(right, &mut pairs, right_key),
+        };
+        let may_sort = is_hinted && (is_left_sorted || !sides.keeps_order);
+        if !(may_sort || (is_left_sorted && is_right_sorted)) {
+            return None;
+        }
+        for (node, is_sorted, key) in [
+            (&mut sides.left, is_left_sorted, left_key),
+            (right, is_right_sorted, right_key),
+        ] {
+            if is_sorted {
+                keep_order(node);
+            } else {
+                let unsorted = std::mem::replace(node, Node::new(0.0, NodeKind::Empty));
+                *node = sort(unsorted, pairs.iter().map(key).cloned().collect(), None);
+            }
+        }
+        sides.on = others;
+        Some(pairs)
+    }
+
+    /// Brings the pairs into an order in which the node's rows are sorted by them, if there is one.
+    fn arrange(&self, node: &Node, pairs: &mut [Pair], key: fn(&Pair) -> &SortKey) -> bool {
+        (0..pairs.len()).all(|done| {
+            (done..pairs.len()).any(|next| {
+                pairs.swap(done, next);
+                self.is_sorted(node, &slots(&pairs[..=done], key))
+            })
+        })
+    }
+
+    fn is_sorted(&self, node: &Node, by: &[Slot]) -> bool {
+        match &node.kind {
+            NodeKind::Table(scan) => self.comes_in_order(scan, by),
+            NodeKind::Filter { input, .. } => self.is_sorted(input, by),
+            NodeKind::Sort { keys, .. } => {
+                let ascending = keys.iter().take_while(|key| !key.descending);
+                Vec::from_iter(ascending.map(|key| key.slot)).starts_with(by)
+            }
+            NodeKind::Join(join) => {
+                matches!(join.method, JoinMethod::Merge { .. }) && self.is_sorted(&join.left, by)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn keep_order(node: &mut Node) {
+    match &mut node.kind {
+        NodeKind::Table(scan) => {
+            if let Some(scan) = Arc::get_mut(scan) {
+                scan.keep_order = true;
+            }
+        }
+        NodeKind::Filter { input, .. } => keep_order(input),
+        _ => {}
+    }
+}
+
+fn slots(pairs: &[Pair], key: fn(&Pair) -> &SortKey) -> Vec<Slot> {
+    pairs.iter().map(|pair| key(pair).slot).collect()
+}
+
+/// Where both are columns, and are compared as each of them is sorted.
+fn pair_of(condition: &Expr, left: &Expr, right: &Expr) -> Option<Pair> {
+    let comparer = match &condition.op {
+        Op::Compare(CmpOp::Eq, comparer) => comparer.clone(),
+        _ => Comparer::Int,
+    };
+    let key = |side: &Expr| {
+        let (Op::Column { slot, .. }, ty) = (&side.op, side.field_type()) else {
+            return None;
+        };
+        // Keys have a TIMESTAMP in UTC, and rows by a clock that is sometimes set back.
+        let is_plain = !matches!(
+            ty.tp,
+            TypeCode::Timestamp | TypeCode::Enum | TypeCode::Set | TypeCode::Json
+        );
+        (is_plain && Comparer::for_type(ty) == comparer).then(|| SortKey {
+            slot: *slot,
+            descending: false,
+            comparer: comparer.clone(),
+            text: expr_text(side),
+        })
+    };
+    key(left).zip(key(right))
+}
