@@ -83,10 +83,6 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
         StorageOp::Put,
         Fault::Fail(StorageErrorKind::Permission),
     ));
-    faults.add(Rule::always(
-        StorageOp::PutPart,
-        Fault::Fail(StorageErrorKind::Permission),
-    ));
     let id = node.submit(alter("t", actions()), cloud(&dir)).await;
     let error = node.wait(id).await.unwrap_err();
     assert!(error.to_string().contains("object storage"), "{error}");
@@ -97,7 +93,6 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
 
     // Out of space: the job waits, paused, with the reason, and goes on when told to.
     faults.add(Rule::disk_full_after(StorageOp::Put, 0));
-    faults.add(Rule::disk_full_after(StorageOp::PutPart, 0));
     let id = node.submit(alter("t", actions()), cloud(&dir)).await;
     let reason = pauses(&node, id).await;
     assert!(reason.contains("object storage"), "{reason}");

@@ -1,17 +1,15 @@
 //! A node's handle on the simulated object store, below `ilmenite_sort`'s retries, with the faults of real ones.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_sort::{Backend, BackendError, BackendResult, ObjectEntry, PartPosition, StorageErrorKind};
-use object_store::multipart::PartId;
+use ilmenite_sort::{Backend, BackendError, BackendResult, ObjectEntry, StorageErrorKind};
 
 use crate::link::{Link, Target};
-use crate::objects::{Objects, Trouble, Upload};
+use crate::objects::{Objects, Trouble};
 use crate::world::World;
 
 /// A node's handle on the bucket.
@@ -36,10 +34,6 @@ enum Op {
     Get,
     List,
     Delete,
-    CreateMultipart,
-    PutPart,
-    Complete,
-    Abort,
 }
 
 fn transient(text: &str) -> BackendError {
@@ -114,7 +108,7 @@ impl SimObjects {
 /// What the store says to a request in its trouble.
 fn refused(op: Op, trouble: Trouble) -> Option<BackendError> {
     use StorageErrorKind as Kind;
-    let writes = matches!(op, Op::Put | Op::CreateMultipart | Op::PutPart | Op::Complete);
+    let writes = op == Op::Put;
     let (kind, text) = match trouble {
         Trouble::None | Trouble::ListingLag => return None,
         Trouble::Down => (Kind::Transient, "503 SlowDown: please reduce your request rate"),
@@ -210,64 +204,7 @@ impl Backend for SimObjects {
         .await
     }
 
-    async fn create_multipart(&self, path: &str) -> BackendResult<String> {
-        let path = self.full(path);
-        self.request(Op::CreateMultipart, &path, |o| {
-            o.next_upload += 1;
-            let id = o.next_upload.to_string();
-            let parts = BTreeMap::new();
-            o.uploads.insert(
-                id.clone(),
-                Upload {
-                    path: path.clone(),
-                    parts,
-                },
-            );
-            Ok(id)
-        })
-        .await
-    }
-
-    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId> {
-        let path = self.full(path);
-        self.request(Op::PutPart, &path, |o| {
-            let upload = o.uploads.get_mut(id).ok_or_else(|| gone(id))?;
-            upload.parts.insert(at.index, data);
-            Ok(PartId {
-                content_id: at.index.to_string(),
-            })
-        })
-        .await
-    }
-
-    async fn complete_multipart(&self, path: &str, id: &str, parts: Vec<PartId>) -> BackendResult<()> {
-        let path = self.full(path);
-        self.request(Op::Complete, &path, |o| {
-            let upload = o.uploads.remove(id).ok_or_else(|| gone(id))?;
-            if upload.parts.len() != parts.len() || upload.path != path {
-                return Err(BackendError::new(StorageErrorKind::Invalid, "400 InvalidPart"));
-            }
-            let data: Vec<u8> = upload.parts.values().flat_map(|part| part.to_vec()).collect();
-            o.put(&path, data.into());
-            Ok(())
-        })
-        .await
-    }
-
-    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()> {
-        let path = self.full(path);
-        self.request(Op::Abort, &path, |o| {
-            o.uploads.remove(id);
-            Ok(())
-        })
-        .await
-    }
-
     fn min_part_bytes(&self) -> usize {
         64 << 10
     }
-}
-
-fn gone(id: &str) -> BackendError {
-    BackendError::new(StorageErrorKind::NotFound, format!("404 NoSuchUpload: {id}"))
 }

@@ -30,8 +30,6 @@ pub enum Trouble {
 #[derive(Debug, Default)]
 pub struct Objects {
     pub objects: BTreeMap<String, Object>,
-    pub uploads: BTreeMap<String, Upload>,
-    pub next_upload: u64,
     pub trouble: Trouble,
     /// Requests so far.
     pub requests: u64,
@@ -42,12 +40,6 @@ pub struct Object {
     pub data: Bytes,
     /// Put while listings lagged: not listed until they catch up.
     pub hidden: bool,
-}
-
-#[derive(Debug)]
-pub struct Upload {
-    pub path: String,
-    pub parts: BTreeMap<usize, Bytes>,
 }
 
 impl Objects {

@@ -13,7 +13,6 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{BackoffConfig, ClientOptions, GetOptions, GetRange, ObjectStore, PutMode, RetryConfig};
 
@@ -50,15 +49,6 @@ pub struct ObjectEntry {
     pub bytes: u64,
 }
 
-/// Where a part of a multipart upload goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PartPosition {
-    /// From 0, without gaps.
-    pub index: usize,
-    /// Sum of the lengths of the parts before it.
-    pub offset: u64,
-}
-
 /// Paths are relative to the bucket (or directory), with '/' between their segments.
 #[async_trait]
 pub trait Backend: Send + Sync + fmt::Debug + 'static {
@@ -82,34 +72,17 @@ pub trait Backend: Send + Sync + fmt::Debug + 'static {
     /// An object that is not there counts as deleted. At most [`MAX_DELETES`] paths.
     async fn delete(&self, paths: &[String]) -> BackendResult<()>;
 
-    async fn create_multipart(&self, path: &str) -> BackendResult<String>;
-
-    /// Sending the same part again replaces it.
-    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId>;
-
-    /// Makes the object visible, whole. `parts` in the order of their indexes.
-    async fn complete_multipart(&self, path: &str, id: &str, parts: Vec<PartId>) -> BackendResult<()>;
-
-    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()>;
-
-    /// The least length of a part other than the last.
+    /// The least length of a part of a run that is worth a request.
     fn min_part_bytes(&self) -> usize;
 }
-
-/// Parts other than the last are multiples of this, for stores that are encrypted.
-pub(crate) const PART_UNIT_BYTES: usize = 64 << 10;
 
 /// Most paths in one [`Backend::delete`]: S3's limit for one request.
 pub(crate) const MAX_DELETES: usize = 1000;
 
-/// What `object_store`'s cloud clients have in common.
-trait CloudStore: ObjectStore + MultipartStore {}
-impl<T: ObjectStore + MultipartStore> CloudStore for T {}
-
 /// S3, Google Cloud Storage or Azure, by `object_store`.
 #[derive(Clone)]
 pub(crate) struct CloudBackend {
-    store: Arc<dyn CloudStore>,
+    store: Arc<dyn ObjectStore>,
 }
 
 impl fmt::Debug for CloudBackend {
@@ -128,7 +101,7 @@ impl CloudBackend {
                     .scrub(&format!("{}: '{}'", full_text(&error), uri.redacted())),
             )
         };
-        let store: Arc<dyn CloudStore> = match uri.scheme {
+        let store: Arc<dyn ObjectStore> = match uri.scheme {
             Scheme::S3 => Arc::new(s3_builder(uri, request_timeout)?.build().map_err(fail)?),
             Scheme::Gcs => {
                 let mut builder = match uri.get("credentials-file") {
@@ -355,32 +328,6 @@ impl Backend for CloudBackend {
             }
         }
         Ok(())
-    }
-
-    async fn create_multipart(&self, path: &str) -> BackendResult<String> {
-        Ok(self.store.create_multipart(&object(path)?).await?)
-    }
-
-    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId> {
-        let id = id.to_string();
-        Ok(self
-            .store
-            .put_part(&object(path)?, &id, at.index, data.into())
-            .await?)
-    }
-
-    async fn complete_multipart(&self, path: &str, id: &str, parts: Vec<PartId>) -> BackendResult<()> {
-        self.store
-            .complete_multipart(&object(path)?, &id.to_string(), parts)
-            .await?;
-        Ok(())
-    }
-
-    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()> {
-        Ok(self
-            .store
-            .abort_multipart(&object(path)?, &id.to_string())
-            .await?)
     }
 
     fn min_part_bytes(&self) -> usize {

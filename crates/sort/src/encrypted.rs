@@ -16,17 +16,17 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::rng;
-use object_store::multipart::PartId;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;
 
-use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry, PART_UNIT_BYTES, PartPosition};
+use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::uri::ENCRYPTION_KEY;
 
+const UNIT_BYTES: usize = 64 << 10;
 const SALT_BYTES: usize = 16;
 const TAG_BYTES: usize = 16;
-const PLAIN: u64 = PART_UNIT_BYTES as u64;
+const PLAIN: u64 = UNIT_BYTES as u64;
 const ADDED: u64 = (SALT_BYTES + TAG_BYTES) as u64;
 const STORED: u64 = PLAIN + ADDED;
 
@@ -83,10 +83,9 @@ impl Encrypted {
         ))
     }
 
-    /// `first`: the number of the unit that `data` begins with.
-    fn seal(&self, path: &str, first: u64, data: &[u8]) -> BackendResult<Bytes> {
-        let mut out = Vec::with_capacity(data.len() + data.len().div_ceil(PART_UNIT_BYTES) * ADDED as usize);
-        for (unit, number) in data.chunks(PART_UNIT_BYTES).zip(first..) {
+    fn seal(&self, path: &str, data: &[u8]) -> BackendResult<Bytes> {
+        let mut out = Vec::with_capacity(data.len() + data.len().div_ceil(UNIT_BYTES) * ADDED as usize);
+        for (unit, number) in data.chunks(UNIT_BYTES).zip(0..) {
             let salt = rng::bytes::<SALT_BYTES>();
             let (key, nonce, aad) = self.of_unit(path, number, &salt)?;
             out.extend_from_slice(&salt);
@@ -98,6 +97,7 @@ impl Encrypted {
         Ok(out.into())
     }
 
+    /// `first`: the number of the unit that `stored` begins with.
     fn open(&self, path: &str, first: u64, stored: &[u8]) -> BackendResult<Bytes> {
         let mut out = Vec::with_capacity(stored.len());
         for (unit, number) in stored.chunks(STORED as usize).zip(first..) {
@@ -116,11 +116,11 @@ impl Encrypted {
 #[async_trait]
 impl Backend for Encrypted {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
-        self.inner.put(path, self.seal(path, 0, &data)?).await
+        self.inner.put(path, self.seal(path, &data)?).await
     }
 
     async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool> {
-        self.inner.create(path, self.seal(path, 0, &data)?).await
+        self.inner.create(path, self.seal(path, &data)?).await
     }
 
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
@@ -163,36 +163,7 @@ impl Backend for Encrypted {
         self.inner.delete(paths).await
     }
 
-    async fn create_multipart(&self, path: &str) -> BackendResult<String> {
-        self.inner.create_multipart(path).await
-    }
-
-    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId> {
-        if !at.offset.is_multiple_of(PLAIN) {
-            return Err(BackendError::new(
-                StorageErrorKind::Invalid,
-                "a part begins within a unit",
-            ));
-        }
-        let first = at.offset / PLAIN;
-        let at = PartPosition {
-            offset: first * STORED,
-            ..at
-        };
-        self.inner
-            .put_part(path, id, at, self.seal(path, first, &data)?)
-            .await
-    }
-
-    async fn complete_multipart(&self, path: &str, id: &str, parts: Vec<PartId>) -> BackendResult<()> {
-        self.inner.complete_multipart(path, id, parts).await
-    }
-
-    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()> {
-        self.inner.abort_multipart(path, id).await
-    }
-
     fn min_part_bytes(&self) -> usize {
-        self.inner.min_part_bytes().next_multiple_of(PART_UNIT_BYTES)
+        self.inner.min_part_bytes()
     }
 }

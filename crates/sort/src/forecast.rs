@@ -10,6 +10,8 @@ use crate::writer::{RunEncoder, WriterOptions, ZSTD_LEVEL};
 
 /// What an entry takes in a sorter's buffer beside its bytes: its slot and its lengths, and room for the slots to grow.
 const BUFFERED_BYTES: u64 = 40;
+/// And in a block: its lengths.
+const LENGTH_BYTES: u64 = 2;
 /// What a block takes in a run's footer beside its first key.
 const BLOCK_INFO_BYTES: u64 = 30;
 
@@ -51,45 +53,51 @@ impl std::ops::AddAssign for Forecast {
 #[derive(Clone, Copy)]
 struct Runs {
     number: u64,
-    bytes: u64,
+    /// That each consists of; and the raw bytes of one of them.
+    files: u64,
+    file_bytes: u64,
+    part_bytes: u64,
     needs: ReaderNeeds,
 }
 
 impl Runs {
-    fn new(number: u64, all_bytes: u64, key_bytes: u64) -> Runs {
-        let bytes = all_bytes.div_ceil(number);
-        let footer = bytes.div_ceil(BLOCK_RAW_BYTES as u64) * (key_bytes + BLOCK_INFO_BYTES);
+    fn new(number: u64, of: &Unsorted, writer: &WriterOptions) -> Runs {
+        let raw_bytes = (of.bytes + of.entries * LENGTH_BYTES).div_ceil(number);
+        let stored_bytes = of.stored_bytes().div_ceil(number);
+        let files = stored_bytes.div_ceil(writer.target_run_bytes).max(1);
+        let (file_bytes, key_bytes) = (raw_bytes / files, of.bytes / of.entries);
+        let footer = file_bytes.div_ceil(BLOCK_RAW_BYTES as u64) * (key_bytes + BLOCK_INFO_BYTES);
         Runs {
             number,
-            bytes,
+            files,
+            file_bytes,
+            // Whole blocks.
+            part_bytes: writer.part_bytes.next_multiple_of(BLOCK_RAW_BYTES) as u64,
             needs: ReaderNeeds {
                 max_block_bytes: BLOCK_RAW_BYTES + key_bytes as usize,
                 footer_bytes: footer as usize,
-                stored_bytes: bytes as usize,
+                stored_bytes: (stored_bytes / files) as usize,
             },
         }
     }
 
-    /// Objects, and the requests that put them.
-    fn written(&self, writer: &WriterOptions) -> (u64, u64) {
-        let objects = self.bytes.div_ceil(writer.target_object_bytes).max(1);
-        let part = writer.part_bytes as u64;
-        let requests = match self.bytes / objects {
-            short if short <= part => 1,
-            // One to begin, and one to end.
-            long => long.div_ceil(part) + 2,
-        };
-        (self.number * objects, self.number * objects * requests)
+    /// Each is one request, too.
+    fn objects(&self) -> u64 {
+        self.number * self.files * (self.file_bytes / self.part_bytes + 1)
     }
 
     /// Requests that read all of them in so many ranges.
     fn read(&self, ranges: u64, budget_bytes: usize) -> u64 {
         let options = ReadOptions::for_budget(budget_bytes, self.number as usize, self.needs);
-        let request = options.map_or(ReadOptions::MIN_REQUEST_BYTES, |options| options.request_bytes);
-        // Whole blocks.
-        let request = request.next_multiple_of(BLOCK_RAW_BYTES) as u64;
+        let request = options.map_or(ReadOptions::MIN_REQUEST_BYTES, |options| options.request_bytes) as u64;
+        let (parts, rest) = (
+            self.file_bytes / self.part_bytes,
+            self.file_bytes % self.part_bytes,
+        );
         // And one for the footer.
-        self.number * ranges * (1 + (self.bytes / ranges).div_ceil(request).max(1))
+        let of_file = parts * self.part_bytes.div_ceil(request) + rest.div_ceil(request) + 1;
+        // Where a range ends, a footer and an object are asked for once more.
+        self.number * (self.files * of_file + 2 * (ranges - 1))
     }
 }
 
@@ -104,6 +112,10 @@ pub fn stored_share<'e>(entries: impl IntoIterator<Item = (&'e [u8], &'e [u8])>)
 }
 
 impl Unsorted {
+    fn stored_bytes(&self) -> u64 {
+        (self.bytes as f64 * self.stored_share) as u64
+    }
+
     pub fn forecast(&self, storage: &ObjectStorage) -> Forecast {
         if self.entries == 0 {
             return Forecast::default();
@@ -117,23 +129,20 @@ impl Unsorted {
         if spills == 1 && sorters == 1 && self.in_memory_allowed {
             return Forecast::default();
         }
-        let stored_bytes = (self.bytes as f64 * self.stored_share) as u64;
-        let key_bytes = self.bytes / self.entries;
-        let mut runs = Runs::new(sorters * spills, stored_bytes, key_bytes);
-        let (mut objects, mut requests) = runs.written(&writer);
+        let mut runs = Runs::new(sorters * spills, self, &writer);
+        let (mut objects, mut gets) = (runs.objects(), 0);
         if runs.number > fan_in_for(self.reader_bytes, runs.needs) as u64 {
             // Merged in groups first.
             let budget = merge_read_budget(self.sorter_bytes);
             let groups = runs.number.div_ceil(fan_in_for(budget, runs.needs).max(2) as u64);
-            requests += runs.read(1, budget * groups as usize);
-            runs = Runs::new(groups, stored_bytes, key_bytes);
-            let merged = runs.written(&writer);
-            (objects, requests) = (objects + merged.0, requests + merged.1);
+            gets += runs.read(1, budget * groups as usize);
+            runs = Runs::new(groups, self, &writer);
+            objects += runs.objects();
         }
         Forecast {
             objects,
-            stored_bytes,
-            requests: requests + runs.read(self.ranges.max(1), self.reader_bytes),
+            stored_bytes: self.stored_bytes(),
+            requests: objects + gets + runs.read(self.ranges.max(1), self.reader_bytes),
         }
     }
 }

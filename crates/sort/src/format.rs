@@ -18,6 +18,10 @@
 //!            trailer checksum u32 (low half of xxh3_64 of the 20 bytes before it), magic 8 bytes     (32 bytes)
 //! ```
 //!
+//! A long file is stored as several objects, cut between blocks (`RunMeta::parts`). Each goes up in one put, so that a crash leaves
+//! nothing that a list does not show; each has a narrow range of keys, so that it is mostly read by one, once, and whole. They are cut by
+//! raw bytes: how many there will be does not depend on compression.
+//!
 //! Every byte of the file is covered by one of the checksums or is one of the fixed bytes: a change of any is found.
 //! Blocks lie without gaps from offset 0; keys ascend (equal ones may be neighbours) through the whole file.
 

@@ -36,7 +36,7 @@ mod tests;
 pub mod uri;
 mod writer;
 
-pub use backend::{Backend, BackendError, BackendResult, ObjectEntry, PartPosition};
+pub use backend::{Backend, BackendError, BackendResult, ObjectEntry};
 pub use budget::{BudgetStatus, MemoryBudget, MemoryGrant};
 pub use duplicates::{Duplicate, DuplicatePolicy, Duplicates, MAX_DUPLICATE_SAMPLES};
 pub use error::{Error, Result, StorageErrorKind};
@@ -48,5 +48,5 @@ pub use reader::read_footer;
 pub use retry::{RetryEvent, RetryObserver};
 pub use run::{Bucket, MAX_BUCKETS, RunMeta};
 pub use sorter::{RunSorter, SortOutput, SortedEntries, SortedRun, SorterOptions};
-pub use storage::{Multipart, ObjectStorage};
-pub use writer::{RunSetWriter, RunWriter, TARGET_OBJECT_BYTES, WriterOptions};
+pub use storage::ObjectStorage;
+pub use writer::{RunSetWriter, TARGET_RUN_BYTES, WriterOptions};

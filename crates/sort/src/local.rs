@@ -13,9 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::rng;
-use object_store::multipart::PartId;
 
-use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry, PartPosition};
+use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
 use crate::error::StorageErrorKind;
 
 /// What the names of unfinished uploads end in.
@@ -51,10 +50,6 @@ impl LocalBackend {
             file.push(segment);
         }
         Ok(file)
-    }
-
-    fn unfinished(&self, path: &str, id: &str) -> BackendResult<PathBuf> {
-        self.file(&format!("{path}.{id}{UNFINISHED}"))
     }
 }
 
@@ -134,11 +129,6 @@ fn create(path: &Path) -> io::Result<File> {
     }
 }
 
-fn publish(from: &Path, to: &Path, sync: bool) -> io::Result<()> {
-    fs::rename(from, to)?;
-    sync_name(to, sync)
-}
-
 fn sync_name(file: &Path, sync: bool) -> io::Result<()> {
     match file.parent() {
         Some(parent) if sync => File::open(parent)?.sync_all(),
@@ -215,8 +205,8 @@ impl LocalBackend {
     /// Whether the object appeared: it does not where there is one, unless it `replaces` that.
     async fn write(&self, path: &str, data: Bytes, replaces: bool) -> BackendResult<bool> {
         let target = self.file(path)?;
-        let staged = self.unfinished(path, &rng::hex_id())?;
-        let sync = self.sync;
+        let staged = self.file(&format!("{path}.{}{UNFINISHED}", rng::hex_id()))?;
+        let (root, sync) = (self.root.clone(), self.sync);
         let abandoned = Abandoned::default();
         let _waiting = Waiting(abandoned.clone());
         blocking(move || {
@@ -233,11 +223,13 @@ impl LocalBackend {
                     fs::remove_file(&staged)?;
                     return sync_name(&target, sync);
                 }
-                publish(&staged, &target, sync)
+                fs::rename(&staged, &target)?;
+                sync_name(&target, sync)
             };
             let Err(error) = write() else { return Ok(true) };
             // The first error is the one to report.
             drop(remove_if_there(&staged));
+            remove_empty_parents(&staged, &root);
             match error.kind() {
                 ErrorKind::AlreadyExists if !replaces => Ok(false),
                 _ => Err(failed("write", &target, &error)),
@@ -311,58 +303,6 @@ impl Backend for LocalBackend {
                 remove_if_there(file).map_err(|error| failed("delete", file, &error))?;
                 remove_empty_parents(file, &root);
             }
-            Ok(())
-        })
-        .await
-    }
-
-    async fn create_multipart(&self, path: &str) -> BackendResult<String> {
-        let id = rng::hex_id();
-        let staged = self.unfinished(path, &id)?;
-        blocking(move || create(&staged).map_err(|error| failed("create", &staged, &error))).await?;
-        Ok(id)
-    }
-
-    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId> {
-        let staged = self.unfinished(path, id)?;
-        blocking(move || {
-            let write = || {
-                let file = OpenOptions::new().write(true).open(&staged)?;
-                file.write_all_at(&data, at.offset)
-            };
-            write().map_err(|error| failed("write", &staged, &error))
-        })
-        .await?;
-        Ok(PartId {
-            content_id: at.index.to_string(),
-        })
-    }
-
-    async fn complete_multipart(&self, path: &str, id: &str, _parts: Vec<PartId>) -> BackendResult<()> {
-        let target = self.file(path)?;
-        let staged = self.unfinished(path, id)?;
-        let sync = self.sync;
-        let abandoned = Abandoned::default();
-        let _waiting = Waiting(abandoned.clone());
-        blocking(move || {
-            let finish = || {
-                if sync {
-                    OpenOptions::new().write(true).open(&staged)?.sync_all()?;
-                }
-                abandoned.check()?;
-                publish(&staged, &target, sync)
-            };
-            finish().map_err(|error| failed("finish", &target, &error))
-        })
-        .await
-    }
-
-    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()> {
-        let staged = self.unfinished(path, id)?;
-        let root = self.root.clone();
-        blocking(move || {
-            remove_if_there(&staged).map_err(|error| failed("delete", &staged, &error))?;
-            remove_empty_parents(&staged, &root);
             Ok(())
         })
         .await

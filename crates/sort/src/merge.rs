@@ -14,7 +14,7 @@ use crate::reader::{ReadOptions, ReaderNeeds, RunReader};
 use crate::run::{RunMeta, common_prefix_len, overlap, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
 use crate::storage::ObjectStorage;
-use crate::writer::{RunSetWriter, WriterOptions};
+use crate::writer::{MAX_PART_BYTES, RunSetWriter, WriterOptions};
 use ilmenite_store::EntryDigest;
 
 #[derive(Debug, Clone)]
@@ -393,11 +393,11 @@ pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderNeeds) -> usize {
 /// What of `budget_bytes` is left for reading when merged runs are also written.
 pub(crate) fn merge_read_budget(budget_bytes: usize) -> usize {
     // The pure planner does not know the store: the largest parts that a writer would choose for the budget.
-    let part_bytes = (budget_bytes / 12).clamp(5 << 20, 8 << 20);
+    let part_bytes = (budget_bytes / 12).clamp(5 << 20, MAX_PART_BYTES);
     let writer = WriterOptions {
         part_bytes,
         max_in_flight: 2,
-        target_object_bytes: 0,
+        target_run_bytes: 0,
         zstd_level: Some(0),
     };
     budget_bytes.saturating_sub(writer.memory_bytes() + 2 * merge_batch_bytes(budget_bytes))

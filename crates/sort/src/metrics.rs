@@ -14,23 +14,10 @@ pub enum Op {
     Get,
     List,
     Delete,
-    CreateMultipart,
-    PutPart,
-    CompleteMultipart,
-    AbortMultipart,
 }
 
 impl Op {
-    pub const ALL: [Op; 8] = [
-        Op::Put,
-        Op::Get,
-        Op::List,
-        Op::Delete,
-        Op::CreateMultipart,
-        Op::PutPart,
-        Op::CompleteMultipart,
-        Op::AbortMultipart,
-    ];
+    pub const ALL: [Op; 4] = [Op::Put, Op::Get, Op::List, Op::Delete];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -38,10 +25,6 @@ impl Op {
             Op::Get => "get",
             Op::List => "list",
             Op::Delete => "delete",
-            Op::CreateMultipart => "create_multipart",
-            Op::PutPart => "put_part",
-            Op::CompleteMultipart => "complete_multipart",
-            Op::AbortMultipart => "abort_multipart",
         }
     }
 
@@ -52,10 +35,6 @@ impl Op {
             Op::Get => "sort::object_get::before",
             Op::List => "sort::object_list::before",
             Op::Delete => "sort::object_delete::before",
-            Op::CreateMultipart => "sort::object_create_multipart::before",
-            Op::PutPart => "sort::object_put_part::before",
-            Op::CompleteMultipart => "sort::object_complete_multipart::before",
-            Op::AbortMultipart => "sort::object_abort_multipart::before",
         }
     }
 
@@ -66,10 +45,6 @@ impl Op {
             Op::Get => "sort::object_get::after",
             Op::List => "sort::object_list::after",
             Op::Delete => "sort::object_delete::after",
-            Op::CreateMultipart => "sort::object_create_multipart::after",
-            Op::PutPart => "sort::object_put_part::after",
-            Op::CompleteMultipart => "sort::object_complete_multipart::after",
-            Op::AbortMultipart => "sort::object_abort_multipart::after",
         }
     }
 }
@@ -84,12 +59,9 @@ impl fmt::Display for Op {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestStats {
     pub get: u64,
-    /// Whole objects put in one request.
     pub put: u64,
     pub list: u64,
     pub delete: u64,
-    /// Requests of multipart uploads: create, part, complete, abort.
-    pub part: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
     /// Requests that were repeated after a transient error (each counted above, too).
@@ -98,7 +70,7 @@ pub struct RequestStats {
 
 impl RequestStats {
     pub fn requests(&self) -> u64 {
-        self.get + self.put + self.list + self.delete + self.part
+        self.get + self.put + self.list + self.delete
     }
 
     pub fn add(&mut self, other: &RequestStats) {
@@ -106,7 +78,6 @@ impl RequestStats {
         self.put += other.put;
         self.list += other.list;
         self.delete += other.delete;
-        self.part += other.part;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
         self.retries += other.retries;
@@ -119,7 +90,6 @@ pub(crate) struct RequestCounters {
     put: AtomicU64,
     list: AtomicU64,
     delete: AtomicU64,
-    part: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     retries: AtomicU64,
@@ -132,7 +102,6 @@ impl RequestCounters {
             Op::Get => &self.get,
             Op::List => &self.list,
             Op::Delete => &self.delete,
-            Op::CreateMultipart | Op::PutPart | Op::CompleteMultipart | Op::AbortMultipart => &self.part,
         };
         counter.fetch_add(1, Ordering::Relaxed);
         METRICS.requests.with_label_values(&[op.as_str()]).inc();
@@ -159,7 +128,6 @@ impl RequestCounters {
             put: self.put.load(Ordering::Relaxed),
             list: self.list.load(Ordering::Relaxed),
             delete: self.delete.load(Ordering::Relaxed),
-            part: self.part.load(Ordering::Relaxed),
             bytes_in: self.bytes_in.load(Ordering::Relaxed),
             bytes_out: self.bytes_out.load(Ordering::Relaxed),
             retries: self.retries.load(Ordering::Relaxed),

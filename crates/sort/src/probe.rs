@@ -4,15 +4,14 @@ use bytes::Bytes;
 use ilmenite_base::{RetryPolicy, rng};
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::PartPosition;
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::metrics::Op;
 use crate::retry::{INTERACTIVE, INTERACTIVE_TIMEOUT};
 use crate::storage::ObjectStorage;
 
 impl ObjectStorage {
-    /// Puts, reads by range, lists and deletes an object, and creates and aborts a multipart upload, all under a unique
-    /// name that is gone afterwards. The first failure is returned, with the store's own text.
+    /// Puts, reads by range, lists and deletes an object, under a unique name that is gone afterwards.
+    /// The first failure is returned, with the store's own text.
     pub async fn probe(&self, cancel: &CancellationToken) -> Result<()> {
         let probing = self.with_retry(INTERACTIVE, INTERACTIVE_TIMEOUT);
         let directory = format!("probe-{}", rng::hex_id());
@@ -55,16 +54,6 @@ impl ObjectStorage {
             ));
         }
 
-        let upload = self
-            .create_multipart(&format!("{directory}/multipart"), cancel)
-            .await?;
-        let at = PartPosition { index: 0, offset: 0 };
-        let part = upload.put_part(at, content, cancel).await;
-        let aborted = upload.abort(cancel).await;
-        part?;
-        aborted?;
-
-        // All of it: an upload whose answer was lost has left one that nobody knows of.
         if self.delete_prefix(directory, cancel).await? == 0 {
             return Err(wrong(
                 Op::List,

@@ -15,6 +15,7 @@ use crate::format::{
 };
 use crate::run::{RunMeta, key_word};
 use crate::storage::ObjectStorage;
+use crate::writer::MAX_PART_BYTES;
 
 /// Reads and checks the footer of a run: one ranged get.
 pub async fn read_footer(
@@ -29,10 +30,14 @@ pub async fn read_footer(
         });
     }
     let decode = |tail: Bytes, total: u64| {
-        if total != run.stored_bytes {
-            return Err(format!("it has {total} bytes, {} were written", run.stored_bytes));
+        let footer = decode_tail(&tail, run.stored_bytes)?;
+        let start = run.object_starts(&footer.blocks).pop().unwrap_or(0);
+        if start + total != run.stored_bytes {
+            return Err(format!(
+                "it has {total} bytes, {} were written",
+                run.stored_bytes - start
+            ));
         }
-        let footer = decode_tail(&tail, total)?;
         if footer.digest != run.digest || footer.min_key != run.min_key || footer.max_key != run.max_key {
             return Err("its footer is that of another run".into());
         }
@@ -76,7 +81,7 @@ const DECOMPRESSOR_BYTES: usize = 192 << 10;
 /// How a reader reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadOptions {
-    /// Least bytes of a request, where the file has them.
+    /// Least raw bytes of a request, where the object has them.
     pub request_bytes: usize,
     /// Requests under way ahead of the one being consumed.
     pub ahead: usize,
@@ -84,8 +89,7 @@ pub(crate) struct ReadOptions {
 
 impl ReadOptions {
     pub(crate) const MIN_REQUEST_BYTES: usize = 1 << 20;
-    const MAX_REQUEST_BYTES: usize = 4 << 20;
-    const MAX_AHEAD: usize = 3;
+    const MAX_AHEAD: usize = 2;
     const LEAST: ReadOptions = ReadOptions {
         request_bytes: Self::MIN_REQUEST_BYTES,
         ahead: 1,
@@ -108,15 +112,15 @@ impl ReadOptions {
         }
         let mut best = Self::LEAST;
         loop {
-            // More in flight first, then longer requests.
-            let better = if best.ahead < Self::MAX_AHEAD {
-                ReadOptions {
-                    ahead: best.ahead + 1,
-                    ..best
-                }
-            } else if best.request_bytes < Self::MAX_REQUEST_BYTES {
+            // Longer requests first, up to whole objects: where memory is short there are many readers, each with one under way.
+            let better = if best.request_bytes < MAX_PART_BYTES {
                 ReadOptions {
                     request_bytes: best.request_bytes * 2,
+                    ..best
+                }
+            } else if best.ahead < Self::MAX_AHEAD {
+                ReadOptions {
+                    ahead: best.ahead + 1,
                     ..best
                 }
             } else {
@@ -181,7 +185,9 @@ impl Drop for Fetch {
 /// A cursor over the entries of a run with keys in `[start, end)`.
 pub(crate) struct RunReader {
     storage: ObjectStorage,
-    path: String,
+    run: RunMeta,
+    /// See `RunMeta::object_starts`.
+    starts: Vec<u64>,
     options: ReadOptions,
     cancel: CancellationToken,
     /// Those of the range, in order.
@@ -210,6 +216,7 @@ impl RunReader {
         cancel: &CancellationToken,
     ) -> Result<Option<RunReader>> {
         let mut footer = read_footer(storage, run, cancel).await?;
+        let starts = run.object_starts(&footer.blocks);
         let range = footer.blocks_of(start, end);
         footer.blocks.truncate(range.end);
         footer.blocks.drain(..range.start);
@@ -217,7 +224,8 @@ impl RunReader {
             .map_err(|error| Error::Bug(format!("zstd does not start: {error}")))?;
         let mut reader = RunReader {
             storage: storage.clone(),
-            path: run.path.clone(),
+            run: run.clone(),
+            starts,
             options,
             cancel: cancel.clone(),
             blocks: footer.blocks.into(),
@@ -327,14 +335,18 @@ impl RunReader {
         while self.fetches.len() < self.options.ahead.max(1) && self.next_request < self.blocks.len() {
             let first = self.next_request;
             let start = self.blocks[first].offset;
-            let mut last = first;
-            while last + 1 < self.blocks.len()
-                && self.blocks[last].end() - start < self.options.request_bytes as u64
+            let object = self.starts.partition_point(|begin| *begin <= start) - 1;
+            let end = self.starts.get(object + 1).copied().unwrap_or(u64::MAX);
+            let (mut last, mut raw_bytes) = (first, self.blocks[first].raw_len as usize);
+            while let Some(next) = self.blocks.get(last + 1)
+                && next.offset < end
+                && raw_bytes < self.options.request_bytes
             {
-                last += 1;
+                (last, raw_bytes) = (last + 1, raw_bytes + next.raw_len as usize);
             }
-            let range = start..self.blocks[last].end();
-            let (storage, path, cancel) = (self.storage.clone(), self.path.clone(), self.cancel.clone());
+            let range = start - self.starts[object]..self.blocks[last].end() - self.starts[object];
+            let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
+            let path = self.run.object(object as u32);
             let blocks = self.blocks.clone();
             let task = tokio::spawn(async move {
                 let check = |fetched: &Bytes| check_blocks(&blocks[first..=last], fetched);
@@ -380,7 +392,7 @@ impl RunReader {
 
     fn damaged(&self, detail: &str) -> Error {
         Error::Damaged {
-            path: self.path.clone(),
+            path: self.run.path.clone(),
             detail: detail.to_string(),
         }
     }

@@ -5,14 +5,21 @@ use serde::{Deserialize, Serialize};
 
 use ilmenite_store::{EntryDigest, KeyRange};
 
+use crate::format::BlockInfo;
+
 /// Most buckets in a run's histogram.
 pub const MAX_BUCKETS: usize = 64;
 
 /// A run file on object storage. Serialises compactly (keys in hex); the sparse index stays in the file's footer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunMeta {
-    /// Relative to the storage's prefix.
+    /// Of its last object, relative to the storage's prefix.
     pub path: String,
+    /// The objects before that one, `{path}.0` and on; and the raw bytes of blocks at which each of them ends.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub parts: u32,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub part_bytes: u32,
     #[serde(with = "hex_bytes")]
     pub min_key: Bytes,
     /// Inclusive.
@@ -20,7 +27,7 @@ pub struct RunMeta {
     pub max_key: Bytes,
     /// Entries, their raw bytes, and their digest.
     pub digest: EntryDigest,
-    /// Length of the object.
+    /// Of all its objects.
     pub stored_bytes: u64,
     /// Length of footer and trailer, so that one ranged get fetches them.
     pub footer_bytes: u64,
@@ -31,7 +38,40 @@ pub struct RunMeta {
     pub histogram: Vec<Bucket>,
 }
 
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
+pub(crate) fn part_path(run: &str, part: u32) -> String {
+    format!("{run}.{part}")
+}
+
 impl RunMeta {
+    /// The paths of its objects, in order.
+    pub fn objects(&self) -> impl Iterator<Item = String> {
+        (0..=self.parts).map(|number| self.object(number))
+    }
+
+    pub(crate) fn object(&self, number: u32) -> String {
+        match number < self.parts {
+            true => part_path(&self.path, number),
+            false => self.path.clone(),
+        }
+    }
+
+    /// Where in the file each of its objects begins, by all of its blocks.
+    pub(crate) fn object_starts(&self, blocks: &[BlockInfo]) -> Vec<u64> {
+        let (mut starts, mut raw_bytes) = (vec![0], 0);
+        for block in blocks {
+            raw_bytes += u64::from(block.raw_len);
+            if raw_bytes >= u64::from(self.part_bytes) && starts.len() <= self.parts as usize {
+                starts.push(block.end());
+                raw_bytes = 0;
+            }
+        }
+        starts
+    }
+
     pub fn entries(&self) -> u64 {
         self.digest.entries
     }

@@ -20,10 +20,6 @@ use crate::metrics::{Op, RequestCounters, RequestStats};
 use crate::retry::{ObserverRef, PATIENT, REQUEST_TIMEOUT, RetryEvent, RetryObserver};
 use crate::uri::{ENCRYPTION_KEY, Scheme, Secrets, StorageUri};
 
-mod multipart;
-
-pub use multipart::Multipart;
-
 /// How long a request that makes an object visible may still finish after a cancel. Dropped at once it might succeed
 /// unseen, after the clean-up.
 const PUBLISH_GRACE: Duration = Duration::from_secs(2);
@@ -206,7 +202,7 @@ impl ObjectStorage {
     pub async fn put(&self, path: &str, data: Bytes, cancel: &CancellationToken) -> Result<()> {
         let full = self.full(path);
         let bytes = data.len() as u64;
-        self.run(Op::Put, path, cancel, |_| self.backend.put(&full, data.clone()))
+        self.run(Op::Put, path, cancel, || self.backend.put(&full, data.clone()))
             .await?;
         self.counters.sent(bytes);
         Ok(())
@@ -215,7 +211,7 @@ impl ObjectStorage {
     /// Puts it unless there is another of that name: whether the object is this one now. Of two that differ, one only ever is.
     pub async fn create(&self, path: &str, data: Bytes, cancel: &CancellationToken) -> Result<bool> {
         let full = self.full(path);
-        let request = |_| async {
+        let request = || async {
             if self.backend.create(&full, data.clone()).await? {
                 return Ok(true);
             }
@@ -249,7 +245,7 @@ impl ObjectStorage {
         if wanted == 0 {
             return Ok(Bytes::new());
         }
-        self.run(Op::Get, path, cancel, |_| async {
+        self.run(Op::Get, path, cancel, || async {
             let data = self.backend.get_range(&full, range.clone()).await?;
             self.counters.received(data.len() as u64);
             whole(&data, wanted)?;
@@ -269,7 +265,7 @@ impl ObjectStorage {
         cancel: &CancellationToken,
     ) -> Result<T> {
         let full = self.full(path);
-        self.run(Op::Get, path, cancel, |_| async {
+        self.run(Op::Get, path, cancel, || async {
             let (data, total) = self.backend.get_tail(&full, bytes).await?;
             self.counters.received(data.len() as u64);
             whole(&data, bytes.min(total))?;
@@ -282,7 +278,7 @@ impl ObjectStorage {
     pub async fn list(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<ObjectEntry>> {
         let full = self.full(prefix);
         let mut entries = self
-            .run(Op::List, prefix, cancel, |_| self.backend.list(&full))
+            .run(Op::List, prefix, cancel, || self.backend.list(&full))
             .await?;
         if !self.location.prefix.is_empty() {
             for entry in &mut entries {
@@ -297,7 +293,7 @@ impl ObjectStorage {
     /// The names directly under `prefix` that have objects below them: for finding what no task owns.
     pub async fn list_directories(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<String>> {
         let full = self.full(prefix);
-        self.run(Op::List, prefix, cancel, |_| self.backend.list_directories(&full))
+        self.run(Op::List, prefix, cancel, || self.backend.list_directories(&full))
             .await
     }
 
@@ -306,7 +302,7 @@ impl ObjectStorage {
         for chunk in paths.chunks(MAX_DELETES) {
             let full: Vec<String> = chunk.iter().map(|path| self.full(path)).collect();
             let label = chunk.first().map_or("", String::as_str);
-            self.run(Op::Delete, label, cancel, |_| self.backend.delete(&full))
+            self.run(Op::Delete, label, cancel, || self.backend.delete(&full))
                 .await?;
         }
         Ok(())
@@ -344,7 +340,7 @@ impl ObjectStorage {
         })
     }
 
-    /// One request with its retries. `request` is told the number of the try, from 1.
+    /// One request with its retries.
     async fn run<'a, T, F, Fut>(
         &'a self,
         op: Op,
@@ -353,7 +349,7 @@ impl ObjectStorage {
         request: F,
     ) -> Result<T>
     where
-        F: Fn(u32) -> Fut,
+        F: Fn() -> Fut,
         Fut: Future<Output = BackendResult<T>> + 'a,
     {
         let mut attempts = self.retry.begin();
@@ -363,7 +359,7 @@ impl ObjectStorage {
                 return Err(Error::Cancelled);
             }
             self.counters.request(op);
-            let outcome = self.attempt(op, cancel, request(attempt)).await?;
+            let outcome = self.attempt(op, cancel, request()).await?;
             let error = match outcome {
                 Ok(value) => {
                     if attempt > 1
@@ -429,7 +425,7 @@ impl ObjectStorage {
             biased;
             finished = &mut timed => finished,
             () = cancel.cancelled() => {
-                if matches!(op, Op::Put | Op::CompleteMultipart | Op::CreateMultipart) {
+                if op == Op::Put {
                     drop(tokio::time::timeout(PUBLISH_GRACE, timed).await);
                 }
                 return Err(Error::Cancelled);

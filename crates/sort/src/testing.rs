@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use object_store::multipart::PartId;
 use parking_lot::Mutex;
 
-use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry, PartPosition};
+use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
 use crate::error::StorageErrorKind;
 use crate::metrics::Op;
 use crate::storage::ObjectStorage;
@@ -270,30 +269,6 @@ impl Backend for FaultStore {
     async fn delete(&self, paths: &[String]) -> BackendResult<()> {
         let label = paths.first().map_or("", String::as_str);
         self.plain(Op::Delete, label, self.inner.delete(paths)).await
-    }
-
-    async fn create_multipart(&self, path: &str) -> BackendResult<String> {
-        self.plain(Op::CreateMultipart, path, self.inner.create_multipart(path))
-            .await
-    }
-
-    async fn put_part(&self, path: &str, id: &str, at: PartPosition, data: Bytes) -> BackendResult<PartId> {
-        self.plain(Op::PutPart, path, self.inner.put_part(path, id, at, data))
-            .await
-    }
-
-    async fn complete_multipart(&self, path: &str, id: &str, parts: Vec<PartId>) -> BackendResult<()> {
-        self.plain(
-            Op::CompleteMultipart,
-            path,
-            self.inner.complete_multipart(path, id, parts),
-        )
-        .await
-    }
-
-    async fn abort_multipart(&self, path: &str, id: &str) -> BackendResult<()> {
-        self.plain(Op::AbortMultipart, path, self.inner.abort_multipart(path, id))
-            .await
     }
 
     fn min_part_bytes(&self) -> usize {

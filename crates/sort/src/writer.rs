@@ -1,26 +1,21 @@
-//! Writing run files: encoding on the caller's thread, parts uploaded meanwhile, a bounded number at once.
+//! Writing run files: encoding on the caller's thread, parts put meanwhile, each an object, a bounded number at once.
 
 use bytes::Bytes;
-use object_store::multipart::PartId;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::backend::{PART_UNIT_BYTES, PartPosition};
 use crate::error::{Error, Result};
 use crate::format::{BLOCK_RAW_BYTES, BlockInfo, Footer, MAX_ENTRY_BYTES, put_varint};
-use crate::run::{HistogramBuilder, RunMeta, separator};
-use crate::storage::{Multipart, ObjectStorage};
+use crate::run::{HistogramBuilder, RunMeta, part_path, separator};
+use crate::storage::ObjectStorage;
 use ilmenite_store::EntryDigest;
 
-/// Stores refuse more than 10,000 parts; half of that leaves room for estimates that were wrong.
-const MAX_PARTS: usize = 5_000;
+/// A run file is closed once it is so long. Few large ones: each is described in the plans that read it.
+pub const TARGET_RUN_BYTES: u64 = 256 << 20;
 
-/// So many parts have one size, the next so many twice that: 5,000 parts of at first 5 MiB reach past S3's 5 TiB.
-const PARTS_PER_SIZE: usize = 500;
-
-/// An object is closed once it is so long. Few large objects: requests cost time and money each.
-pub const TARGET_OBJECT_BYTES: u64 = 256 << 20;
+/// Where memory suffices: beyond it a request costs little beside its bytes.
+pub(crate) const MAX_PART_BYTES: usize = 8 << 20;
 
 /// The fastest of zstd's: it has the time that a slow storage leaves.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
@@ -29,11 +24,11 @@ const COMPRESSOR_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriterOptions {
-    /// Length of the first parts. What is shorter goes up in one put.
+    /// Raw bytes of an object.
     pub part_bytes: usize,
     /// Parts under way at once.
     pub max_in_flight: usize,
-    pub target_object_bytes: u64,
+    pub target_run_bytes: u64,
     /// For blocks written while the storage is slower than the writer. `None`: all are stored as they are.
     pub zstd_level: Option<i32>,
 }
@@ -42,11 +37,11 @@ impl WriterOptions {
     /// Options with which a writer takes about a third of `budget_bytes` (and of a large one less).
     pub fn for_budget(budget_bytes: usize, storage: &ObjectStorage) -> WriterOptions {
         let least = storage.min_part_bytes().max(64 << 10);
-        let most = (8 << 20).max(least);
+        let most = MAX_PART_BYTES.max(least);
         WriterOptions {
             part_bytes: (budget_bytes / 12).clamp(least, most),
             max_in_flight: 2,
-            target_object_bytes: TARGET_OBJECT_BYTES,
+            target_run_bytes: TARGET_RUN_BYTES,
             // A disk of our own is faster than any compression.
             zstd_level: (!storage.is_scratch()).then_some(ZSTD_LEVEL),
         }
@@ -61,7 +56,7 @@ impl WriterOptions {
             + COMPRESSOR_BYTES
     }
 
-    /// An object is closed, too, once its sparse index is so long: keys can be as long as values.
+    /// A file is closed, too, once its sparse index is so long: keys can be as long as values.
     fn max_index_bytes(&self) -> usize {
         self.part_bytes / 2
     }
@@ -80,10 +75,12 @@ pub(crate) struct RunEncoder {
     /// Whether blocks are compressed from here on, given a compressor.
     pub compressing: bool,
     scratch: Vec<u8>,
-    /// Encoded, not yet taken.
+    /// Encoded, not yet taken; and what those blocks have raw.
     pending: Vec<u8>,
-    /// `pending` does not reserve more than this unless it must.
+    pending_raw_bytes: usize,
     part_bytes: usize,
+    /// Taken so far.
+    parts: u32,
     offset: u64,
     blocks: Vec<BlockInfo>,
     index_bytes: usize,
@@ -107,7 +104,9 @@ impl RunEncoder {
             compressing: true,
             scratch: Vec::new(),
             pending: Vec::with_capacity(part_bytes.min(1 << 20)),
-            part_bytes: part_bytes + BLOCK_RAW_BYTES,
+            pending_raw_bytes: 0,
+            part_bytes,
+            parts: 0,
             offset: 0,
             blocks: Vec::new(),
             index_bytes: 0,
@@ -175,10 +174,11 @@ impl RunEncoder {
         };
         let needed = self.pending.len() + stored.len();
         if needed > self.pending.capacity() {
-            let capacity = needed.max((2 * self.pending.capacity()).min(self.part_bytes));
+            let capacity = needed.max((2 * self.pending.capacity()).min(self.part_bytes + BLOCK_RAW_BYTES));
             self.pending.reserve_exact(capacity - self.pending.len());
         }
         self.pending.extend_from_slice(stored);
+        self.pending_raw_bytes += self.block.len();
         self.offset = info.end();
         self.max_block_bytes = self.max_block_bytes.max(info.raw_len);
         self.index_bytes += info.first_key.len() + size_of::<BlockInfo>();
@@ -210,8 +210,8 @@ impl RunEncoder {
         self.offset
     }
 
-    pub(crate) fn pending_bytes(&self) -> usize {
-        self.pending.len()
+    pub(crate) fn has_part(&self) -> bool {
+        self.pending_raw_bytes >= self.part_bytes
     }
 
     pub(crate) fn entries(&self) -> u64 {
@@ -223,17 +223,11 @@ impl RunEncoder {
         self.block.capacity() + self.scratch.capacity() + self.pending.capacity() + self.index_bytes
     }
 
-    /// A part: whole units of what is pending, if there is one.
-    pub(crate) fn take_pending(&mut self) -> Vec<u8> {
-        let pending = self.pending.len();
-        let taken = match pending - pending % PART_UNIT_BYTES {
-            0 => pending,
-            units => units,
-        };
-        let mut rest = Vec::with_capacity(pending);
-        rest.extend_from_slice(&self.pending[taken..]);
-        self.pending.truncate(taken);
-        std::mem::replace(&mut self.pending, rest)
+    /// With its number. Readers count on each being taken as soon as it is there.
+    pub(crate) fn take_part(&mut self) -> (u32, Vec<u8>) {
+        (self.parts, self.pending_raw_bytes) = (self.parts + 1, 0);
+        let next = Vec::with_capacity(self.pending.len().min(self.part_bytes + BLOCK_RAW_BYTES));
+        (self.parts - 1, std::mem::replace(&mut self.pending, next))
     }
 
     /// The rest of the file, and what to remember of it. `path` becomes the name in the meta.
@@ -252,6 +246,12 @@ impl RunEncoder {
         let footer_bytes = footer.encode();
         let meta = RunMeta {
             path,
+            parts: self.parts,
+            part_bytes: if self.parts == 0 {
+                0
+            } else {
+                self.part_bytes as u32
+            },
             min_key: footer.min_key.clone(),
             max_key: footer.max_key.clone(),
             digest: self.digest,
@@ -266,23 +266,23 @@ impl RunEncoder {
     }
 }
 
-/// Writes one run file. `push` encodes; `flush` hands finished parts to the store; `finish` makes the object appear.
-/// Dropped before `finish`, nothing of it appears.
-pub struct RunWriter {
+/// Writes one run file. `push` encodes; `flush` hands a finished part to the store; `finish` writes the rest.
+/// Dropped before that, its parts stay where they are, under its prefix.
+struct RunWriter {
     storage: ObjectStorage,
     path: String,
     options: WriterOptions,
     cancel: CancellationToken,
     encoder: RunEncoder,
-    // The uploads of parts end before the upload that they belong to is aborted: dropped in this order.
-    in_flight: JoinSet<Result<(usize, PartId)>>,
-    upload: Option<Multipart>,
-    parts: Vec<Option<PartId>>,
-    sent_bytes: u64,
+    in_flight: JoinSet<Result<()>>,
+}
+
+fn outcome<T>(joined: std::result::Result<Result<T>, JoinError>) -> Result<T> {
+    joined.map_err(|error| Error::Bug(format!("the task of an upload ended: {error}")))?
 }
 
 impl RunWriter {
-    pub fn new(
+    fn new(
         storage: &ObjectStorage,
         path: String,
         options: WriterOptions,
@@ -295,124 +295,61 @@ impl RunWriter {
             cancel: cancel.clone(),
             encoder: RunEncoder::new(options.part_bytes, options.zstd_level)?,
             in_flight: JoinSet::new(),
-            upload: None,
-            parts: Vec::new(),
-            sent_bytes: 0,
         })
     }
 
     /// Takes the next entry, in key order. CPU only.
-    pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+    fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        if self.encoder.has_part() {
+            return Err(Error::Bug("a part of a run was not flushed".into()));
+        }
         self.encoder.push(key, value)
     }
 
-    /// Whether a part is full: then `flush` before pushing more.
-    pub fn needs_flush(&self) -> bool {
-        self.encoder.pending_bytes() >= self.part_bytes()
-    }
-
-    /// Whether the object has reached its intended length.
-    pub fn is_full(&self) -> bool {
-        self.encoder.encoded_bytes() >= self.options.target_object_bytes
+    /// Whether the file has reached its intended length.
+    fn is_full(&self) -> bool {
+        self.encoder.encoded_bytes() >= self.options.target_run_bytes
             || self.encoder.index_bytes >= self.options.max_index_bytes()
-    }
-
-    pub fn entries(&self) -> u64 {
-        self.encoder.entries()
-    }
-
-    fn part_bytes(&self) -> usize {
-        self.options.part_bytes << (self.parts.len() / PARTS_PER_SIZE).min(16)
     }
 
     /// Whether the storage is slower than what writes: there is no room yet for another part under way.
     fn storage_is_behind(&mut self) -> Result<bool> {
         while let Some(joined) = self.in_flight.try_join_next() {
-            self.note_part(joined)?;
+            outcome(joined)?;
         }
         Ok(self.in_flight.len() >= self.options.max_in_flight)
     }
 
-    /// Begins to upload the pending part, after waiting for room among those under way.
-    pub async fn flush(&mut self) -> Result<()> {
-        if self.encoder.pending_bytes() == 0 {
-            return Ok(());
+    /// Until no more than so many parts are under way.
+    async fn wait_for(&mut self, parts: usize) -> Result<()> {
+        while self.in_flight.len() > parts
+            && let Some(joined) = self.in_flight.join_next().await
+        {
+            outcome(joined)?;
         }
-        while self.in_flight.len() >= self.options.max_in_flight {
-            self.join_part().await?;
-        }
-        let data = self.encoder.take_pending();
-        self.send(data).await
-    }
-
-    async fn send(&mut self, data: Vec<u8>) -> Result<()> {
-        if self.parts.len() >= MAX_PARTS {
-            return Err(Error::TooLarge {
-                what: "run file (parts)",
-                size: self.parts.len() as u64 + 1,
-                limit: MAX_PARTS as u64,
-            });
-        }
-        let upload = match &mut self.upload {
-            Some(upload) => upload,
-            none => none.insert(self.storage.create_multipart(&self.path, &self.cancel).await?),
-        };
-        let at = PartPosition {
-            index: self.parts.len(),
-            offset: self.sent_bytes,
-        };
-        self.sent_bytes += data.len() as u64;
-        let part = upload.put_part(at, Bytes::from(data), &self.cancel);
-        self.in_flight.spawn(async move { Ok((at.index, part.await?)) });
-        self.parts.push(None);
         Ok(())
     }
 
-    async fn join_part(&mut self) -> Result<()> {
-        match self.in_flight.join_next().await {
-            None => Ok(()),
-            Some(joined) => self.note_part(joined),
-        }
+    /// Begins to put the part that is complete, after waiting for room among those under way.
+    async fn flush(&mut self) -> Result<()> {
+        self.wait_for(self.options.max_in_flight - 1).await?;
+        let (number, data) = self.encoder.take_part();
+        let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
+        let path = part_path(&self.path, number);
+        self.in_flight
+            .spawn(async move { storage.put(&path, data.into(), &cancel).await });
+        Ok(())
     }
 
-    fn note_part(&mut self, joined: std::result::Result<Result<(usize, PartId)>, JoinError>) -> Result<()> {
-        match joined {
-            Ok(Ok((index, id))) => {
-                self.parts[index] = Some(id);
-                Ok(())
-            }
-            Ok(Err(error)) => Err(error),
-            Err(error) => Err(Error::Bug(format!("the task of an upload ended: {error}"))),
-        }
-    }
-
-    /// Uploads the rest and makes the object appear. A run without entries is not written: `None`.
-    pub async fn finish(mut self) -> Result<Option<RunMeta>> {
+    /// Puts the rest, and waits for all. A run without entries is not written: `None`.
+    async fn finish(mut self) -> Result<Option<RunMeta>> {
         if self.encoder.entries() == 0 {
             return Ok(None);
         }
         let encoder = std::mem::replace(&mut self.encoder, RunEncoder::new(0, None)?);
         let (rest, meta) = encoder.finish(self.path.clone())?;
-        if self.upload.is_none() && rest.len() <= self.part_bytes() + (1 << 20) {
-            self.storage
-                .put(&self.path, Bytes::from(rest), &self.cancel)
-                .await?;
-            return Ok(Some(meta));
-        }
-        self.send(rest).await?;
-        while !self.in_flight.is_empty() {
-            self.join_part().await?;
-        }
-        let mut parts = Vec::with_capacity(self.parts.len());
-        for part in &mut self.parts {
-            parts.push(
-                part.take()
-                    .ok_or_else(|| Error::Bug("a part was never uploaded".into()))?,
-            );
-        }
-        if let Some(upload) = self.upload.take() {
-            upload.complete(parts, meta.stored_bytes, &self.cancel).await?;
-        }
+        self.storage.put(&self.path, rest.into(), &self.cancel).await?;
+        self.wait_for(0).await?;
         Ok(Some(meta))
     }
 }
@@ -427,7 +364,7 @@ pub struct RunSetWriter {
     current: Option<RunWriter>,
     /// Whether blocks are compressed: while the storage is slower than what writes, and until that is known.
     compressing: bool,
-    /// The object before, whose last parts are under way.
+    /// The file before, whose last parts are under way.
     finishing: Option<Finishing>,
     done: Vec<RunMeta>,
 }
@@ -462,7 +399,7 @@ impl RunSetWriter {
         }
     }
 
-    /// The number of the next object.
+    /// The number of the next file.
     pub fn next_number(&self) -> u32 {
         self.next_number
     }
@@ -480,48 +417,46 @@ impl RunSetWriter {
             }
         };
         writer.push(key, value)?;
-        Ok(writer.needs_flush() || writer.is_full())
+        Ok(writer.encoder.has_part() || writer.is_full())
     }
 
     /// Begins to upload what is complete.
     pub async fn flush(&mut self) -> Result<()> {
         let finishing = self.finishing.as_ref().is_some_and(|task| !task.0.is_finished());
-        // One object at a time: its parts are what the memory was counted for.
+        // One file at a time: its parts are what the memory was counted for.
         self.join_finishing().await?;
         if let Some(writer) = &mut self.current
-            && writer.needs_flush()
+            && writer.encoder.has_part()
         {
             self.compressing = finishing || writer.storage_is_behind()?;
             writer.encoder.compressing = self.compressing;
             writer.flush().await?;
         }
         if self.current.as_ref().is_some_and(RunWriter::is_full) {
-            self.start_finish();
+            self.start_finish().await?;
         }
         Ok(())
     }
 
-    /// Lets the current object finish in the background; the next entry begins another.
-    /// Must be called within a runtime.
-    fn start_finish(&mut self) {
-        if let Some(writer) = self.current.take() {
+    /// Lets the current file finish in the background; the next entry begins another.
+    async fn start_finish(&mut self) -> Result<()> {
+        if let Some(mut writer) = self.current.take() {
+            // The rest is one more part under way.
+            writer.wait_for(self.options.max_in_flight - 1).await?;
             self.finishing = Some(Finishing(tokio::spawn(writer.finish())));
         }
+        Ok(())
     }
 
     /// Ends the current run: the next entry may have any key. Its upload goes on in the background.
     pub async fn end_run(&mut self) -> Result<()> {
         self.join_finishing().await?;
-        self.start_finish();
-        Ok(())
+        self.start_finish().await
     }
 
     async fn join_finishing(&mut self) -> Result<()> {
         if let Some(mut finishing) = self.finishing.take() {
-            match (&mut finishing.0).await {
-                Ok(meta) => self.done.extend(meta?),
-                Err(error) => return Err(Error::Bug(format!("the task of an upload ended: {error}"))),
-            }
+            self.done.extend(outcome((&mut finishing.0).await)?);
         }
         Ok(())
     }

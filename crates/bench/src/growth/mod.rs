@@ -122,12 +122,7 @@ fn checked(sample: &Sample, records: &[Record], args: &GrowthArgs, text: &mut St
         rows.push(vec![
             thousands(record.rows),
             thousands(build.puts),
-            thousands(counted(&[
-                "put",
-                "create_multipart",
-                "put_part",
-                "complete_multipart",
-            ])),
+            thousands(counted(&["put"])),
             thousands(build.gets),
             thousands(counted(&["get"])),
             thousands(build.stored_bytes >> 20),

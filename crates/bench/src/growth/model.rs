@@ -3,7 +3,7 @@
 
 use ilmenite_ddl::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, part_bytes};
 use ilmenite_embedded::EmbeddedOptions;
-use ilmenite_sort::TARGET_OBJECT_BYTES;
+use ilmenite_sort::TARGET_RUN_BYTES;
 
 use super::sample::Sample;
 
@@ -15,10 +15,8 @@ const DOLLARS_PER_BYTE_HOUR: f64 = 0.023 / 1e9 / (30.0 * 24.0);
 /// What S3 lets through under one prefix, a second, before it slows down.
 const PUTS_PER_S: f64 = 3500.0;
 const GETS_PER_S: f64 = 5500.0;
-/// What a ranged get reads when as many runs as possible are read at once; with fewer it is up to four times that.
+/// What a ranged get reads when as many runs as possible are read at once; with fewer it is up to eight times that.
 const GET_BYTES: u64 = 1 << 20;
-/// A run that is hardly longer than a part goes up in one put.
-const PUT_SLACK_BYTES: u64 = 1 << 20;
 
 /// What is built, and on what.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -46,7 +44,7 @@ pub(super) struct Build {
     pub raw_bytes: u64,
     pub stored_bytes: u64,
     pub read_subtasks: u64,
-    /// Objects that read-index leaves, and their length.
+    /// Run files that read-index leaves, and their length.
     pub objects: u64,
     pub object_bytes: u64,
     /// Runs over one key, and how many can be read at once.
@@ -75,13 +73,9 @@ impl Machinery {
         })
     }
 
-    /// Requests that put an object.
-    fn puts(&self, object_bytes: u64) -> u64 {
-        match object_bytes <= self.part_bytes + PUT_SLACK_BYTES {
-            true => 1,
-            // And one each to begin and to end.
-            false => object_bytes.div_ceil(self.part_bytes) + 2,
-        }
+    /// Requests that put a run file.
+    fn puts(&self, file_bytes: u64) -> u64 {
+        file_bytes / self.part_bytes + 1
     }
 
     pub(super) fn build(&self, setup: &Setup) -> Build {
@@ -100,7 +94,7 @@ impl Machinery {
         let spills = entries_each.div_ceil(self.buffered_entries).max(1);
         let overlap = read_subtasks * spills;
         let run_bytes = stored(entries_each.div_ceil(spills));
-        let objects_each = run_bytes.div_ceil(TARGET_OBJECT_BYTES).max(1);
+        let objects_each = run_bytes.div_ceil(TARGET_RUN_BYTES).max(1);
         let object_bytes = run_bytes.div_ceil(objects_each);
         // All in one subtask's memory is ingested at once.
         let objects = if overlap == 1 { 0 } else { overlap * objects_each };
@@ -115,7 +109,7 @@ impl Machinery {
             let at_once = sample.merge_fan_in(object_bytes.max(1), self.slot_bytes).max(2);
             merges = overlap.div_ceil(at_once);
             let chain_bytes = stored_bytes.div_ceil(merges);
-            objects_in_chain = chain_bytes.div_ceil(TARGET_OBJECT_BYTES).max(1);
+            objects_in_chain = chain_bytes.div_ceil(TARGET_RUN_BYTES).max(1);
             let chain_object_bytes = chain_bytes.div_ceil(objects_in_chain);
             merged_objects = merges * objects_in_chain;
             gets += objects * (1 + object_bytes.div_ceil(GET_BYTES));
@@ -285,7 +279,7 @@ mod tests {
         let (small, large) = (at(1_000_000_000), at(100_000_000_000));
         assert_eq!(small.read_subtasks, 187);
         assert!(large.merges > 0 && large.objects > 90 * small.objects);
-        assert!(large.object_bytes <= TARGET_OBJECT_BYTES && large.puts > 50 * small.puts);
+        assert!(large.object_bytes <= TARGET_RUN_BYTES && large.puts > 50 * small.puts);
         assert!(large.storage_dollars(10.0) > 99.0 * small.storage_dollars(10.0));
         for obstacle in Obstacle::ALL {
             let Some(reach) = machinery.reach(&SETUP, obstacle, 10_000_000_000_000) else {

@@ -237,7 +237,7 @@ async fn get(port: u16, path: &str) -> std::io::Result<String> {
     Ok(answer)
 }
 
-/// Of the metrics text: `get`, `put_part`, … with requests, and bytes by direction.
+/// Of the metrics text: `get`, `put`, … with requests, and bytes by direction.
 fn object_metrics(text: &str) -> BTreeMap<String, u64> {
     let sample = |line: &str| {
         let rest = ["requests", "bytes"]
@@ -373,10 +373,10 @@ mod tests {
 
     #[test]
     fn metrics_of_objects_are_found() {
-        let text = "# TYPE x counter\nilmenite_object_requests_total{op=\"put_part\"} 12\n\
+        let text = "# TYPE x counter\nilmenite_object_requests_total{op=\"put\"} 12\n\
                     ilmenite_object_bytes_total{direction=\"out\"} 3000\nilmenite_store_x 9\n";
         let found = object_metrics(text);
-        let expected = [("bytes_out".to_string(), 3000), ("put_part".to_string(), 12)];
+        let expected = [("bytes_out".to_string(), 3000), ("put".to_string(), 12)];
         assert_eq!(found, expected.into());
     }
 }

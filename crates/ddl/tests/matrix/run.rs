@@ -115,13 +115,7 @@ fn check(world: &World, cell: &Cell, ended: &Ended) {
 /// Nothing but the build itself makes these requests: it cannot go through when they fail. (The others are made or tried
 /// again after it, too.)
 fn is_fatal(point: &str) -> bool {
-    let of_builds = [
-        StorageOp::Put,
-        StorageOp::Get,
-        StorageOp::CreateMultipart,
-        StorageOp::PutPart,
-        StorageOp::CompleteMultipart,
-    ];
+    let of_builds = [StorageOp::Put, StorageOp::Get];
     point.starts_with("embedded::ingest") || is_one_of(point, &of_builds)
 }
 

@@ -6,7 +6,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn each_operation_can_be_failed_before_and_after() {
     let scenario = fail::FailScenario::setup();
-    for op in Op::ALL.into_iter().filter(|op| *op != Op::CompleteMultipart) {
+    for op in Op::ALL {
         for point in [op.failpoint_before(), op.failpoint_after()] {
             // Denied for good, what the probe made may have to stay.
             let (_dir, storage) = directory();

@@ -62,7 +62,7 @@ async fn round_trip(storage: &ObjectStorage) -> Result<()> {
 async fn assert_nothing_left(storage: &ObjectStorage, faults: &Faults) {
     faults.clear();
     storage.delete_prefix("7", &token()).await.unwrap();
-    // An abort in the background may still be on its way, but brings nothing back.
+    // A put that was given up may still be on its way, but makes nothing appear.
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(storage.list("", &token()).await.unwrap(), vec![]);
 }
@@ -78,8 +78,6 @@ async fn an_outage_passes_and_is_seen() {
         // The first requests of any kind.
         (None, Fault::Fail(StorageErrorKind::Transient)),
         (Some(Op::Put), Fault::LoseAnswer),
-        (Some(Op::PutPart), Fault::LoseAnswer),
-        (Some(Op::CompleteMultipart), Fault::LoseAnswer),
         (Some(Op::Get), Fault::Truncate),
         (Some(Op::Get), Fault::Delay(Duration::from_millis(600))),
     ] {
@@ -110,13 +108,7 @@ async fn an_outage_passes_and_is_seen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_without_end_is_a_bounded_error() {
-    for op in [
-        Op::Put,
-        Op::CreateMultipart,
-        Op::PutPart,
-        Op::CompleteMultipart,
-        Op::Get,
-    ] {
+    for op in [Op::Put, Op::Get] {
         let (_dir, storage, faults) = faulty();
         faults.add(Rule::always(op, Fault::Fail(StorageErrorKind::Transient)));
         let begun = Instant::now();
@@ -156,7 +148,7 @@ async fn permanent_and_resource_errors_are_not_retried() {
         (StorageErrorKind::NotFound, ErrorClass::Permanent),
         (StorageErrorKind::Other, ErrorClass::Permanent),
     ] {
-        for op in [Op::PutPart, Op::Get] {
+        for op in [Op::Put, Op::Get] {
             let (_dir, storage, faults) = faulty();
             faults.add(Rule::nth(op, 2, Fault::Fail(kind)));
             let error = round_trip(&storage).await.unwrap_err();
@@ -166,7 +158,7 @@ async fn permanent_and_resource_errors_are_not_retried() {
         }
     }
     let (_dir, storage, faults) = faulty();
-    faults.add(Rule::disk_full_after(Op::PutPart, 3));
+    faults.add(Rule::disk_full_after(Op::Put, 3));
     let error = round_trip(&storage).await.unwrap_err();
     assert!(error.to_string().contains("no space left on device"), "{error}");
     let io = std::io::Error::from_raw_os_error(28);
@@ -213,15 +205,7 @@ async fn denied_deletes_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_probe_names_what_fails() {
-    for op in [
-        Op::Put,
-        Op::Get,
-        Op::List,
-        Op::Delete,
-        Op::CreateMultipart,
-        Op::PutPart,
-        Op::AbortMultipart,
-    ] {
+    for op in Op::ALL {
         let (_dir, storage, faults) = faulty();
         faults.add(Rule::nth(op, 1, Fault::Fail(StorageErrorKind::Permission)));
         match storage.probe(&token()).await {

@@ -31,7 +31,7 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
         stored_share: stored as f64 / bytes as f64,
     };
     let expected = unsorted.forecast(&storage);
-    let mut objects = runs.len() as u64;
+    let mut objects = objects_of(&runs) as u64;
     if needs_merge(&runs, reader_bytes).merge {
         let mut merged = Vec::new();
         for (at, group) in merge_groups(&runs, sorter_bytes).iter().enumerate() {
@@ -40,7 +40,7 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
             let output = merge_runs(&storage, group, prefix, sorter_bytes, policy, &cancel, |_| {});
             merged.extend(output.await.unwrap().runs);
         }
-        objects += merged.len() as u64;
+        objects += objects_of(&merged) as u64;
         runs = merged;
     }
     let options = MergeOptions {
@@ -103,4 +103,38 @@ fn what_fits_in_memory_is_not_written() {
         ..several
     };
     assert_eq!(nothing.forecast(&storage), Default::default());
+}
+
+/// Of several times the budget, in ranges as they are planned.
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_are_put_once_and_read_once_without_a_merge() {
+    const BUDGET: usize = 96 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let storage = ObjectStorage::local(dir.path()).unwrap();
+    let options = options(BUDGET, DuplicatePolicy::Allow, false);
+    let mut sorter = RunSorter::new(&storage, options, &token()).unwrap();
+    let (mut rng, value) = (rng(1), [7; 4000]);
+    for _ in 0..5 * BUDGET / 2 / value.len() {
+        sorter.add(&rng.random::<[u8; 8]>(), &value).await.unwrap();
+    }
+    let SortedRun::Stored(runs) = sorter.finish().await.unwrap().run else {
+        panic!("nothing is stored")
+    };
+    assert!(!needs_merge(&runs, BUDGET).merge);
+    let bytes: u64 = runs.iter().map(RunMeta::raw_bytes).sum();
+    let (options, mut read) = (merge_options(BUDGET, DuplicatePolicy::Allow), 0);
+    for range in plan_ranges(&runs, bytes / 2, &[]) {
+        let mut merge = Merge::new(&storage, &runs, range.range(), &options, &token()).unwrap();
+        let mut batch = KvBatch::new();
+        while merge.next_batch(&mut batch).await.unwrap() {}
+        read += merge.emitted().bytes;
+    }
+    let (stats, objects) = (storage.stats(), objects_of(&runs) as u64);
+    assert_eq!((read, stats.put), (bytes, objects));
+    assert!(stats.bytes_in < bytes + bytes / 50, "{stats:?}");
+    let least = bytes / (8 << 20) + objects;
+    assert!(
+        stats.requests() * 10 <= least * 13,
+        "{stats:?}, {objects} objects"
+    );
 }

@@ -110,6 +110,10 @@ async fn merge_range(
     read_all(&mut merge).await.unwrap()
 }
 
+fn objects_of(runs: &[RunMeta]) -> usize {
+    runs.iter().flat_map(RunMeta::objects).count()
+}
+
 fn digest_of(entries: &[Entry]) -> EntryDigest {
     let mut digest = EntryDigest::default();
     for (key, value) in entries {

@@ -24,6 +24,8 @@ fn run(name: usize, min: u16, max: u16, buckets: u16, weight: u64) -> RunMeta {
             bytes: histogram.iter().map(|bucket| bucket.bytes).sum(),
             sum: name as u128,
         },
+        parts: 0,
+        part_bytes: 0,
         stored_bytes: 100 << 20,
         footer_bytes: 100 << 10,
         blocks: 1000,

@@ -150,14 +150,14 @@ async fn sort_merge_and_clean_up_over_s3() {
     .await
     .unwrap();
     let stats = storage.stats();
-    assert!(stats.part >= 4 && stats.get > 2 && stats.bytes_out > 8 << 20 && stats.bytes_in > 8 << 20);
+    assert!(stats.put >= 3 && stats.get > 2 && stats.bytes_out > 8 << 20 && stats.bytes_in > 8 << 20);
     assert_eq!(stats.retries, 0);
     let got = merge_range(&storage, &merged.runs, KeyRange::default(), 64 << 20).await;
     entries.sort();
     assert!(got == entries);
 
     let listed = storage.list("7", &token()).await.unwrap();
-    assert_eq!(listed.len(), runs.len() + merged.runs.len());
+    assert_eq!(listed.len(), objects_of(&runs) + objects_of(&merged.runs));
     assert!(listed.iter().any(|object| object.path == merged.runs[0].path));
     let mut tasks = storage.list_directories("", &token()).await.unwrap();
     tasks.sort();
@@ -177,24 +177,24 @@ async fn sort_merge_and_clean_up_over_s3() {
 
 /// Against F71 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_given_up_leaves_no_object() {
+async fn a_run_given_up_leaves_nothing_that_no_list_shows() {
     let server = Server::start(&[]).await;
     let storage = server.storage();
     let options = WriterOptions::for_budget(64 << 20, &storage);
-    let mut writer = RunWriter::new(&storage, "9/1/1/0.run".into(), options, &token()).unwrap();
+    let mut writer = RunSetWriter::new(&storage, "9/1/1".into(), 0, options, &token());
     let mut rng = rng(3);
     for i in 0..90_000u64 {
-        writer.push(&i.to_be_bytes(), &rng.random::<[u8; 80]>()).unwrap();
-        if writer.needs_flush() {
+        if writer.push(&i.to_be_bytes(), &rng.random::<[u8; 80]>()).unwrap() {
             writer.flush().await.unwrap();
         }
     }
-    assert!(storage.stats().part > 0);
-    drop(writer);
     let begun = Instant::now();
-    while server.files() > 0 && begun.elapsed() < Duration::from_secs(20) {
+    while storage.stats().bytes_out == 0 && begun.elapsed() < Duration::from_secs(20) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+    // As in a crash: nothing is cleaned up.
+    std::mem::forget(writer);
+    assert_eq!(storage.delete_prefix("9", &token()).await.unwrap(), 1);
     assert_eq!(server.files(), 0, "parts were left");
 }
 
@@ -254,9 +254,6 @@ async fn bad_uris_and_rights_are_told_in_the_stores_words() {
         (&["GetObject"], Op::Get),
         (&["ListObjectsV2"], Op::List),
         (&["DeleteObject", "DeleteObjects"], Op::Delete),
-        (&["CreateMultipartUpload"], Op::CreateMultipart),
-        (&["UploadPart"], Op::PutPart),
-        (&["AbortMultipartUpload"], Op::AbortMultipart),
     ] {
         let server = Server::start(denied).await;
         match server.storage().probe(&token()).await {

@@ -102,7 +102,8 @@ async fn runs_are_compressed_unless_they_lie_on_a_disk_of_our_own() {
         .collect();
     let raw: usize = entries.iter().map(|(k, v)| k.len() + v.len()).sum();
     for (storage, compressed) in [(near, false), (far, true)] {
-        let options = options(4 * MIB, DuplicatePolicy::Allow, false);
+        // All is one part: no upload has told yet whether the storage keeps up.
+        let options = options(32 * MIB, DuplicatePolicy::Allow, false);
         let output = sort_all(&storage, options, entries.clone()).await.unwrap();
         let SortedRun::Stored(runs) = output.run else {
             panic!("nothing is stored")
@@ -218,13 +219,10 @@ async fn spilled_runs_merge_to_the_reference() {
             entries.len() as u64
         );
         let listed = storage.list("7", &token()).await.unwrap();
-        assert_eq!(listed.len(), runs.len());
+        assert_eq!(listed.len(), objects_of(&runs));
         for run in &runs {
-            assert!(
-                listed
-                    .iter()
-                    .any(|object| object.path == run.path && object.bytes == run.stored_bytes)
-            );
+            let bytes_of = |path| listed.iter().find(|object| object.path == path).unwrap().bytes;
+            assert_eq!(run.objects().map(bytes_of).sum::<u64>(), run.stored_bytes);
             assert_eq!(
                 read_footer(&storage, run, &token()).await.unwrap().digest,
                 run.digest
@@ -469,12 +467,12 @@ async fn a_settled_sorter_goes_on() {
 
 /// Against F64, P12, P13 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
-async fn long_sets_roll_over_to_more_objects_in_growing_parts() {
+async fn long_sets_roll_over_to_more_files_of_several_objects() {
     let (_dir, storage) = directory();
     let writing = Writing {
         part_bytes: 64 << 10,
         max_in_flight: 2,
-        target_object_bytes: 400_000,
+        target_run_bytes: 400_000,
         zstd_level: Some(1),
     };
     let mut writer = RunSetWriter::new(&storage, "1/1/1".into(), 5, writing, &token());
@@ -503,7 +501,8 @@ async fn long_sets_roll_over_to_more_objects_in_growing_parts() {
             run.stored_bytes
         );
     }
-    assert!(storage.stats().part > 10);
+    assert!(objects_of(&runs) > 2 * runs.len());
+    assert_eq!(storage.stats().put, objects_of(&runs) as u64);
     assert!(merge_range(&storage, &runs, KeyRange::default(), 16 * MIB).await == entries);
     let unordered = RunSetWriter::new(&storage, "2/1/1".into(), 0, writing, &token());
     let mut unordered = unordered;
@@ -519,7 +518,7 @@ async fn blocks_are_compressed_while_the_storage_is_slower_than_the_writer() {
     let writing = Writing {
         part_bytes: 64 << 10,
         max_in_flight: 2,
-        target_object_bytes: u64::MAX,
+        target_run_bytes: u64::MAX,
         zstd_level: Some(1),
     };
     let entries: Vec<Entry> = {
@@ -534,7 +533,7 @@ async fn blocks_are_compressed_while_the_storage_is_slower_than_the_writer() {
         let (_dir, storage) = directory();
         let faults = Faults::new();
         faults.add(Rule::always(
-            Op::PutPart,
+            Op::Put,
             Fault::Delay(Duration::from_millis(upload_ms)),
         ));
         let mut writer = RunSetWriter::new(&faults.wrap(&storage), "1/1/1".into(), 0, writing, &token());
@@ -599,7 +598,7 @@ fn the_encoder_stays_within_what_the_writer_counts() {
     let writing = Writing {
         part_bytes: 1 << 20,
         max_in_flight: 2,
-        target_object_bytes: 1 << 30,
+        target_run_bytes: 1 << 30,
         zstd_level: Some(1),
     };
     let mut encoder = crate::writer::RunEncoder::new(writing.part_bytes, writing.zstd_level).unwrap();
@@ -608,8 +607,8 @@ fn the_encoder_stays_within_what_the_writer_counts() {
     for i in 0..200_000u64 {
         encoder.push(&i.to_be_bytes(), &rng.random::<[u8; 24]>()).unwrap();
         most = most.max(encoder.memory_bytes());
-        if encoder.pending_bytes() >= writing.part_bytes {
-            encoder.take_pending();
+        if encoder.has_part() {
+            encoder.take_part();
         }
     }
     let one_part = writing.memory_bytes() - 2 * writing.part_bytes;

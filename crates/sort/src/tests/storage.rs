@@ -176,10 +176,8 @@ async fn a_directory_is_a_store() {
     );
 
     // What a crash leaves of an upload is found and removed, too.
-    let upload = storage.create_multipart("1/b/y.run", &token()).await.unwrap();
-    let at = PartPosition { index: 0, offset: 0 };
-    upload.put_part(at, data.clone(), &token()).await.unwrap();
-    std::mem::forget(upload);
+    std::fs::create_dir(made.join("1/b")).unwrap();
+    std::fs::write(made.join("1/b/y.run.5e.unfinished"), &data).unwrap();
     let listed = storage.list("1", &token()).await.unwrap();
     assert_eq!(listed.len(), 2);
     assert!(
