@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use ilmenite_base::background;
 use ilmenite_sort::{
-    ObjectStorage, PlannedRange, RunMeta, RunSetWriter, TARGET_OBJECT_BYTES, WriterOptions, after_key,
+    ObjectStorage, PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, after_key,
 };
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::jobs::{Backups, Pace, failed};
 use crate::manifest::Manifest;
 use crate::restore::RunEntries;
-use crate::scope::{Scope, key_ranges};
+use crate::scope::Scope;
 use crate::snapshot::{self, Pairs};
 
 /// What a backup is to be.
@@ -165,6 +165,12 @@ async fn sizes(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<BT
     Ok(there.map(|object| (object.path, object.bytes)).collect())
 }
 
+/// Takes a run's objects out of `sizes`: whether they were all there, and as long as they were written.
+fn take_whole(sizes: &mut BTreeMap<String, u64>, run: &RunMeta) -> bool {
+    let bytes: Option<u64> = run.objects().map(|path| sizes.remove(&path)).sum();
+    bytes == Some(run.stored_bytes)
+}
+
 pub(crate) async fn write_batch(writer: &mut RunSetWriter, batch: &KvBatch) -> Result<()> {
     for (at, (key, value)) in batch.iter().enumerate() {
         background::at(at);
@@ -188,16 +194,10 @@ pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
 impl CopyKind {
     pub(crate) const NAME: &'static str = "backup";
 
-    async fn ranges(&self, scope: &Scope, ts: Timestamp) -> Result<Vec<KeyRange>> {
-        let databases = scope.read(self.0.store(), ts).await?;
-        Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
-    }
-
     /// The regions with keys that are wanted, and the former backup's runs.
     async fn facts(&self, task: &Task, spec: &BackupSpec) -> Result<(Vec<PlannedRange>, Vec<RunMeta>)> {
-        let ranges = self
-            .ranges(&spec.scope, snapshot::held(self.0.store(), task.id).await?)
-            .await?;
+        let ts = snapshot::held(self.0.store(), task.id).await?;
+        let ranges = snapshot::ranges(self.0.store(), &spec.scope, ts).await?;
         let regions = snapshot::regions(self.0.store(), &ranges).await?;
         if spec.former.is_none() {
             return Ok((regions, Vec::new()));
@@ -205,8 +205,8 @@ impl CopyKind {
         let storage = self.0.storage(task.id).await?;
         let never = CancellationToken::new();
         let mut former = Manifest::read(&storage, spec.former, &never).await?.runs;
-        let there = sizes(&storage, &never).await?;
-        former.retain(|run| there.get(&run.path) == Some(&run.stored_bytes));
+        let mut there = sizes(&storage, &never).await?;
+        former.retain(|run| take_whole(&mut there, run));
         Ok((regions, former))
     }
 
@@ -229,14 +229,14 @@ impl CopyKind {
             meta.directory, context.subtask.ordinal, context.subtask.attempt
         );
         let options = WriterOptions {
-            target_object_bytes: part.object_bytes.clamp(LEAST_OBJECT_BYTES, TARGET_OBJECT_BYTES),
+            target_run_bytes: part.object_bytes.clamp(LEAST_OBJECT_BYTES, TARGET_RUN_BYTES),
             ..WriterOptions::for_budget(budget as usize, &storage)
         };
         let mut copying = Copying {
             context,
             pace,
             ts,
-            ranges: self.ranges(&meta.spec.scope, ts).await?,
+            ranges: snapshot::ranges(backups.store(), &meta.spec.scope, ts).await?,
             writer: RunSetWriter::new(&storage, prefix, 0, options, cancel),
             storage,
             run_bytes: 0,
@@ -285,7 +285,7 @@ impl CopyKind {
         let manifest = Manifest::of(store, ts, &meta.spec.scope, meta.spec.with_settings, runs).await?;
         let mut there = sizes(&storage, cancel).await?;
         for run in &manifest.runs {
-            if there.remove(&run.path) != Some(run.stored_bytes) {
+            if !take_whole(&mut there, run) {
                 return Err(Error::Damaged(format!(
                     "'{}' is not there as it was written",
                     run.path
@@ -405,7 +405,15 @@ impl TaskKind for CopyKind {
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let (meta, part): (CopyMeta, _) = (parse(&context.task.meta)?, &context.subtask.meta);
         let done = match context.subtask.step {
-            SNAPSHOT_STEP => snapshot::hold(self.0.store(), context.task.id, meta.spec.snapshot).await,
+            SNAPSHOT_STEP => {
+                snapshot::hold(
+                    self.0.store(),
+                    context.task.id,
+                    &meta.spec.scope,
+                    meta.spec.snapshot,
+                )
+                .await
+            }
             COPY_STEP => {
                 let copied = self.copy(&context, &meta, parse(part)?).await;
                 return copied.map(|runs| json!(runs)).map_err(failed);

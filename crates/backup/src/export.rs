@@ -21,7 +21,7 @@ use crate::copy::{one_timestamp, outputs, parse};
 use crate::error::{Error, Result};
 use crate::files::{ExportedFile, Files, Layout, delete_files, file_stem, write_sums};
 use crate::jobs::{Backups, Pace, failed};
-use crate::scope::{Scope, has_rows};
+use crate::scope::Scope;
 use crate::snapshot::{self, Pairs};
 
 const SNAPSHOT_STEP: usize = 0;
@@ -116,7 +116,7 @@ impl ExportKind {
     async fn facts(&self, spec: &ExportSpec) -> Result<Vec<(String, TableInfo, Vec<PlannedRange>)>> {
         let mut facts = Vec::new();
         for (database, tables) in spec.scope.read(self.0.store(), spec.snapshot).await? {
-            for table in tables.into_iter().filter(has_rows) {
+            for table in tables.into_iter().filter(TableInfo::has_rows) {
                 let regions = snapshot::regions(self.0.store(), &rows_of(&table)).await?;
                 facts.push((database.name.original.clone(), table, regions));
             }
@@ -269,7 +269,7 @@ impl TaskKind for ExportKind {
         let (spec, part): (ExportSpec, _) = (parse(&context.task.meta)?, &context.subtask.meta);
         let done = match context.subtask.step {
             SNAPSHOT_STEP => {
-                let held = snapshot::hold(self.0.store(), context.task.id, Some(spec.snapshot));
+                let held = snapshot::hold(self.0.store(), context.task.id, &spec.scope, Some(spec.snapshot));
                 held.await.map(|()| Value::Null)
             }
             WRITE_STEP => self

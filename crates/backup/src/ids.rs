@@ -16,7 +16,7 @@ impl Ids {
     /// All that keys of these tables speak of, in order.
     pub fn in_keys_of<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Vec<TableId> {
         let mut ids: Vec<TableId> = tables
-            .filter(|table| crate::scope::has_rows(table))
+            .filter(|table| table.has_rows())
             .flat_map(|table| table.ids_in_keys())
             .collect();
         ids.sort_unstable();

@@ -25,6 +25,8 @@ use crate::restore::{RestoreKind, RestoreMeta};
 use crate::{Ids, Manifest};
 
 const PREFIX: &[u8] = b"i/backup/";
+/// Each backup that begins writes it: of two at once, one looks again and sees the other.
+const NEWEST_BACKUP: &[u8] = b"i/newest_backup";
 /// Those that are over stay to be looked at, the newest of them.
 const KEPT: usize = 50;
 /// How often it is looked whether a backup is still wanted.
@@ -143,26 +145,27 @@ impl Backups {
         }
     }
 
+    /// One backup might delete what the other is about to share.
+    async fn check_alone(&self, tasks: &Arc<Tasks>, place: &str) -> Result<()> {
+        let is_there = |job: &JobStatus| {
+            path_in(&job.place) == path_in(place)
+                && job.task.kind == CopyKind::NAME
+                && !job.task.state.is_final()
+        };
+        match self.list(tasks).await?.iter().any(is_there) {
+            true => Err(Error::Refused("another backup to this place is under way".into())),
+            false => Ok(()),
+        }
+    }
+
     /// Has every node begin.
-    pub async fn submit(&self, tasks: &Arc<Tasks>, request: Request) -> Result<TaskId> {
+    pub async fn submit(self: &Arc<Self>, tasks: &Arc<Tasks>, request: Request) -> Result<TaskId> {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
         let place = ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned();
         let mut only_at = None;
         let (kind, meta) = match request.work {
             Work::Backup(spec) => {
-                // It might delete what the other is about to share.
-                let is_there = |job: &JobStatus| {
-                    path_in(&job.place) == path_in(&place) && job.task.kind == CopyKind::NAME
-                };
-                if self
-                    .list(tasks)
-                    .await?
-                    .iter()
-                    .any(|job| is_there(job) && !job.task.state.is_final())
-                {
-                    return Err(Error::Refused("another backup to this place is under way".into()));
-                }
                 let directory = format!("data-{name}");
                 (CopyKind::NAME, json!(CopyMeta { spec, directory }))
             }
@@ -198,8 +201,12 @@ impl Backups {
         };
         let options = self.config.catalog.commit_options()?;
         let submitted = run_txn(self.store(), options, |txn| {
-            let (tasks, spec, job) = (tasks.clone(), spec.clone(), job.clone());
+            let (backups, tasks, spec, job) = (self.clone(), tasks.clone(), spec.clone(), job.clone());
             async move {
+                if spec.kind == CopyKind::NAME {
+                    txn.put(NEWEST_BACKUP, spec.key.clone(), Check::Unchanged)?;
+                    backups.check_alone(&tasks, &job.place).await?;
+                }
                 let id = tasks.put(txn, spec).await?;
                 txn.put(job_key(id), encode(&job)?, Check::Unchanged)?;
                 Ok::<_, Error>(id)

@@ -14,11 +14,12 @@ use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{Error, Result};
-use crate::scope::{Scope, has_rows};
+use crate::scope::Scope;
 
 pub(crate) const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
-const FORMAT: u32 = 1;
+/// Since 2 a run may be several objects.
+const FORMAT: u32 = 2;
 const BEGIN: &str = "ilmenite backup ";
 /// Definitions and runs of more tables than one store has.
 const MAX_BYTES: u64 = 1 << 30;
@@ -67,7 +68,7 @@ impl Manifest {
             for table in found {
                 let (auto_id, row_id) = match &table.sequence {
                     Some(sequence) => (0, reader.sequence_taken(sequence.counter).await?),
-                    None if has_rows(&table) => reader.counters(info.id, table.id).await?,
+                    None if table.has_rows() => reader.counters(info.id, table.id).await?,
                     None => (0, 0),
                 };
                 tables.push(TableBackup {
@@ -162,7 +163,7 @@ impl Manifest {
         Ok(there.iter().any(|other| *other == path || !follows))
     }
 
-    /// The paths of the runs that any in the place has.
+    /// The objects of the runs that any in the place has.
     pub(crate) async fn runs_in(
         storage: &ObjectStorage,
         cancel: &CancellationToken,
@@ -178,7 +179,7 @@ impl Manifest {
         let mut all = BTreeSet::new();
         for path in paths {
             let runs = Manifest::read_object(storage, path, cancel).await?.runs;
-            all.extend(runs.into_iter().map(|run| run.path));
+            all.extend(runs.iter().flat_map(RunMeta::objects));
         }
         Ok(all)
     }
@@ -247,14 +248,9 @@ impl Manifest {
         let (old, kept) = paths.split_at(paths.len().saturating_sub(keep.max(1)));
         let needed = Manifest::runs_of(storage, kept, cancel).await?;
         for path in old {
-            let runs = Manifest::read_object(storage, path, cancel)
-                .await?
-                .runs
-                .into_iter();
-            let gone: Vec<String> = runs
-                .map(|run| run.path)
-                .filter(|run| !needed.contains(run))
-                .collect();
+            let runs = Manifest::read_object(storage, path, cancel).await?.runs;
+            let objects = runs.iter().flat_map(RunMeta::objects);
+            let gone: Vec<String> = objects.filter(|path| !needed.contains(path)).collect();
             storage.delete(std::slice::from_ref(path), cancel).await?;
             storage.delete(&gone, cancel).await?;
         }
@@ -311,8 +307,8 @@ mod tests {
 
     #[test]
     fn what_a_newer_program_wrote_is_told_by_its_number() {
-        let text = format!("{BEGIN}2 0000000000000000\n{{}}");
+        let text = format!("{BEGIN}3 0000000000000000\n{{}}");
         let error = Manifest::decode(text.as_bytes()).unwrap_err();
-        assert!(matches!(error, Error::Newer { found: 2, known: 1 }), "{error}");
+        assert!(matches!(error, Error::Newer { found: 3, known: 2 }), "{error}");
     }
 }

@@ -220,9 +220,12 @@ impl<'a> Sections<'a> {
                 Some(index) => {
                     let (mut key, mut value) = ([&section.prefix, rest].concat(), value.to_vec());
                     let new = |old| self.meta.ids.of(old);
-                    renumber_partition(&index.descending, &mut key, &mut value, new)
+                    // Entries of a partition that was dropped are cleared away after it.
+                    let has_row = renumber_partition(&index.descending, &mut key, &mut value, new)
                         .map_err(|e| Error::Damaged(format!("'{}': {e}", self.run.path)))?;
-                    section.part.push(&key, &value);
+                    if has_row {
+                        section.part.push(&key, &value);
+                    }
                 }
             }
         }

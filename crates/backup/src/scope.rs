@@ -112,15 +112,10 @@ impl Scope {
     }
 }
 
-/// Does it have rows that outlive their transaction?
-pub(crate) fn has_rows(table: &TableInfo) -> bool {
-    table.kind() == "BASE TABLE" && !table.ends_with_transaction
-}
-
 /// Where rows and index entries of these tables are, in order.
 pub(crate) fn key_ranges<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Vec<KeyRange> {
     let mut ranges = Vec::new();
-    for table in tables.filter(|table| has_rows(table)) {
+    for table in tables.filter(|table| table.has_rows()) {
         ranges.extend(table.physical_ids().map(record_range));
         for index in table.indexes.iter().filter(|index| !table.is_clustered(index)) {
             let ids = table.ids_of_index(index).into_iter();

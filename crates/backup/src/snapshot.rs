@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
+use ilmenite_catalog::doomed;
 use ilmenite_sort::PlannedRange;
 use ilmenite_store::{GcHold, KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Timestamp};
 use ilmenite_task::TaskId;
 
 use crate::error::{Error, Result};
-use crate::scope::overlap;
+use crate::scope::{Scope, key_ranges, overlap};
 
 /// What a subtask reads: less is not worth its objects, more would be long to begin anew.
 const PIECE_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
@@ -16,11 +17,11 @@ const PIECES_OF_SLOT: u64 = 4;
 const BATCH_BYTES: usize = 1 << 20;
 
 fn hold_id(task: TaskId) -> String {
-    format!("backup/{task}")
+    format!("{}{task}", doomed::HOLD_PREFIX)
 }
 
-/// Keeps the versions of that time for the task; `None`: of now.
-pub(crate) async fn hold(store: &StoreRef, task: TaskId, at: Option<Timestamp>) -> Result<()> {
+/// Keeps the versions of that time for the task, and the ranges that its tables have then; `None`: of now.
+pub(crate) async fn hold(store: &StoreRef, task: TaskId, scope: &Scope, at: Option<Timestamp>) -> Result<()> {
     let ts = at.unwrap_or(store.timestamp().await?);
     let held = store
         .set_gc_hold(GcHold {
@@ -28,12 +29,35 @@ pub(crate) async fn hold(store: &StoreRef, task: TaskId, at: Option<Timestamp>) 
             ts,
         })
         .await;
-    match store.gc_safe_point().await? {
-        safe_point if safe_point <= ts => Ok(held?),
-        _ if at.is_some() => Err(Error::Refused(format!("the versions of snapshot {ts} are gone"))),
-        // The next attempt takes another.
-        safe_point => Err(ilmenite_store::Error::SnapshotTooOld { ts, safe_point }.into()),
+    let safe_point = store.gc_safe_point().await?;
+    if safe_point <= ts {
+        held?;
+        let gone = doomed::since(store, ts).await?;
+        let ranges = ranges(store, scope, ts).await?;
+        let is_wanted = |gone: &KeyRange| {
+            let next = ranges.partition_point(|range| range.end <= gone.start);
+            ranges
+                .get(next)
+                .is_some_and(|range| overlap(range, gone).is_some())
+        };
+        if !gone.iter().any(is_wanted) {
+            return Ok(());
+        }
     }
+    Err(match at {
+        Some(_) if safe_point <= ts => Error::Refused(format!(
+            "rows or index entries of snapshot {ts} are gone: a schema change has deleted them since; take a later one"
+        )),
+        Some(_) => Error::Refused(format!("the versions of snapshot {ts} are gone")),
+        // The next attempt takes another.
+        None => ilmenite_store::Error::SnapshotTooOld { ts, safe_point }.into(),
+    })
+}
+
+/// Where the rows and index entries of the scope's tables are at that time, in order.
+pub(crate) async fn ranges(store: &StoreRef, scope: &Scope, ts: Timestamp) -> Result<Vec<KeyRange>> {
+    let databases = scope.read(store, ts).await?;
+    Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
 }
 
 /// The timestamp whose versions are held for the task.

@@ -5,6 +5,7 @@
 //! - `view`: one schema version as a node sees it;
 //! - `pins`, `mdl`: which transactions use which version of a table; `locks`: who keeps others from a table; `local`: what
 //!   they see of this node;
+//! - `doomed`: ranges that are to be deleted, and the snapshots that they wait for;
 //! - `wake`: telling other nodes that there is something new;
 //! - `catalog`: one node's catalog, with the background tasks. What it does stands by subject: `node`, `owner` (who is there,
 //!   and who decides), `sync` (the owner's wait for all others), `auto_id` (auto-increment values), `settings` (global
@@ -22,6 +23,7 @@ mod bootstrap;
 mod calls;
 mod catalog;
 mod clock;
+pub mod doomed;
 mod error;
 mod format;
 mod keys;

@@ -401,6 +401,11 @@ impl TableInfo {
         }
     }
 
+    /// Does it have rows that outlive their transaction?
+    pub fn has_rows(&self) -> bool {
+        self.kind() == "BASE TABLE" && !self.ends_with_transaction
+    }
+
     /// Without what is being added to it, taken from it or changed, and without what is only kept.
     #[must_use]
     pub fn settled(mut self) -> TableInfo {

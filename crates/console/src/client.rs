@@ -22,7 +22,7 @@ const AT_ONCE_OF_USER: usize = AT_ONCE / 2;
 const TURN: Duration = Duration::from_secs(10);
 const STATEMENT: Duration = Duration::from_secs(20);
 /// utf8mb4_bin, by MySQL's number.
-const COLLATION: u8 = 46;
+const COLLATION: u16 = 46;
 /// Times are the same for all, and given out with their zone; a change answers with its job's id and goes on by itself.
 const SETTINGS: &str =
     "SET time_zone = '+00:00', ilmenite_ddl_async = ON, sql_select_limit = 18446744073709551615";

@@ -167,6 +167,7 @@ impl Ddl {
                 Err(DdlError::CannotCancel { id: job.id })
             }
             _ => {
+                job.told &= !job.is_postponed();
                 job.state = JobState::Cancelling;
                 job.pause_reason.clear();
                 Ok(())
@@ -235,7 +236,9 @@ impl Ddl {
                 }
                 // Told before it waits, it will not.
                 job.postpones = false;
-                if job.stage == Stage::Postponed && job.state == JobState::Running {
+                if job.is_postponed() {
+                    // Behind whoever has locked its table meanwhile.
+                    job.state = JobState::Queueing;
                     job.told = false;
                     job.reorg.round += 1;
                     job.stage = Stage::Reconcile;

@@ -235,6 +235,7 @@ impl Ddl {
         });
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
         comments.extend(self.undo_comment(job, now).await?);
+        comments.extend(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
             (Some(_), JobState::Running) => {
                 let of_tasks = tasks.iter().find_map(|task| task.bottleneck);
@@ -354,6 +355,10 @@ impl Ddl {
         }
         Ok(Some(text))
     }
+}
+
+fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {
+    Some(format!("waits while the server is {}", job.kept_still_by(view)?))
 }
 
 /// Jobs that must have ended before this one begins.

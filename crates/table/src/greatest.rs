@@ -1,4 +1,4 @@
-//! The ends of a table's rows and numbers. The greatest value of an AUTO_INCREMENT column is the last of a key that begins with the column.
+//! The ends of a table's rows and numbers. The greatest value of an AUTO_INCREMENT column is at an end of a key that begins with the column.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
@@ -38,7 +38,8 @@ pub async fn greatest_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp
     let codec = IndexCodec::new(table, index)?;
     for id in table.ids_of_index(index) {
         let (start, end) = index_range(id, index.id);
-        if let Some((key, value)) = last(store, KeyRange::new(start, end), ts).await? {
+        let from_behind = !index.columns[0].descending;
+        if let Some((key, value)) = outermost(store, KeyRange::new(start, end), ts, from_behind).await? {
             let values = codec.values(&key, &value, None)?;
             greatest = greatest.max(values.first().map_or(0, number));
         }

@@ -7,15 +7,17 @@ use crate::memcomparable::{i64_bytes, read_i64, skip_one};
 use ilmenite_types::Result;
 
 /// Has an entry say that its row is in the partition that `new_id` gives for the one it names: in its value, and, where the index has
-/// it there, too, in its key. `descending`: of each column of the index.
+/// it there, too, in its key. `descending`: of each column of the index. `false`: `new_id` gives none, and nothing is changed.
 pub fn renumber_partition(
     descending: &[bool],
     key: &mut [u8],
     value: &mut [u8],
     new_id: impl Fn(i64) -> Option<i64>,
-) -> Result<()> {
+) -> Result<bool> {
     let at = in_value(value).ok_or_else(|| corrupt("without its partition"))?;
-    renumber(&mut value[at..], &new_id)?;
+    if !renumber(&mut value[at..], &new_id)? {
+        return Ok(false);
+    }
     let mut rest = key.get_mut(INDEX_PREFIX_LEN..).unwrap_or_default();
     for inverted in descending {
         if *inverted {
@@ -29,15 +31,17 @@ pub fn renumber_partition(
     }
     match rest {
         [PARTITION_FLAG, id @ ..] => renumber(id, &new_id),
-        _ => Ok(()),
+        _ => Ok(true),
     }
 }
 
-fn renumber(bytes: &mut [u8], new_id: &impl Fn(i64) -> Option<i64>) -> Result<()> {
+fn renumber(bytes: &mut [u8], new_id: &impl Fn(i64) -> Option<i64>) -> Result<bool> {
     let old = read_i64(bytes).ok_or_else(|| corrupt("a partition id cut short"))?;
-    let new = new_id(old).ok_or_else(|| corrupt("of a partition that the table does not have"))?;
+    let Some(new) = new_id(old) else {
+        return Ok(false);
+    };
     bytes[..8].copy_from_slice(&i64_bytes(new));
-    Ok(())
+    Ok(true)
 }
 
 /// Where an entry's value has the partition's id.

@@ -105,7 +105,7 @@ fn entries_can_be_renumbered() {
                 renumber_partition(&[descending], &mut key, &mut value, new_id).unwrap();
                 assert_eq!((key, value), entry_of(300), "{number:?} {unique} {place:?}");
                 let (mut key, mut value) = entry_of(8);
-                assert!(renumber_partition(&[descending], &mut key, &mut value, new_id).is_err());
+                assert!(!renumber_partition(&[descending], &mut key, &mut value, new_id).unwrap());
             }
         }
     }

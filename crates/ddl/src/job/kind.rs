@@ -1,6 +1,7 @@
 //! What kinds of jobs there are: TiDB's names and numbers.
 
 use ilmenite_catalog::{LockMode, ReadOnly};
+use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
 use super::Involved;
@@ -210,7 +211,8 @@ impl DdlStatement {
         }
     }
 
-    /// May a step of it need tables for itself? Names that stand for other tables afterwards, or for none, do.
+    /// May a step of it need tables for itself? Names that stand for other tables afterwards, or for none, do, and counters that
+    /// are set.
     pub(crate) fn needs_locks(&self) -> bool {
         match self {
             DdlStatement::DropDatabase { .. }
@@ -221,9 +223,13 @@ impl DdlStatement {
             | DdlStatement::ImportInto(_)
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterPartitions { change, .. } => !change.copies_rows(),
-            DdlStatement::AlterTable { actions, .. } => {
-                actions.iter().any(|action| action.new_name().is_some())
-            }
+            DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| match action {
+                AlterAction::AutoIncrement(_) => true,
+                AlterAction::ModifyColumn { column, .. } => {
+                    column.field_type.flags.has(FieldFlags::AUTO_INCREMENT)
+                }
+                _ => action.new_name().is_some(),
+            }),
             _ => self.is_about_locks() && !self.unlocks(),
         }
     }

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use ilmenite_catalog::{ALL_TABLES, Blocker, LockHolder, LockMode, SchemaView, TableLock, TableRef};
+use ilmenite_catalog::{
+    ALL_TABLES, Blocker, LockHolder, LockMode, ReadOnly, SchemaView, TableLock, TableRef,
+};
 use ilmenite_store::Timestamp;
 
 use super::{Involved, Job, JobState, Stage};
+use crate::statement::DdlStatement;
 
 impl Job {
     /// Tables that foreign keys tie to those it names are changed with them: their jobs are to wait for each other. Should one
@@ -48,6 +51,28 @@ impl Job {
             && limit.is_some_and(|limit| self.start_ts.plus(limit) < now)
     }
 
+    /// Is it built, and waits for ADMIN COMPLETE DDL JOBS?
+    pub(crate) fn is_postponed(&self) -> bool {
+        self.state == JobState::Running && self.stage == Stage::Postponed
+    }
+
+    /// The option of the server by which it may change nothing now, if there is one.
+    pub(crate) fn forbidden_by(&self, read_only: ReadOnly) -> Option<&'static str> {
+        match read_only {
+            _ if self.statement.is_about_locks() => None,
+            ReadOnly::Off => None,
+            ReadOnly::Users if self.by_administrator => None,
+            ReadOnly::Users => Some("read-only"),
+            ReadOnly::Everybody => Some("super-read-only"),
+        }
+    }
+
+    /// The same, of one that has stood still while the server became read-only: it goes on when that is over.
+    pub(crate) fn kept_still_by(&self, view: &SchemaView) -> Option<&'static str> {
+        let is_resumed = self.state == JobState::Queueing && self.stage != Stage::Begin;
+        self.forbidden_by(view.read_only()).filter(|_| is_resumed)
+    }
+
     /// Must the other one have ended first? Of two that are about the same, who has begun goes on, else who was first.
     pub(crate) fn waits_for(&self, other: &Job, view: &SchemaView) -> bool {
         let begun = |job: &Job| job.stage != Stage::Begin;
@@ -56,8 +81,14 @@ impl Job {
             (false, true) => true,
             _ => other.id < self.id,
         };
-        // What is paused changes nothing, and begins to again behind whoever has locked all tables.
-        let sleeps = other.state == JobState::Paused && self.involving == [Involved::everything()];
+        // What stands still changes nothing, and begins to again behind whoever has locked its tables.
+        let is_still = other.is_postponed()
+            || other.state == JobState::Paused
+            || (other.state == JobState::Queueing && !other.statement.is_about_locks());
+        // A dump need not wait for somebody's word.
+        let is_passed =
+            self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
+        let sleeps = is_passed || (is_still && self.involving == [Involved::everything()]);
         is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
     }
 
@@ -76,10 +107,9 @@ impl Job {
         if self.state != JobState::Queueing || self.statement.unlocks() {
             return Vec::new();
         }
-        let shares = self.statement.locks_to_read();
         let mut lockers = Vec::new();
         for lock in view.locks() {
-            if (shares && lock.mode == LockMode::Read) || !self.concerns(lock, view) {
+            if self.shares(lock, view) || !self.concerns(lock, view) {
                 continue;
             }
             for holder in &lock.holders {
@@ -102,6 +132,21 @@ impl Job {
             }
         }
         lockers
+    }
+
+    /// Does it want no more of what is locked than to read it, like those who hold it?
+    fn shares(&self, lock: &TableLock, view: &SchemaView) -> bool {
+        let only_reads = match &self.statement {
+            DdlStatement::LockTables { tables } if lock.table_id != ALL_TABLES => {
+                let mut written = tables.iter().filter(|(_, mode)| *mode == LockMode::Write);
+                written.all(|(name, _)| {
+                    let table = view.table(&name.schema.lower, &name.table.lower);
+                    table.is_none_or(|table| table.id != lock.table_id)
+                })
+            }
+            statement => statement.locks_to_read(),
+        };
+        only_reads && lock.mode == LockMode::Read
     }
 
     /// Is it about a table that is locked?

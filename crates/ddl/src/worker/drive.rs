@@ -279,6 +279,10 @@ impl Worker {
             Action::JobOnly => {}
         }
         if needed.is_empty() {
+            // What it needs may depend on a counter, which has moved since the trial.
+            if may_lock(step.job, action) && step.names.locks.needs_more() {
+                return Err(StepError::Lost);
+            }
             step.settle_locks(action).await?;
         }
         let version = step.finish().await?;
@@ -318,8 +322,12 @@ impl Worker {
 
     /// The tables that must be locked before `action`. They are found by doing it in a transaction that nobody commits: so a
     /// statement that cannot be done locks nothing.
-    async fn needed_locks(&self, job: &Job, action: Action) -> StepResult<Vec<(TableId, LockMode)>> {
-        if !matches!(action, Action::Begin | Action::Publish) || !job.needs_locks() {
+    pub(super) async fn needed_locks(
+        &self,
+        job: &Job,
+        action: Action,
+    ) -> StepResult<Vec<(TableId, LockMode)>> {
+        if !may_lock(job, action) {
             return Ok(Vec::new());
         }
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
@@ -394,10 +402,10 @@ impl Worker {
 
     /// What has to be before the first step, and once its tables are locked.
     async fn make_ready(&self, job: &Job, live: &Live, interrupt: &CancellationToken) -> StepResult<Action> {
-        match job.stage {
-            Stage::Locked => self.check_coming_rows(job, interrupt).await?,
-            _ => self.wait_for_earlier(job, live, interrupt).await?,
+        if job.stage != Stage::Locked {
+            self.wait_for_earlier(job, live, interrupt).await?;
         }
+        self.check_coming_rows(job, interrupt).await?;
         Ok(Action::Begin)
     }
 
@@ -541,4 +549,8 @@ async fn transactions_outlast(job: &Job, live: &Live) {
 enum Round {
     Next,
     End,
+}
+
+fn may_lock(job: &Job, action: Action) -> bool {
+    matches!(action, Action::Begin | Action::Publish) && job.needs_locks()
 }

@@ -21,8 +21,7 @@ use crate::statement::{JobWarning, TableName};
 impl Step<'_> {
     /// Its keys go: at once, or when nobody may want it back any more.
     pub(super) async fn delete_rows(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
-        let has_rows = table.kind() == "BASE TABLE" && !table.ends_with_transaction;
-        let is_used = has_rows && table.state == SchemaState::Public && table.new_division.is_none();
+        let is_used = table.has_rows() && table.state == SchemaState::Public && table.new_division.is_none();
         if self.job.undo_seconds == 0 || !is_used {
             return self.delete_tables(table.ids_in_keys());
         }

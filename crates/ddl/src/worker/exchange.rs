@@ -5,9 +5,9 @@ use ilmenite_table::has_misplaced_row;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{StepError, StepResult};
+use super::outcome::{Action, StepError, StepResult};
 use crate::error::DdlError;
-use crate::job::Job;
+use crate::job::{Job, Stage};
 use crate::statement::{DdlStatement, PartitionChange};
 
 impl Worker {
@@ -25,6 +25,10 @@ impl Worker {
         else {
             return Ok(());
         };
+        // Not before nobody writes them; but the locks may be its session's, so that it has none to take.
+        if job.stage != Stage::Locked && !self.needed_locks(job, Action::Begin).await?.is_empty() {
+            return Ok(());
+        }
         let view = self.catalog.view();
         let table = view.table(&table.schema.lower, &table.table.lower);
         let with = view.table(&with.schema.lower, &with.table.lower);

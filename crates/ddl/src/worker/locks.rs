@@ -45,6 +45,10 @@ impl Locks {
         }
     }
 
+    pub(super) fn needs_more(&self) -> bool {
+        !self.needed.is_empty()
+    }
+
     pub(super) fn into_needed(self) -> Vec<(TableId, LockMode)> {
         self.needed
     }
@@ -253,12 +257,8 @@ impl Step<'_> {
 
     /// Its session looked before it was queued; the server may have become read-only since.
     pub(super) fn check_read_only(&self) -> Result<()> {
-        let option = match self.names.locks.read_only() {
-            _ if self.job.statement.is_about_locks() => return Ok(()),
-            ReadOnly::Off => return Ok(()),
-            ReadOnly::Users if self.job.by_administrator => return Ok(()),
-            ReadOnly::Users => "read-only",
-            ReadOnly::Everybody => "super-read-only",
+        let Some(option) = self.job.forbidden_by(self.names.locks.read_only()) else {
+            return Ok(());
         };
         Err(DdlError::ReadOnlyServer {
             option: option.to_owned(),

@@ -180,8 +180,7 @@ impl Worker {
                 self.notify();
                 continue;
             }
-            let is_postponed = job.state == JobState::Running && job.stage == Stage::Postponed;
-            if is_postponed || (job.state == JobState::Paused && !self.pause_is_over(job, now)) {
+            if job.is_postponed() || (job.state == JobState::Paused && !self.pause_is_over(job, now)) {
                 continue;
             }
             // A queued job that is to be cancelled or paused touches nothing but its own row.
@@ -193,7 +192,10 @@ impl Worker {
                     // Begun in this moment, its row may not say so yet.
                     (running.contains(&other.id) && job.conflicts_with(other)) || job.waits_for(other, &view)
                 };
-                if !job.lockers(&view).is_empty() || jobs.iter().any(|other| waits_for(&other.value)) {
+                if !job.lockers(&view).is_empty()
+                    || job.kept_still_by(&view).is_some()
+                    || jobs.iter().any(|other| waits_for(&other.value))
+                {
                     if job.has_queued_too_long(now) {
                         self.leave_queue(stored).await?;
                     }

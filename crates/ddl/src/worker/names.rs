@@ -4,16 +4,19 @@
 use std::sync::Arc;
 
 use ilmenite_catalog::{
-    AffectedTable, Catalog, LockMode, Meta, Name, SchemaDiff, SchemaId, SchemaInfo, SchemaVersion,
-    SchemaView, TableId, TableInfo,
+    AffectedTable, Catalog, ColumnInfo, LockMode, Meta, Name, SchemaDiff, SchemaId, SchemaInfo,
+    SchemaVersion, SchemaView, TableId, TableInfo,
 };
 use ilmenite_codec::Handle;
 use ilmenite_store::Transaction;
 use ilmenite_table::{greatest_auto_id, row_handles};
+use ilmenite_types::FieldFlags;
 
 use super::locks::Locks;
 use crate::error::{DdlError, Result};
 use crate::job::Job;
+use crate::schema::SubJob;
+use crate::statement::AlterAction;
 
 /// What a step changed, and where names lead.
 ///
@@ -274,6 +277,42 @@ impl Names {
         let old_schema_id = if from.id == to.id { 0 } else { from.id };
         self.table_changed(to.id, table.id, Some(&table), old_schema_id);
         Ok(())
+    }
+
+    /// What a published action means for the table's automatic ids. Where rows may be on their way with numbers that the counter does
+    /// not stay beyond, their writers are waited for.
+    pub(super) async fn alter_auto_ids(
+        &mut self,
+        txn: &mut Transaction,
+        schema: &SchemaInfo,
+        (before, table): (&TableInfo, &mut TableInfo),
+        subjob: &SubJob,
+    ) -> Result<()> {
+        let is_auto = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        let given_out = match &subjob.action {
+            AlterAction::AutoIncrement(next) => {
+                table.auto_inc_id = *next;
+                let given_out = (*next as u64).max(1) - 1;
+                if given_out < Meta::new(txn).auto_id(schema.id, table.id).await? {
+                    self.locks.need(table.id, LockMode::Write);
+                }
+                Some(given_out)
+            }
+            AlterAction::ModifyColumn { column, .. } if is_auto(column) => {
+                let auto_id = |table: &TableInfo| table.public_columns().find(|c| is_auto(c)).map(|c| c.id);
+                if auto_id(before) != auto_id(table) {
+                    self.locks.need(table.id, LockMode::Write);
+                }
+                None
+            }
+            AlterAction::AddColumn { .. } if subjob.numbered_column().is_some() => Some(0),
+            AlterAction::AutoIdCache(_) => {
+                self.auto_ids = true;
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        self.set_auto_id(txn, schema, table, given_out).await
     }
 
     /// The next AUTO_INCREMENT value will follow `given_out`, or the greatest there is. Without the first it is only made sure of the

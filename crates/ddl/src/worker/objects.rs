@@ -36,7 +36,7 @@ impl Step<'_> {
                 let name = table.name.original;
                 return Err(DdlError::TableExists { name });
             }
-            if table.view.is_some() || table.sequence.is_some() {
+            if !table.has_rows() {
                 table.id = self.names.new_id(self.txn).await?;
             } else {
                 Meta::new(self.txn)

@@ -2,7 +2,9 @@
 //! for in one place by one node and written to another by the next.
 
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{IndexInfo, LockMode, Meta, Name, NewDivision, SchemaState, TableInfo, Undone};
+use ilmenite_catalog::{
+    IndexInfo, LockMode, Meta, Name, NewDivision, SchemaState, TableInfo, Undone, doomed,
+};
 use ilmenite_error::Error;
 use ilmenite_store::KeyRange;
 use ilmenite_table::{greatest_auto_id, ranges_only_in};
@@ -30,6 +32,10 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let gone = change_partitions(&mut table, change)?;
+        if !gone.is_empty() {
+            // An older snapshot would find the table without their rows.
+            table.rows_since = self.txn.start_ts().0;
+        }
         self.names.number_partitions(self.txn, &mut table).await?;
         self.names.locks.need(table.id, LockMode::Write);
         self.names.update_table(self.txn, &schema, &table).await?;
@@ -145,6 +151,11 @@ impl Step<'_> {
             let gone = &stored.value.range;
             let meets = |range: &KeyRange| gone.start < range.end && range.start < gone.end;
             if ranges.iter().any(meets) {
+                if doomed::oldest_reader(self.txn.store()).await?.is_some() {
+                    return Err(DdlError::unsupported(
+                        "dividing a table as it was before while a BACKUP or EXPORT keeps its rows of then: try again after it",
+                    ));
+                }
                 let message = format!("what was {} is yet to be deleted", stored.value.what);
                 let class = ErrorClass::Transient;
                 return Err(DdlError::Internal { class, message });

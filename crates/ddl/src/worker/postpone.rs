@@ -46,8 +46,9 @@ impl Step<'_> {
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.stage = Stage::Postponed;
         self.job.snapshot = Timestamp::ZERO;
-        // Whoever waits for the statement may go on.
+        // Whoever waits for the statement may go on, and its locks are from now on in the job's way as anybody's.
         self.job.told = true;
+        self.job.session = None;
         let note = Error::ddl_postponed(self.job.id);
         self.job.warnings.push(JobWarning {
             code: note.code,

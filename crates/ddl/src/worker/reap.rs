@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ilmenite_catalog::doomed;
 use ilmenite_sort::ObjectStorage;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::Task;
@@ -117,12 +118,14 @@ impl Worker {
     }
 
     /// Deletes the ranges of jobs that are in the history: every node has gone on from them, and every transaction
-    /// that could reach them has ended.
+    /// that could reach them has ended. Backups that are older are waited for.
     async fn delete_ranges(&self) -> Result<()> {
         for stored in self.rows.delete_ranges().await? {
             let id = delete_range_job(&stored.key)
                 .ok_or_else(|| DdlError::permanent("a delete range under a damaged key"))?;
-            if self.rows.job(id).await?.is_some() {
+            if self.rows.job(id).await?.is_some()
+                || !doomed::may_delete(&self.store, &stored.key, &stored.value.range).await?
+            {
                 continue;
             }
             self.store.delete_range(stored.value.range.clone()).await?;
@@ -140,6 +143,7 @@ impl Worker {
     /// Removes what no live job owns.
     pub(crate) async fn scrub(&self) -> Result<()> {
         self.scrub_scratch().await?;
+        doomed::forget_old(&self.store).await?;
         let is_there = |table| self.catalog.view().table_by_id(table).is_some();
         ilmenite_stats::remove_orphans(&self.store, is_there).await?;
         let notes = self.noted_indexes().await?;

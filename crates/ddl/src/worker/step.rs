@@ -3,7 +3,6 @@
 
 use ilmenite_catalog::{LockMode, Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
-use ilmenite_types::FieldFlags;
 
 use super::names::Names;
 use super::objects::{TEMPORARY, check_kind, unknown_table};
@@ -387,25 +386,10 @@ impl<'a> Step<'a> {
         // Outside of the table: its name and its allocator.
         let mut moved = None;
         for subjob in &self.job.subjobs {
-            match &subjob.action {
-                AlterAction::RenameTable(to) => moved = Some(to.clone()),
-                AlterAction::AutoIncrement(next) => {
-                    table.auto_inc_id = *next;
-                    self.names
-                        .set_auto_id(self.txn, &schema, &table, Some((*next as u64).max(1) - 1))
-                        .await?;
-                }
-                // It may have become AUTO_INCREMENT just now.
-                AlterAction::ModifyColumn { column, .. }
-                    if column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) =>
-                {
-                    self.names.set_auto_id(self.txn, &schema, &table, None).await?;
-                }
-                AlterAction::AddColumn { .. } if subjob.numbered_column().is_some() => {
-                    self.names.set_auto_id(self.txn, &schema, &table, Some(0)).await?;
-                }
-                _ => {}
-            }
+            moved = subjob.action.new_name().cloned().or(moved);
+            self.names
+                .alter_auto_ids(self.txn, &schema, (&before, &mut table), subjob)
+                .await?;
         }
         match moved {
             Some(to) => {

@@ -44,7 +44,8 @@ impl Worker {
             .flat_map(|read| &read.indexes)
             .flat_map(|index| &index.runs);
         if meta.use_cloud_storage {
-            cost.objects = (runs.count() + merges.iter().map(|merge| merge.runs.len()).sum::<usize>()) as u64;
+            let runs = runs.chain(merges.iter().flat_map(|merge| &merge.runs));
+            cost.objects = runs.map(|run| u64::from(run.parts) + 1).sum();
         }
         for subtask in &subtasks {
             if subtask.step == READ_STEP {

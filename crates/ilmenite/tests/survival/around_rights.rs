@@ -1,5 +1,7 @@
 //! Ways by which an account came to what it has no right to. MySQL 8.0 refuses those that it has.
 
+use mysql_async::prelude::Queryable;
+
 use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, refused};
 
@@ -220,4 +222,87 @@ async fn files_and_backups_give_no_other_rights() {
     ] {
         assert_eq!(refused(&mut user, &text).await, number, "{text}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_are_read_by_a_views_rights_and_changed_one_after_another() {
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    for text in [
+        "CREATE TABLE t (a INT, b INT DEFAULT 4711)",
+        "CREATE TABLE mysql.own (a INT)",
+        "CREATE VIEW names AS SELECT user FROM mysql.user WHERE user <> 'hidden'",
+        "CREATE USER u, v, w, net, net@'127.0.0.0/8' IDENTIFIED BY 'x', far, far@'10.0.0.0/255.0.0.0' IDENTIFIED BY 'x'",
+        "GRANT ALL ON mine.* TO u",
+        "CREATE DATABASE mine",
+        "GRANT SELECT ON names TO u",
+        "GRANT SELECT (a) ON t TO u",
+        "GRANT SELECT ON mysql.db TO u",
+        "GRANT SELECT (user) ON mysql.user TO u",
+        "CREATE TABLE mine.own (a TEXT)",
+        "CREATE SEQUENCE s",
+        "CREATE DEFINER = u VIEW mine.moves AS SELECT SETVAL(test.s, 9)",
+        "ALTER USER w IDENTIFIED BY 'x'",
+        "ALTER USER w IDENTIFIED WITH mysql_native_password, w ACCOUNT UNLOCK",
+        "GRANT DROP ROLE ON *.* TO u",
+        "RENAME USER v TO x, w TO v, x TO w",
+    ] {
+        run(&mut root, text).await;
+    }
+    for text in [
+        "RENAME USER root TO x, v TO x",
+        "RENAME USER v TO x, v TO y",
+        "CREATE USER x, x",
+    ] {
+        assert_eq!(refused(&mut root, text).await, 1396, "{text}");
+    }
+    let mut user = connect_as(&server, "u").await;
+    assert_eq!(
+        rows(&mut user, "SELECT * FROM test.names WHERE user = 'w'")
+            .await
+            .len(),
+        1
+    );
+    let jobs = format!(
+        "{:?}",
+        rows(&mut user, "SELECT query FROM information_schema.ddl_jobs").await
+    );
+    assert!(!jobs.contains("hidden") && !jobs.contains("4711"), "{jobs}");
+    run(&mut user, "PREPARE p FROM 'SELECT * FROM mysql.db'").await;
+    run(&mut user, "EXECUTE p").await;
+    for (text, number) in [
+        (
+            "CREATE VIEW mine.v AS SELECT authentication_string FROM mysql.user",
+            1142,
+        ),
+        ("SELECT * FROM mysql.own", 1142),
+        ("SELECT authentication_string FROM mysql.user", 1142),
+        ("UPDATE mine.own, mysql.user SET a = authentication_string", 1142),
+        ("ALTER USER u IDENTIFIED WITH mysql_native_password", 1227),
+        ("DROP ROLE v", 1227),
+    ] {
+        assert_eq!(refused(&mut user, text).await, number, "{text}");
+    }
+    run(&mut root, "REVOKE ALL ON *.* FROM u").await;
+    for text in ["EXECUTE p", "SELECT a FROM test.t", "CREATE TABLE mine.t (a INT)"] {
+        assert_eq!(refused(&mut user, text).await, 1142, "{text}");
+    }
+    assert_eq!(refused(&mut root, "SELECT * FROM mine.moves").await, 1356);
+    let expired = "SELECT user FROM mysql.user WHERE password_expired = 'Y'";
+    assert_eq!(rows(&mut root, expired).await, [["v"]]);
+    for text in ["DROP USER u", "CREATE USER u", "GRANT ALL ON *.* TO u"] {
+        run(&mut root, text).await;
+    }
+    assert!(
+        user.query_drop("SELECT * FROM test.t").await.is_err(),
+        "another account's connection"
+    );
+    let mut far = connect_as(&server, "far").await;
+    assert_eq!(rows(&mut far, "SELECT CURRENT_USER()").await, [["far@%"]]);
+    run(&mut root, "ALTER USER net@'127.0.0.0/8' IDENTIFIED BY ''").await;
+    let mut net = connect_as(&server, "net").await;
+    assert_eq!(
+        rows(&mut net, "SELECT CURRENT_USER()").await,
+        [["net@127.0.0.0/8"]]
+    );
 }

@@ -3,7 +3,9 @@
 mod all;
 mod password;
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -134,6 +136,9 @@ pub(crate) struct GrantedRole {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
+    /// Tells it from an earlier one of its name, whose connections are not its own.
+    #[serde(default)]
+    pub id: u64,
     pub user: String,
     /// A host name or address, with `%` and `_` as wildcards.
     pub host: String,
@@ -159,6 +164,7 @@ pub(crate) struct Account {
 impl Account {
     pub(crate) fn new(user: String, host: String, credential: Credential) -> Account {
         Account {
+            id: 0,
             user,
             host,
             credential,
@@ -296,11 +302,31 @@ pub(crate) fn choose<'a>(accounts: &'a [Account], user: &str, host: &str) -> Opt
         .iter()
         .filter(|a| a.user == user)
         .filter(|a| host_matches(&a.host, host) || (local && a.host.eq_ignore_ascii_case("localhost")))
-        .min_by_key(|a| (a.host.contains(['%', '_']), std::cmp::Reverse(a.host.len())))
+        .min_by_key(|a| {
+            let network = network_of(&a.host).map(|(_, mask)| Reverse(mask));
+            (
+                wildcard::literal_chars(&a.host).map(Reverse),
+                network,
+                Reverse(a.host.len()),
+            )
+        })
 }
 
-/// `%` and `_` are wildcards; letters are the same in either case.
+/// Address and mask of `10.0.0.0/255.0.0.0`, or of `10.0.0.0/8`.
+fn network_of(pattern: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+    let (address, mask) = pattern.split_once('/')?;
+    let mask = match mask.parse::<u32>() {
+        Ok(bits @ 1..=32) => Ipv4Addr::from(u32::MAX << (32 - bits)),
+        _ => mask.parse().ok()?,
+    };
+    Some((address.parse().ok()?, mask))
+}
+
+/// A network; or `%` and `_` are wildcards, and letters are the same in either case.
 fn host_matches(pattern: &str, host: &str) -> bool {
+    if let Some((address, mask)) = network_of(pattern) {
+        return host.parse().is_ok_and(|host: Ipv4Addr| host & mask == address);
+    }
     wildcard::matches(&pattern.to_ascii_lowercase(), &host.to_ascii_lowercase())
 }
 

@@ -247,6 +247,8 @@ async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
 
 /// Has jobs go on to their ends, and says how these were.
 async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
+    // The job would wait for the session, which waits for it.
+    ctx.table_locks.check_none()?;
     let mut results = ctx.engine.ddl.complete(ids).await;
     for (id, result) in &mut results {
         if result.is_ok() {

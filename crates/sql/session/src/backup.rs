@@ -3,6 +3,8 @@
 
 mod rename;
 
+use std::collections::BTreeSet;
+
 use ilmenite_backup::{
     BackupSpec, Backups, Error as BackupError, Ids, JobStatus, Manifest, Request, Scope, TableBackup, Work,
     back_up_log,
@@ -253,6 +255,7 @@ async fn restore(
 ) -> Result<StatementOutcome> {
     ctx.check(Privilege::RestoreAdmin, "", "")?;
     ctx.check_writable()?;
+    ctx.table_locks.check_none()?;
     let scope = scope(ctx, &backup.of)?;
     let storage = open_storage(ctx, &backup.uri, Purpose::Read, Error::restore_failed).await?;
     check_may_have_settings(ctx, backup)?;
@@ -409,10 +412,15 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTable
         })
         .filter_map(|(id, schema, table)| Some((ids.of(id)?, schema, table)))
         .collect();
-    let mut tables = Vec::new();
+    let (mut tables, view) = (Vec::new(), ctx.engine.catalog.view());
     for database in databases.clone() {
         for table in &database.tables {
-            let (table, left_out) = renumbered(table, ids, &names, &database.info.name);
+            let (mut table, mut left_out) = renumbered(table, ids, &names, &database.info.name);
+            // One that was waiting for its parent would wait for ever where that has come since.
+            let late = table.table.foreign_keys.own.extract_if(.., |key| {
+                key.parent.is_none() && view.table(&key.ref_schema.lower, &key.ref_table.lower).is_some()
+            });
+            left_out.extend(late.map(|key| key.name.original));
             for key in left_out {
                 let said = format!(
                     "foreign key {key} of {}.{} is left out: the table that it refers to was not restored with it",
@@ -422,6 +430,15 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTable
             }
             tables.push(table);
         }
+    }
+    // A key that was still being added is not in the backup, though its parent had been told of it.
+    let own = tables
+        .iter()
+        .flat_map(|AdoptTable { table, .. }| table.foreign_keys.own.iter().map(|key| (table.id, key.id)));
+    let keys: BTreeSet<_> = own.collect();
+    for AdoptTable { table, .. } in &mut tables {
+        let referrals = &mut table.foreign_keys.referred_by;
+        referrals.retain(|referral| keys.contains(&(referral.child.table, referral.foreign_key)));
     }
     let new = |database: &ilmenite_backup::DatabaseBackup| NewDatabase {
         name: database.info.name.clone(),

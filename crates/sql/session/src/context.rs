@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ilmenite_base::memory::Tracker;
-use ilmenite_catalog::ReadOnly;
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
 use ilmenite_executor::{Settings, StatementContext, StatementEnv};
 use ilmenite_expr::{SqlMode, UserNames, UserVariable};
@@ -131,7 +130,12 @@ impl SessionContext {
         self.warnings.warn_all(&parsed.warnings);
         self.memory.set_quota(self.vars.mem_quota_query_bytes);
         self.txn.set_statement(text.clone());
-        self.statement = Arc::new(StatementContext::new(text.clone(), self.memory.clone()));
+        self.renew_statement(text.clone());
+    }
+
+    /// Also for commands that are no statements: that the last one was stopped must not stop them.
+    pub(crate) fn renew_statement(&mut self, text: Arc<str>) {
+        self.statement = Arc::new(StatementContext::new(text, self.memory.clone()));
     }
 
     /// As after connecting; the transaction must be over.
@@ -227,16 +231,12 @@ impl SessionContext {
         if self.txn.is_read_only() || (!self.txn.in_transaction() && self.vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
         }
-        match self.engine.catalog.view().read_only() {
-            ReadOnly::Off => Ok(()),
-            ReadOnly::Users if self.is_administrator() => Ok(()),
-            ReadOnly::Users => Err(Error::read_only_server("read-only")),
-            ReadOnly::Everybody => Err(Error::read_only_server("super-read-only")),
-        }
+        self.privileges
+            .check_may_write(self.engine.catalog.view().read_only())
     }
 
     pub(crate) fn is_administrator(&self) -> bool {
-        self.check(Privilege::ConnectionAdmin, "", "").is_ok()
+        self.privileges.is_administrator()
     }
 
     /// The current database, or 1046.

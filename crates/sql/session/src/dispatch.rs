@@ -132,9 +132,8 @@ impl Session {
         };
         let control = (limit_ms > 0).then(|| self.ctx.engine.control.clone());
         let result = {
-            // Pinned before it is passed on: its state takes kilobytes, which would be copied each time.
-            let work = std::pin::pin!(self.work(work, sink));
-            let work = AssertUnwindSafe(work).catch_unwind();
+            // Its state takes kilobytes, which each caller would copy once more.
+            let work = AssertUnwindSafe(Box::pin(self.work(work, sink))).catch_unwind();
             // Not by the task that runs it: a statement that computes would not notice how late it is.
             let _timer = control.map(|control| {
                 let statement = statement.clone();
@@ -239,6 +238,8 @@ impl Session {
     }
 
     async fn work(&mut self, work: Work<'_>, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
+        // Of a connection that was killed nothing more is done, however short it is.
+        self.ctx.statement.check()?;
         match &work {
             Work::Parsed(parsed, _) if changes_own_password(&self.ctx, &parsed.statement) => {
                 self.refresh_privileges()?;

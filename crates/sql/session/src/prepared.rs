@@ -120,6 +120,7 @@ impl Session {
 
     pub async fn prepare(&mut self, text: &[u8]) -> Result<PreparedInfo> {
         self.check_may_go_on()?;
+        self.ctx.renew_statement(Arc::default());
         let prepared = self.make(text).await?;
         let parsed = prepared.parsed();
         // Describing pins tables, too.

@@ -12,6 +12,7 @@ mod set;
 use crate::account::{Account, AccountKey, Accounts};
 pub(crate) use accounts::{run_account, set_password};
 pub(crate) use grants::Grants;
+use ilmenite_catalog::ReadOnly;
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::{Extent, Privilege, virtual_schema};
 pub(crate) use roles::{first_roles, reset_roles, roles_named, set_role};
@@ -201,10 +202,33 @@ impl UserPrivileges {
     }
 }
 
+impl UserPrivileges {
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.check(Privilege::ConnectionAdmin, "", "").is_ok()
+    }
+
+    /// 1290 while the server is read-only.
+    pub(crate) fn check_may_write(&self, read_only: ReadOnly) -> Result<()> {
+        match read_only {
+            ReadOnly::Off => Ok(()),
+            ReadOnly::Users if self.is_administrator() => Ok(()),
+            ReadOnly::Users => Err(Error::read_only_server("read-only")),
+            ReadOnly::Everybody => Err(Error::read_only_server("super-read-only")),
+        }
+    }
+}
+
+/// Of the database `mysql`.
+const OPEN_TABLES: [&str; 3] = ["help_topic", "tidb_import_jobs", "time_zone_name"];
+
 impl ilmenite_planner::Rights for UserPrivileges {
-    /// What the server makes up may be read by anybody.
+    /// What the server makes up may be read by anybody, but for accounts and their rights.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
-        if virtual_schema(database).is_some() && privilege == Privilege::Select {
+        let is_open = match virtual_schema(database) {
+            Some("mysql") => OPEN_TABLES.iter().any(|open| open.eq_ignore_ascii_case(table)),
+            schema => schema.is_some(),
+        };
+        if is_open && privilege == Privilege::Select {
             return Ok(());
         }
         self.check(privilege, database, table)

@@ -40,6 +40,9 @@ impl SessionSequences {
         let privileges = self.privileges.lock().clone();
         Rights::check(&*privileges, privilege, database, name)?;
         let view = self.catalog.view();
+        if privilege == Privilege::Insert {
+            privileges.check_may_write(view.read_only())?;
+        }
         match view.table(database, name) {
             None => Err(Error::no_such_table(database, name)),
             Some(table) if table.sequence.is_none() => {

@@ -36,7 +36,7 @@ pub struct ConnectionInfo {
     pub account: Login,
     pub database: Option<String>,
     /// MySQL's number of the collation the client asked for.
-    pub collation: u8,
+    pub collation: u16,
     /// CLIENT_FOUND_ROWS.
     pub found_rows: bool,
     /// CLIENT_INTERACTIVE: `interactive_timeout` is its `wait_timeout`.
@@ -59,8 +59,12 @@ pub struct Session {
     accounts_generation: Option<u64>,
     /// The password it logged in with has expired: when that was set. Until there is another one, nothing else is done.
     expired_password: Option<u64>,
+    /// Of the account that it logged in with.
+    account_id: u64,
+    /// Another session may have its connection's id.
+    is_closed: bool,
     /// How the session began, for COM_RESET_CONNECTION.
-    collation: u8,
+    collation: u16,
     interactive: bool,
 }
 
@@ -98,6 +102,8 @@ impl Session {
             recorder: Some(Recorder::default()),
             accounts_generation,
             expired_password: None,
+            account_id: account.id,
+            is_closed: false,
             collation: info.collation,
             interactive: info.interactive,
         };
@@ -152,6 +158,8 @@ impl Session {
             recorder: None,
             accounts_generation: None,
             expired_password: None,
+            account_id: 0,
+            is_closed: false,
             collation: 0,
             interactive: false,
         }
@@ -258,7 +266,7 @@ impl Session {
         let own = &self.ctx.privileges;
         let accounts = self.ctx.engine.accounts();
         let account = accounts.find(&own.user, &own.account_host);
-        let Some(account) = account.filter(|account| !account.locked) else {
+        let Some(account) = account.filter(|account| !account.locked && account.id == self.account_id) else {
             self.entry.kill();
             return Err(Error::account_gone(&own.user, &own.host));
         };
@@ -341,6 +349,7 @@ impl Session {
 
     /// COM_RESET_CONNECTION: as after connecting, without logging in again.
     pub async fn reset(&mut self) -> Result<()> {
+        self.ctx.renew_statement(Arc::default());
         self.ctx.txn.rollback().await?;
         self.ctx.txn.forget_next();
         self.ctx.release_user_locks().await;
@@ -356,6 +365,7 @@ impl Session {
 
     /// Rolls back what is open. The session is of no more use afterwards.
     pub async fn close(&mut self) {
+        self.ctx.renew_statement(Arc::default());
         self.ctx.engine.registry.remove(self.ctx.connection_id);
         if let Err(e) = self.ctx.txn.rollback().await {
             tracing::warn!(connection = self.ctx.connection_id, error = %e, "rolling back a closed session failed");
@@ -363,6 +373,15 @@ impl Session {
         self.ctx.release_user_locks().await;
         self.ctx.drop_all_own().await;
         abandon(&mut self.ctx).await;
+        self.leave();
+    }
+
+    /// Takes back what is known by the connection's id, once.
+    fn leave(&mut self) {
+        if !std::mem::replace(&mut self.is_closed, true) {
+            self.ctx.engine.user_locks.abandon_all(self.ctx.connection_id);
+            self.ctx.engine.registry.remove(self.ctx.connection_id);
+        }
     }
 
     /// The statements of a text. Reading takes no turns: a long one is read aside, and left to itself when the connection is to
@@ -486,13 +505,13 @@ impl Session {
 
 /// The collation that a client names by MySQL's number. Of those that are not there only the character set counts: clients mean
 /// no more by it.
-fn collation_numbered(number: u8) -> Option<Collation> {
-    let known = Collation::by_id(number.into());
+fn collation_numbered(number: u16) -> Option<Collation> {
+    let known = Collation::by_id(number);
     let charset = match number {
         5 | 15 | 31 | 49 | 94 => "latin1",
         28 => "gbk",
         192..=215 => "utf8mb3",
-        224..=247 => "utf8mb4",
+        224..=247 | 256..=323 => "utf8mb4",
         248 | 250 => "gb18030",
         _ => return known,
     };
@@ -503,7 +522,7 @@ fn collation_numbered(number: u8) -> Option<Collation> {
 #[test]
 fn clients_name_a_character_set_by_any_of_its_collations() {
     let charset = |number| collation_numbered(number).map(|collation| collation.charset().name);
-    let named = [8, 28, 33, 45, 234, 248, 255].map(charset);
+    let named = [8, 28, 33, 45, 234, 248, 303].map(charset);
     let expected = [
         "latin1", "gbk", "utf8mb3", "utf8mb4", "utf8mb4", "gb18030", "utf8mb4",
     ]
@@ -515,7 +534,6 @@ fn clients_name_a_character_set_by_any_of_its_collations() {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.ctx.engine.user_locks.abandon_all(self.ctx.connection_id);
-        self.ctx.engine.registry.remove(self.ctx.connection_id);
+        self.leave();
     }
 }

@@ -4,6 +4,7 @@
 mod held;
 mod release;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ilmenite_catalog::{ALL_TABLES, LockMode, ReadOnly, SchemaView, TableId, TableInfo};
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::context::SessionContext;
 use crate::ddl_translate::submit_and_wait;
 use crate::statement::ViewSource;
-pub(crate) use held::TableLocks;
+pub(crate) use held::{TableLocks, renames_of};
 use release::release;
 pub(crate) use release::release_abandoned;
 
@@ -85,14 +86,39 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
     let stored = named
         .iter()
         .filter(|(database, ..)| virtual_schema(database).is_none());
-    let stored: Vec<_> = stored
+    let mut stored: Vec<_> = stored
         .map(|(database, table, mode)| (TableName::new(database, table), *mode))
         .collect();
+    stored.extend(cascaded(&ctx.engine.catalog.view(), &stored));
     if !stored.is_empty() {
         submit_and_wait(ctx, DdlStatement::LockTables { tables: stored }).await?;
     }
     ctx.table_locks.tables = Some(named);
     Ok(())
+}
+
+/// The tables whose rows change with those of one that is locked for writing: nobody else may count on them meanwhile.
+fn cascaded(view: &SchemaView, tables: &[(TableName, LockMode)]) -> Vec<(TableName, LockMode)> {
+    let written = tables.iter().filter(|(_, mode)| *mode == LockMode::Write);
+    let mut open =
+        Vec::from_iter(written.filter_map(|(name, _)| view.table(&name.schema.lower, &name.table.lower)));
+    let (mut known, mut found) = (BTreeSet::from_iter(open.iter().map(|table| table.id)), Vec::new());
+    while let Some(table) = open.pop() {
+        for referral in &table.foreign_keys.referred_by {
+            let id = referral.child.table;
+            if (referral.on_delete.changes_rows() || referral.on_update.changes_rows())
+                && known.insert(id)
+                && let Some((schema, child)) = view.schema_of(id).zip(view.table_by_id(id))
+            {
+                found.push((
+                    TableName::new(&schema.name.original, &child.name.original),
+                    LockMode::Write,
+                ));
+                open.push(child);
+            }
+        }
+    }
+    found
 }
 
 /// What a view reads is locked with it.

@@ -1,6 +1,7 @@
 //! A node over an embedded store, and a session on it, for tests.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,7 +13,9 @@ use ilmenite_types::Datum;
 use crate::context::SessionContext;
 use crate::engine::{Engine, EngineConfig};
 use crate::privilege::{Grants, UserPrivileges};
-use crate::{admin, analyze, backup, ddl_translate, import, show, statement, variables};
+use crate::{
+    admin, analyze, backup, ddl_translate, import, privilege, show, statement, table_locks, variables,
+};
 use ilmenite_error::Result;
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
@@ -20,6 +23,7 @@ use ilmenite_planner::ResultColumn;
 
 pub(crate) struct Node {
     pub engine: Arc<Engine>,
+    sessions: AtomicU64,
     _directory: tempfile::TempDir,
 }
 
@@ -41,6 +45,7 @@ impl Node {
         };
         Node {
             engine: crate::open(config).await.unwrap(),
+            sessions: AtomicU64::new(0),
             _directory: directory,
         }
     }
@@ -60,7 +65,8 @@ impl Node {
             ..UserPrivileges::internal()
         };
         let (user, host) = ("root".into(), "localhost".into());
-        let mut ctx = SessionContext::new(self.engine.clone(), 1, user, host, privileges);
+        let id = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut ctx = SessionContext::new(self.engine.clone(), id, user, host, privileges);
         ctx.database = Some("test".into());
         ctx
     }
@@ -143,6 +149,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
     if let Some(statement) = Arc::get_mut(&mut ctx.statement) {
         statement.text = parsed.text.clone();
     }
+    let done = |()| StatementOutcome::default();
     captured.outcome = match &parsed.statement {
         Statement::Query(query) => statement::run_query_or_dml(ctx, query, &[], &mut captured).await?,
         Statement::QueryInto { query, variables } => {
@@ -152,10 +159,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         Statement::ImportInto(import) => import::import_into(ctx, import, &mut captured).await?,
         Statement::CancelImport(id) => import::cancel(ctx, *id).await?,
         Statement::Explain(explain) => statement::explain(ctx, explain, &[], &mut captured).await?,
-        Statement::Transaction(statement) => {
-            transaction(ctx, statement).await?;
-            StatementOutcome::default()
-        }
+        Statement::Transaction(statement) => transaction(ctx, statement).await.map(done)?,
         Statement::Set(items) => variables::run_set(ctx, items, &[]).await?,
         Statement::Do(expressions) => {
             for expression in expressions {
@@ -174,6 +178,13 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         Statement::Backup(statement) => backup::run(ctx, statement, &mut captured).await?,
         Statement::Export(export) => crate::export::run(ctx, export, &mut captured).await?,
         Statement::Show(show) => show::run(ctx, show, &mut captured).await?,
+        Statement::Account(statement) => {
+            ctx.check_writable()?;
+            privilege::run_account(ctx, statement).await?
+        }
+        Statement::LockTables(tables) => table_locks::lock_tables(ctx, tables).await.map(done)?,
+        Statement::FlushWithReadLock(tables) => table_locks::flush(ctx, tables).await.map(done)?,
+        Statement::UnlockTables => table_locks::unlock_tables(ctx).await.map(done)?,
         other => panic!("not for this: {other:?}"),
     };
     if let Some(found) = captured.outcome.found_rows {

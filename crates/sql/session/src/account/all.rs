@@ -91,13 +91,18 @@ impl Accounts {
 
     /// As they will be after the changes.
     pub(crate) fn after(&self, changes: &[Change]) -> Accounts {
-        let is_changed = |account: &&Account| {
+        let is_among = |account: &Account, changes: &[Change]| {
             let is =
                 |(user, host, _): &Change| *user == account.user && host.eq_ignore_ascii_case(&account.host);
             changes.iter().any(is)
         };
-        let kept = self.iter().filter(|account| !is_changed(account));
-        let made = changes.iter().filter_map(|(.., account)| account.as_ref());
+        let kept = self.iter().filter(|account| !is_among(account, changes));
+        // The last change of each counts.
+        let made = changes.iter().zip(1..).filter_map(|((.., account), next)| {
+            account
+                .as_ref()
+                .filter(|account| !is_among(account, &changes[next..]))
+        });
         Accounts::new(kept.chain(made).cloned().collect(), self.mandatory.clone())
     }
 }

@@ -38,6 +38,19 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
     for default in computed.filter_map(|column| column.default.as_mut()) {
         *default = with_sequences_of(default, from, to)?;
     }
+    for key in &mut table.foreign_keys.own {
+        if key.ref_schema.lower == from.lower {
+            key.ref_schema = Name::new(to);
+        }
+    }
+    if let Some(view) = &mut table.view {
+        // The old names stay for where its text has them.
+        let known = view.known_columns.clone().into_iter();
+        view.known_columns.extend(known.filter_map(|(name, columns)| {
+            let table = name.strip_prefix(&from.lower)?.strip_prefix('.')?;
+            Some((format!("{}.{table}", to.to_lowercase()), columns))
+        }));
+    }
     let text = table
         .view
         .as_ref()

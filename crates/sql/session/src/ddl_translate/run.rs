@@ -4,12 +4,8 @@ use std::sync::Arc;
 
 use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
 use ilmenite_ddl::schema::build_table;
-use ilmenite_ddl::{
-    AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, TableName as Target,
-    Verify,
-};
-use ilmenite_table::greatest_auto_id;
-use ilmenite_types::{Collation, DateFlags, Datum, FieldFlags};
+use ilmenite_ddl::{AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, Verify};
+use ilmenite_types::{Collation, DateFlags, Datum};
 
 use super::create::create_table;
 use super::progress::{beside, follow, report};
@@ -19,6 +15,7 @@ use super::{TranslateContext, in_turn, translate};
 use crate::context::{SessionContext, Warnings};
 use crate::own_tables::run_own;
 use crate::rowset::{RowSet, int_column};
+use crate::table_locks::renames_of;
 use crate::variables::Scope;
 use ilmenite_error::WarningLevel;
 use ilmenite_error::{Error, Result};
@@ -66,22 +63,21 @@ pub(crate) async fn run(
         };
     }
     ctx.table_locks.check_ddl(&statement)?;
-    let counted = counted_anew(&statement);
-    if counted.is_none()
-        && goes_on_alone(&statement)
+    if goes_on_alone(&statement)
+        // A job takes its session's locks for its own: that session must not write meanwhile.
+        && !ctx.table_locks.hold()
         && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON"
     {
-        let request = request(ctx, statement)?;
+        let mut request = request(ctx, statement)?;
+        request.settings.session = None;
         let id = ctx.engine.ddl.submit(request).await?;
         let mut answer = RowSet::new(vec![int_column("JOB_ID")]);
         answer.rows.push(vec![Datum::Int(id)]);
         return answer.send(sink).await;
     }
-    let running = ctx.statement.clone();
+    let (running, renames) = (ctx.statement.clone(), renames_of(&statement));
     beside(Box::pin(in_turn::submit(ctx, statement)), report(&running, sink)).await?;
-    if let Some(table) = counted {
-        follow_rows(ctx, &table).await?;
-    }
+    ctx.table_locks.follow(&renames);
     if let Ddl::DropDatabase { name, .. } = ddl
         && ctx
             .database
@@ -157,34 +153,6 @@ fn goes_on_alone(statement: &DdlStatement) -> bool {
         DdlStatement::AlterPartitions { .. } => true,
         _ => false,
     }
-}
-
-/// The table whose AUTO_INCREMENT counter the statement sets.
-fn counted_anew(statement: &DdlStatement) -> Option<Target> {
-    let DdlStatement::AlterTable { table, actions } = statement else {
-        return None;
-    };
-    let sets = |action: &Action| match action {
-        Action::AutoIncrement(_) => true,
-        Action::AddColumn { column, .. } | Action::ModifyColumn { column, .. } => {
-            column.field_type.flags.has(FieldFlags::AUTO_INCREMENT)
-        }
-        _ => false,
-    };
-    actions.iter().any(sets).then(|| table.clone())
-}
-
-/// Rows may have been written while the counter was set, with numbers that nodes had taken before: it has to be beyond
-/// them too.
-async fn follow_rows(ctx: &SessionContext, table: &Target) -> Result<()> {
-    let catalog = &ctx.engine.catalog;
-    let view = catalog.view();
-    if let Some(info) = view.table(&table.schema.original, &table.table.original) {
-        let ts = ctx.engine.store.timestamp().await?;
-        let greatest = greatest_auto_id(&ctx.engine.store, info, ts).await?;
-        catalog.rebase_auto_id(info.id, greatest).await?;
-    }
-    Ok(())
 }
 
 fn in_context<T>(

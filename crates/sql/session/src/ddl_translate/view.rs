@@ -9,7 +9,8 @@ use ilmenite_ddl::{CreateView as NewView, DdlStatement};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{self as parser, CreateView, Statement as Parsed, parse_single};
 use ilmenite_planner::{PlannedKind, Privilege, ResultColumn, Star, is_updatable, same_name};
-use sqlparser::ast::{ObjectName, Query, Statement, Visit, Visitor, visit_relations};
+use sqlparser::ast::{ObjectName, Query, Statement, Visit, Visitor};
+use sqlparser::tokenizer::Location;
 
 use crate::context::SessionContext;
 use crate::quote::identifier;
@@ -175,19 +176,11 @@ fn lasting_text(
             },
         ));
     }
-    if current.is_none_or(|current| !same_name(current, database)) {
-        let mut ctes = Ctes::default();
-        let _ = query.visit(&mut ctes);
-        let _ = visit_relations(query, |name: &ObjectName| {
-            if let ([only], Some(current)) = (&name.0[..], current)
-                && let Some(table) = only.as_ident()
-                && !ctes.0.iter().any(|cte| same_name(cte, &table.value))
-            {
-                let start = table.span.start.column as usize - 1;
-                edits.push((start..start, format!("{}.", identifier(current))));
-            }
-            ControlFlow::<()>::Continue(())
-        });
+    if let Some(current) = current.filter(|current| !same_name(current, database)) {
+        let mut tables = Unqualified::default();
+        let _ = query.visit(&mut tables);
+        let qualified = |start: usize| (start..start, format!("{}.", identifier(current)));
+        edits.extend(tables.starts.into_iter().map(qualified));
     }
     edits.sort_by_key(|(place, _)| place.start);
     let mut out = String::with_capacity(text.len());
@@ -202,16 +195,43 @@ fn lasting_text(
     Ok(out)
 }
 
-/// The names that WITH gives.
+/// Finds the tables that are named without a database.
 #[derive(Default)]
-struct Ctes(Vec<String>);
+struct Unqualified {
+    /// Of each query around: the names that its WITH gives, and from where in the text on.
+    ctes: Vec<Vec<(String, Location)>>,
+    starts: Vec<usize>,
+}
 
-impl Visitor for Ctes {
+impl Visitor for Unqualified {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-        let with = query.with.iter().flat_map(|with| &with.cte_tables);
-        self.0.extend(with.map(|cte| cte.alias.name.value.clone()));
+        let ctes = query.with.iter().flat_map(|with| {
+            with.cte_tables.iter().map(|cte| match with.recursive {
+                true => (cte.alias.name.value.clone(), cte.alias.name.span.start),
+                false => (cte.alias.name.value.clone(), cte.closing_paren_token.0.span.start),
+            })
+        });
+        self.ctes.push(ctes.collect());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.ctes.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
+        if let [only] = &name.0[..]
+            && let Some(table) = only.as_ident()
+        {
+            let is_it =
+                |(cte, from): &(String, Location)| *from < table.span.start && same_name(cte, &table.value);
+            if !self.ctes.iter().flatten().any(is_it) {
+                self.starts.push(table.span.start.column as usize - 1);
+            }
+        }
         ControlFlow::Continue(())
     }
 }

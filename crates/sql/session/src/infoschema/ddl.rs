@@ -138,6 +138,15 @@ fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
     }
 }
 
+/// A job's statement tells what SHOW CREATE does.
+fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
+    let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
+    match job.job_type.contains("view") {
+        true => grants.has(Privilege::ShowView, database, table),
+        false => table.is_empty() || grants.sees_all_of(database, table),
+    }
+}
+
 /// Milliseconds since 1970 as DATETIME(6) in the session's time zone.
 pub(super) fn datetime(ctx: &SessionContext, millis: u64) -> Datum {
     let micros = i64::try_from(millis.saturating_mul(1000)).unwrap_or(i64::MAX);
@@ -233,6 +242,9 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
                     (b, false) => format!("connection {} ({}): {}", b.connection_id, b.user, b.statement),
                 })
                 .collect();
+            if !sees_definition(ctx, &job) {
+                job.query.clear();
+            }
             let sees_values = ctx
                 .privileges
                 .grants

@@ -280,7 +280,6 @@ fn user_attributes(account: &Account) -> Datum {
 }
 
 fn users(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges.check(Privilege::Select, "mysql", "user")?;
     let accounts = ctx.engine.accounts();
     let rows = accounts.iter().map(|account| {
         let set = account.grants.global;
@@ -308,7 +307,6 @@ fn users(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 fn databases(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges.check(Privilege::Select, "mysql", "db")?;
     let mut rows = Vec::new();
     for account in ctx.engine.accounts().iter() {
         for (database, set) in &account.grants.databases {
@@ -340,7 +338,6 @@ fn set_text(set: PrivilegeSet) -> String {
 }
 
 fn table_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges.check(Privilege::Select, "mysql", "tables_priv")?;
     let mut rows = Vec::new();
     for account in ctx.engine.accounts().iter() {
         for (database, table) in account.grants.named_tables() {
@@ -363,7 +360,6 @@ fn table_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 fn column_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges.check(Privilege::Select, "mysql", "columns_priv")?;
     let mut rows = Vec::new();
     for account in ctx.engine.accounts().iter() {
         for (database, table, column, set) in account.grants.each_column() {
@@ -382,8 +378,6 @@ fn column_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 fn dynamic_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges
-        .check(Privilege::Select, "mysql", "global_grants")?;
     let mut rows = Vec::new();
     for account in ctx.engine.accounts().iter() {
         for privilege in account.grants.global.dynamic().iter() {
@@ -399,7 +393,6 @@ fn dynamic_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 fn role_edges(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges.check(Privilege::Select, "mysql", "role_edges")?;
     let mut rows = Vec::new();
     for account in ctx.engine.accounts().iter() {
         for granted in &account.roles {
@@ -413,8 +406,6 @@ fn role_edges(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 fn default_roles(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    ctx.privileges
-        .check(Privilege::Select, "mysql", "default_roles")?;
     let mut rows = Vec::new();
     for account in ctx.engine.accounts().iter() {
         for (user, host) in &account.default_roles {

@@ -34,6 +34,7 @@ async fn change(
     ctx: &mut SessionContext,
     mut compute: impl FnMut(&mut SessionContext, u64) -> Result<(&'static str, Vec<Change>)>,
 ) -> Result<()> {
+    ctx.table_locks.check_unfrozen()?;
     let engine = ctx.engine.clone();
     let now_ms = engine.store.timestamp().await?.millis();
     let mut attempts = CHANGE.begin();
@@ -291,11 +292,12 @@ fn create(
     for (name, auth) in users {
         let (user, host) = resolve(ctx, name);
         check_name(&user)?;
-        if ctx.engine.find_account(&user, &host).is_some() {
+        if is_taken(ctx, &changes, &user, &host) {
             existing.push(grantee(&user, &host));
             continue;
         }
         let mut account = Account::new(user, host, credential(ctx, auth, None)?);
+        account.id = u64::from_le_bytes(ilmenite_base::rng::bytes());
         account.password.changed(now_ms);
         account.required = required.clone();
         apply(&mut account, options, now_ms)?;
@@ -306,6 +308,12 @@ fn create(
     }
     existing_accounts(ctx, "CREATE USER", existing, if_not_exists)?;
     Ok(changes)
+}
+
+/// Is there such an account, or does the statement make one already?
+pub(super) fn is_taken(ctx: &SessionContext, made: &[Change], user: &str, host: &str) -> bool {
+    let is = |(of, at, _): &Change| of == user && at.eq_ignore_ascii_case(host);
+    ctx.engine.find_account(user, host).is_some() || made.iter().any(is)
 }
 
 /// What a statement says of an account beside its password, which was set before.
@@ -383,12 +391,14 @@ fn alter(
     let (mut changes, mut missing) = (Vec::new(), Vec::new());
     for (name, auth) in users {
         let (user, host) = resolve(ctx, name);
+        // IDENTIFIED WITH and no more.
+        let loses_password = auth.plugin.is_some() && auth.password.is_none() && auth.hash.is_none();
         let only_own_password =
-            (user.clone(), host.clone()) == own(ctx) && *options == UserOptions::default();
+            (user.clone(), host.clone()) == own(ctx) && *options == UserOptions::default() && !loses_password;
         if !only_own_password {
             ctx.check(Privilege::CreateUser, "", "")?;
         }
-        let Some(mut account) = ctx.engine.find_account(&user, &host) else {
+        let Some(mut account) = ctx.engine.accounts().after(&changes).find(&user, &host).cloned() else {
             missing.push(grantee(&user, &host));
             continue;
         };
@@ -398,6 +408,7 @@ fn alter(
         if *auth != AuthSpec::default() {
             account.credential = credential(ctx, auth, Some(&account.credential))?;
             account.password.changed(now_ms);
+            account.password.expired = loses_password;
         }
         if let Some(required) = &required {
             account.required = required.clone();
@@ -442,6 +453,10 @@ fn drop_accounts(
             missing.push(grantee(&user, &host));
             continue;
         };
+        if !account.locked {
+            // DROP ROLE is no right to drop who can log in.
+            ctx.check(Privilege::CreateUser, "", "")?;
+        }
         roles::check_not_mandatory(&accounts, &account.key())?;
         check_may_change(ctx, account)?;
         gone.push(account.key());
@@ -465,11 +480,13 @@ fn rename(ctx: &SessionContext, renames: &[(AccountName, AccountName)]) -> Resul
     for (from, to) in renames {
         let (user, host) = resolve(ctx, from);
         let (new_user, new_host) = resolve(ctx, to);
-        let taken = ctx.engine.find_account(&new_user, &new_host).is_some();
-        let Some(mut account) = ctx.engine.find_account(&user, &host).filter(|_| !taken) else {
+        check_name(&new_user)?;
+        let accounts = ctx.engine.accounts().after(&changes);
+        let taken = accounts.find(&new_user, &new_host).is_some();
+        let Some(mut account) = accounts.find(&user, &host).filter(|_| !taken).cloned() else {
             return Err(failed("RENAME USER", &[grantee(&user, &host)]));
         };
-        if ctx.engine.accounts().is_role(&account.key()) {
+        if accounts.is_role(&account.key()) {
             return Err(Error::cannot_rename_role());
         }
         check_may_change(ctx, &account)?;

@@ -232,14 +232,15 @@ fn is_missing(error: &Error) -> bool {
 /// Takes what is named from one account's grants; 1141 or 1147 where nothing was granted on the object.
 fn take(grants: &mut Grants, level: &Level, named: &Named, (user, host): (&str, &str)) -> Result<()> {
     match level {
+        // As in MySQL 8: of all levels.
+        Level::Global if named.all => *grants = Grants::default(),
         Level::Global => {
-            let dynamic = if named.all {
-                grants.global.dynamic()
-            } else {
-                named.whole.dynamic()
-            };
+            let dynamic = named.whole.dynamic();
             grants.global = grants.global.minus(named.whole).minus(dynamic);
-            grants.passed_on = grants.passed_on.minus(dynamic);
+            grants.passed_on = match named.whole.has(Privilege::GrantOption) {
+                true => PrivilegeSet::NONE,
+                false => grants.passed_on.minus(dynamic),
+            };
         }
         Level::Database(database) => {
             let missing = || Error::no_such_grant(user, host);

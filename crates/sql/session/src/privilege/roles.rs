@@ -107,7 +107,7 @@ pub(super) fn create(
     let (mut changes, mut existing) = (Vec::new(), Vec::new());
     for name in names {
         check_name(&name.user)?;
-        if ctx.engine.find_account(&name.user, &name.host).is_some() {
+        if super::accounts::is_taken(ctx, &changes, &name.user, &name.host) {
             existing.push(grantee(&name.user, &name.host));
             continue;
         }

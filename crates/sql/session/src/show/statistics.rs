@@ -222,7 +222,7 @@ impl<'a> Shown<'a> {
         Ok(rows)
     }
 
-    /// As text; of strings that are kept as sort keys, these in hexadecimal digits.
+    /// As text; of strings that are kept as sort keys, and of bytes that are no text, these in hexadecimal digits.
     fn value(&self, column: &ColumnInfo, key: &[u8]) -> Result<Datum> {
         let ty = &column.field_type;
         let (value, _) = ColumnCodec::new(ty)?.decode_key(key, Some(&self.ctx.vars.time_zone))?;
@@ -230,9 +230,9 @@ impl<'a> Shown<'a> {
             Datum::Bytes(key) if !ty.is_binary_string() && !ty.collation.has_text_as_key() => {
                 Datum::text(hex::encode(key))
             }
-            value => value
-                .to_text(ty)
-                .map_or(Datum::Null, |text| Datum::Bytes(text.into())),
+            value => value.to_text(ty).map_or(Datum::Null, |text| {
+                Datum::text(String::from_utf8(text).unwrap_or_else(|bytes| hex::encode(bytes.as_bytes())))
+            }),
         })
     }
 }

@@ -268,6 +268,7 @@ fn measured(
     };
     let Some(Measured {
         rows,
+        left_out,
         loops,
         time,
         in_columns,
@@ -276,9 +277,13 @@ fn measured(
         return (None, None);
     };
     let how = if in_columns { "columns, work" } else { "time" };
+    let filtered = match left_out {
+        0 => String::new(),
+        rows => format!(", left out by runtime filters:{rows}"),
+    };
     (
         Some(rows.to_string()),
-        Some(format!("{how}:{time:.1?}, loops:{loops}")),
+        Some(format!("{how}:{time:.1?}, loops:{loops}{filtered}")),
     )
 }
 

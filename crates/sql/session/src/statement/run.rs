@@ -61,7 +61,12 @@ pub(super) async fn run_planned(
                 ..StatementOutcome::default()
             })
         }
-        _ => run_transactional(ctx, planned, eval, rows, &variables, work, sink).await,
+        _ => {
+            Box::pin(run_transactional(
+                ctx, planned, eval, rows, &variables, work, sink,
+            ))
+            .await
+        }
     }
 }
 

@@ -1,12 +1,12 @@
 //! What a session itself has locked.
 
 use ilmenite_catalog::LockMode;
-use ilmenite_ddl::DdlStatement;
+use ilmenite_ddl::{AlterAction, DdlStatement, TableName};
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::same_name;
 
 /// What a session has locked: by that its own statements are judged. Others find it in the schema.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct TableLocks {
     /// LOCK TABLES: database, table and mode; `None`: it does not hold.
     pub(super) tables: Option<Vec<(String, String, LockMode)>>,
@@ -37,20 +37,71 @@ impl TableLocks {
         self.tables.is_some()
     }
 
+    /// For what changes the server as a whole: 1223 under FLUSH TABLES WITH READ LOCK.
+    pub(crate) fn check_unfrozen(&self) -> Result<()> {
+        match self.all {
+            true => Err(Error::cant_update_with_read_lock()),
+            false => Ok(()),
+        }
+    }
+
+    /// For what changes tables that are not known yet.
+    pub(crate) fn check_none(&self) -> Result<()> {
+        match self.hold() {
+            true => Err(Error::lock_or_active_transaction()),
+            false => self.check_unfrozen(),
+        }
+    }
+
+    /// Locks go with their tables.
+    pub(crate) fn follow(&mut self, renames: &[(TableName, TableName)]) {
+        for (from, to) in renames {
+            for (database, table, _) in self.tables.iter_mut().flatten() {
+                if same_name(database, &from.schema.original) && same_name(table, &from.table.original) {
+                    (*database, *table) = (to.schema.original.clone(), to.table.original.clone());
+                }
+            }
+        }
+    }
+
     /// May it make such a change of the schema?
     pub(crate) fn check_ddl(&self, statement: &DdlStatement) -> Result<()> {
-        if self.all {
-            return Err(Error::cant_update_with_read_lock());
-        }
+        self.check_unfrozen()?;
         if self.tables.is_none() {
             return Ok(());
         }
+        let (renames, mut then) = (renames_of(statement), self.clone());
+        for rename @ (from, _) in &renames {
+            then.check(&from.schema.original, &from.table.original, true)?;
+            then.follow(std::slice::from_ref(rename));
+        }
         for involved in statement.involving() {
+            let is_new = |(_, to): &(TableName, TableName)| {
+                to.schema.lower == involved.schema && Some(&to.table.lower) == involved.table.as_ref()
+            };
+            if renames.iter().any(is_new) {
+                continue;
+            }
             match &involved.table {
                 Some(table) => self.check(&involved.schema, table, true)?,
                 None => return Err(Error::lock_or_active_transaction()),
             }
         }
         Ok(())
+    }
+}
+
+/// (from, to), in their order.
+pub(crate) fn renames_of(statement: &DdlStatement) -> Vec<(TableName, TableName)> {
+    match statement {
+        DdlStatement::RenameTables { renames } => renames.clone(),
+        DdlStatement::AlterTable { table, actions } => {
+            let to = actions.iter().rev().find_map(|action| match action {
+                AlterAction::RenameTable(to) => Some(to.clone()),
+                _ => None,
+            });
+            Vec::from_iter(to.map(|to| (table.clone(), to)))
+        }
+        _ => Vec::new(),
     }
 }

@@ -62,10 +62,8 @@ async fn explain_says_what_a_change_would_do() {
     let b = &mut node.session();
     ok(b, "BEGIN").await;
     ok(b, "SELECT COUNT(*) FROM t").await;
-    // All have one number here.
-    a.connection_id += 1;
     let waits = rows(a, "EXPLAIN ALTER TABLE t DROP INDEX i_k").await;
-    assert!(waits[1].starts_with("connection 1|waits for|"), "{waits:?}");
+    assert!(waits[1].starts_with("connection 2|waits for|"), "{waits:?}");
     ok(b, "COMMIT").await;
     node.stop().await;
 }

@@ -127,6 +127,8 @@ async fn prepare(
             }
         }
         SetItem::Password { account, password } => {
+            ctx.check_writable()?;
+            ctx.txn.commit().await?;
             privilege::set_password(ctx, account.as_ref(), password).await?;
         }
         SetItem::Role(choice) => privilege::set_role(ctx, choice)?,

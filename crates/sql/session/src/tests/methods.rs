@@ -1,0 +1,142 @@
+//! Merge joins, intersections of indexes and runtime filters: taken where they are meant to be, and with the answers of other plans.
+
+use super::{numbers, ok, plan, rows};
+use crate::context::SessionContext;
+use crate::testing::Node;
+
+const TABLES: &str = "
+CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, name VARCHAR(9) COLLATE utf8mb4_0900_ai_ci, KEY (a), KEY (b), KEY (c))
+INSERT INTO t SELECT n, NULLIF(n % 20, 3), n % 19, n % 17, CONCAT(ELT(n % 3 + 1, 'a', 'A', 'ä'), n % 700) FROM numbers
+CREATE TABLE pair (x INT, y INT, z BIGINT UNSIGNED, name VARCHAR(9) COLLATE utf8mb4_0900_ai_ci, PRIMARY KEY (x, y))
+INSERT INTO pair SELECT n DIV 3 * 2, n % 19, NULLIF(n % 30, 4), CONCAT('A', n) FROM numbers WHERE n < 200
+CREATE TABLE nothing (x INT PRIMARY KEY)
+ANALYZE TABLE t, pair";
+
+async fn with_tables(node: &Node) -> SessionContext {
+    let mut s = node.session();
+    numbers(&mut s).await;
+    for sql in TABLES.lines().skip(1) {
+        ok(&mut s, sql).await;
+    }
+    s
+}
+
+/// F287
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn merged_sides_give_what_a_hash_table_does() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    // With the sides that have to be sorted.
+    for (from, sorts) in [
+        ("t JOIN pair p ON p.x = t.id", 0),
+        ("t LEFT JOIN pair p ON p.x = t.id AND p.y > t.b", 0),
+        ("pair t JOIN pair p ON p.y = t.y AND p.x = t.x", 0),
+        ("t JOIN pair p ON p.x = t.id AND p.y = t.b", 0),
+        ("t JOIN pair p ON p.y = t.id", 1),
+        ("t LEFT JOIN pair p ON p.z = t.a AND p.x > t.id", 2),
+        ("pair p LEFT JOIN t ON p.z = t.a AND t.c = 0", 2),
+        ("t JOIN pair p ON p.name = t.name", 2),
+    ] {
+        let query = |hint| {
+            format!(
+                "SELECT /*+ {hint}(p) */ COUNT(*), SUM(CRC32(CONCAT_WS(t.name, p.x, p.y))), SUM(CRC32(t.name)) FROM {from}"
+            )
+        };
+        let shown = plan(s, &query("MERGE_JOIN")).await.unwrap();
+        assert!(shown.contains("MergeJoin"), "{shown}");
+        assert_eq!(shown.matches("Sort").count(), sorts, "{shown}");
+        assert_eq!(
+            rows(s, &query("MERGE_JOIN")).await,
+            rows(s, &query("HASH_JOIN")).await,
+            "{from}"
+        );
+    }
+    for query in [
+        "SELECT COUNT(*) FROM t WHERE EXISTS (SELECT * FROM pair WHERE x = t.id AND y <> t.b)",
+        "SELECT COUNT(*) FROM t WHERE NOT EXISTS (SELECT * FROM pair WHERE z = t.a)",
+        "SELECT COUNT(*), COUNT(x) FROM t LEFT JOIN nothing ON x = t.id",
+        // The left side is not sorted for it.
+        "SELECT t.id FROM t LEFT JOIN pair ON x = t.a ORDER BY t.id DESC LIMIT 9",
+        "SELECT t.id FROM t JOIN pair ON x = t.a ORDER BY t.id LIMIT 9",
+    ] {
+        ok(s, "SET optimizer_switch = DEFAULT").await;
+        let expected = rows(s, query).await;
+        ok(s, "SET optimizer_switch = 'hash_join=off,index_join=off'").await;
+        assert_eq!(rows(s, query).await, expected, "{query}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_another_index_lacks_are_not_fetched() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    // A row that is fetched in vain gives a warning.
+    let query =
+        "SELECT id FROM t WHERE 1 / (b = 2 AND a = 1 AND name > '') AND a = 1 AND b = 2 ORDER BY name, id";
+    let shown = plan(s, query).await.unwrap();
+    assert!(shown.contains("type: intersection"), "{shown}");
+    let hinted =
+        "SELECT /*+ USE_INDEX_MERGE(t, a, b, c) */ name FROM t WHERE a = 1 AND b IN (2, 3) AND c < 9";
+    assert_eq!(
+        plan(s, hinted).await.unwrap().matches("IndexRangeScan").count(),
+        3
+    );
+    for (before, is_intersected) in [
+        ("DO 0", true),
+        ("SET ilmenite_vectorized_min_rows = 0", true),
+        (
+            "BEGIN; UPDATE t SET b = 2 WHERE id = 1; INSERT INTO t VALUES (-1, 1, 2, 0, 'new')",
+            true,
+        ),
+        ("COMMIT; SET tidb_mem_quota_query = 100000", false),
+    ] {
+        for sql in before.split(';') {
+            ok(s, sql).await;
+        }
+        s.memory.set_quota(s.vars.mem_quota_query_bytes);
+        for query in [hinted, query] {
+            let whole = query
+                .replace("FROM t", "FROM t USE INDEX ()")
+                .replace("/*+", "/*");
+            let (mut expected, mut found) = (rows(s, &whole).await, rows(s, query).await);
+            expected.sort();
+            found.sort();
+            assert!(found.len() > 20 && found == expected, "{before}: {query}");
+        }
+        assert_eq!(s.warnings.count() == 0, is_intersected, "{before}");
+    }
+    node.stop().await;
+}
+
+/// F285
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scans_leave_out_rows_that_will_find_no_match() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    ok(s, "SET optimizer_switch = 'index_join=off'").await;
+    for (from, is_filtered) in [
+        ("t JOIN pair p ON p.x = t.id", true),
+        ("t JOIN pair p ON p.name = t.name AND p.y = t.b", true),
+        ("t FORCE INDEX (a) JOIN pair p ON p.x = t.id AND t.a > 5", true),
+        (
+            "t LEFT JOIN pair q ON q.z = t.a STRAIGHT_JOIN pair p ON p.x = t.id",
+            true,
+        ),
+        ("t JOIN pair p ON p.y = t.b", false),
+        ("t LEFT JOIN pair p ON p.x = t.id", false),
+    ] {
+        let query = format!("SELECT COUNT(*), SUM(CRC32(CONCAT_WS(t.name, p.x, p.y))) FROM {from}");
+        ok(s, "SET ilmenite_vectorized_min_rows = 1000000000").await;
+        let expected = rows(s, &query).await;
+        ok(s, "SET ilmenite_vectorized_min_rows = 0").await;
+        assert_eq!(rows(s, &query).await, expected, "{from}");
+        let shown = rows(s, &format!("EXPLAIN ANALYZE {query}")).await.join("\n");
+        assert_eq!(
+            shown.contains("left out by runtime filters"),
+            is_filtered,
+            "{shown}"
+        );
+    }
+    node.stop().await;
+}

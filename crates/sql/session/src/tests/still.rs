@@ -1,0 +1,303 @@
+//! Jobs beside locks and backups: those that stand still, and those whose session has locked their tables.
+
+use std::time::Duration;
+
+use super::{fails, numbers, ok, rows};
+use crate::context::SessionContext;
+use crate::testing::{Node, run};
+
+async fn all(s: &mut SessionContext, script: &str) {
+    for sql in script.split(';') {
+        ok(s, sql).await;
+    }
+}
+
+/// Of the newest job that has such a statement: its id, state and comments.
+async fn job(s: &mut SessionContext, like: &str) -> (String, String) {
+    let sql = format!(
+        "SELECT job_id, state, comments FROM information_schema.ddl_jobs WHERE query LIKE '%{like}%' ORDER BY job_id DESC"
+    );
+    let row = rows(s, &sql).await.remove(0);
+    let (id, rest) = row.split_once('|').unwrap();
+    (id.to_owned(), rest.to_owned())
+}
+
+/// Without waiting for it, as the statement would.
+async fn complete(s: &mut SessionContext, like: &str) -> i64 {
+    let id = job(s, like).await.0.parse().unwrap();
+    s.engine.ddl.complete(&[id]).await.remove(0).1.unwrap();
+    id
+}
+
+async fn until(s: &mut SessionContext, like: &str, shown: &str) -> String {
+    for _ in 0..3000 {
+        match job(s, like).await {
+            (id, state) if state.contains(shown) => return id,
+            _ => tokio::time::sleep(Duration::from_millis(10)).await,
+        }
+    }
+    panic!("never {shown}: {:?}", job(s, like).await)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn under_a_sessions_locks_rows_are_looked_at_and_jobs_are_waited_for() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let script = "CREATE TABLE p (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN MAXVALUE);
+        CREATE TABLE e (id INT PRIMARY KEY); INSERT INTO e VALUES (50); LOCK TABLES p WRITE, e WRITE";
+    all(s, script).await;
+    assert_eq!(
+        fails(s, "ALTER TABLE p EXCHANGE PARTITION a WITH TABLE e").await,
+        1737
+    );
+    ok(s, "SET ilmenite_ddl_async = ON").await;
+    assert!(rows(s, "ALTER TABLE e DROP PRIMARY KEY").await.is_empty());
+    all(s, "INSERT INTO e VALUES (50); UNLOCK TABLES").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_postponed_index_keeps_no_dump_waiting_and_waits_for_it() {
+    let node = Node::open().await;
+    let (s, dump) = (&mut node.session(), &mut node.session());
+    let script = "CREATE TABLE t (id INT PRIMARY KEY, a INT); INSERT INTO t VALUES (1, 1);
+        SET ilmenite_ddl_postpone_publish = ON; ALTER TABLE t ADD UNIQUE late (a)";
+    all(s, script).await;
+    all(
+        dump,
+        "SET lock_wait_timeout = 20; LOCK TABLES t READ; UNLOCK TABLES",
+    )
+    .await;
+    all(
+        s,
+        "SET ilmenite_ddl_postpone_publish = OFF, ilmenite_ddl_async = ON; ALTER TABLE t ADD behind INT",
+    )
+    .await;
+    all(
+        dump,
+        "FLUSH TABLES WITH READ LOCK; UNLOCK TABLES; SET GLOBAL super_read_only = ON",
+    )
+    .await;
+    complete(s, "late").await;
+    until(s, "late", "waits while the server is super-read-only").await;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert_eq!(fails(s, "SELECT * FROM t FORCE INDEX (late)").await, 1176);
+    ok(dump, "SET GLOBAL read_only = OFF").await;
+    until(s, "behind", "synced").await;
+    all(s, "SELECT behind FROM t FORCE INDEX (late); ADMIN CHECK TABLE t").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_that_is_completed_waits_for_locks_of_its_own_session() {
+    let node = Node::open().await;
+    let (s, other) = (&mut node.session(), &mut node.session());
+    let script = "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, a INT); INSERT INTO t VALUES ();
+        SET ilmenite_ddl_postpone_publish = ON, lock_wait_timeout = 20; ALTER TABLE t ADD KEY late (a), AUTO_INCREMENT = 1;
+        SET GLOBAL super_read_only = ON";
+    all(s, script).await;
+    let id = complete(other, "late").await;
+    ok(s, "LOCK TABLES t READ").await;
+    assert_eq!(fails(s, &format!("ADMIN COMPLETE DDL JOBS {id}")).await, 1192);
+    ok(other, "SET GLOBAL read_only = OFF").await;
+    until(other, "late", "has locked it").await;
+    ok(s, "UNLOCK TABLES").await;
+    until(other, "late", "synced").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_counter_that_is_lowered_waits_for_rows_on_their_way() {
+    let node = Node::open().await;
+    let (s, writer) = (&mut node.session(), &mut node.session());
+    let script = "CREATE TABLE t (id INT AUTO_INCREMENT, KEY (id DESC)); INSERT INTO t VALUES (), (); SET ilmenite_ddl_async = ON";
+    all(s, script).await;
+    all(writer, "BEGIN; INSERT INTO t VALUES ()").await;
+    ok(s, "ALTER TABLE t AUTO_INCREMENT = 1").await;
+    until(s, "AUTO_INCREMENT = 1", "blocked by").await;
+    all(writer, "INSERT INTO t VALUES (); COMMIT").await;
+    until(s, "AUTO_INCREMENT = 1", "synced").await;
+    ok(s, "INSERT INTO t VALUES ()").await;
+    assert_eq!(
+        rows(s, "SELECT id FROM t ORDER BY id").await,
+        ["1", "2", "3", "4", "5"]
+    );
+    node.stop().await;
+}
+
+const KEPT: &str = "SET GLOBAL ilmenite_ddl_undo_hours = 0; CREATE DATABASE d;
+    CREATE TABLE d.a AS SELECT n, REPEAT(SHA2(n, 512), 2) FROM numbers;
+    CREATE TABLE d.i (id INT PRIMARY KEY, k INT, UNIQUE (k)); INSERT INTO d.i VALUES (1, 1), (20, 2);
+    CREATE TABLE d.p (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (99));
+    INSERT INTO d.p VALUES (1), (20)";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_dropped_while_a_backup_runs_is_in_it() {
+    let node = Node::open().await;
+    let (s, mut other) = (&mut node.session(), node.session());
+    numbers(s).await;
+    all(s, KEPT).await;
+    let directory = tempfile::tempdir().unwrap();
+    let place = format!("'file://{}'", directory.path().display());
+    let backup = format!("BACKUP DATABASE d TO {place} RATE_LIMIT = 1 MB/SECOND CONCURRENCY = 1");
+    let changes = async {
+        let store = &node.engine.store;
+        while store.gc_holds().await.unwrap().is_empty() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        all(
+            s,
+            "ALTER TABLE d.i DROP INDEX k; ALTER TABLE d.p DROP PARTITION a; TRUNCATE d.i",
+        )
+        .await;
+    };
+    tokio::join!(ok(&mut other, &backup), changes);
+    all(
+        s,
+        &format!("RESTORE DATABASE d TO r FROM {place}; ADMIN CHECK TABLE r.i"),
+    )
+    .await;
+    assert_eq!(
+        rows(s, "SELECT id FROM r.p UNION ALL SELECT k FROM r.i").await,
+        ["1", "20", "1", "2"]
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_the_past_is_whole_or_refused() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    numbers(s).await;
+    all(s, KEPT).await;
+    let directory = tempfile::tempdir().unwrap();
+    let ts = node.engine.store.timestamp().await.unwrap().0;
+    ok(s, "ALTER TABLE d.p TRUNCATE PARTITION a").await;
+    let mut refusal = None;
+    // Until the partition's rows are deleted, which nobody waits for.
+    for round in 0..100 {
+        let place = format!("'file://{}/{round}'", directory.path().display());
+        refusal = run(s, &format!("BACKUP TABLE d.p TO {place} SNAPSHOT = {ts}"))
+            .await
+            .err();
+        if refusal.is_some() {
+            ok(s, &format!("BACKUP TABLE d.i TO {place} SNAPSHOT = {ts}")).await;
+            break;
+        }
+        ok(s, &format!("RESTORE TABLE d.p TO d.p{round} FROM {place}")).await;
+        assert_eq!(rows(s, &format!("SELECT id FROM d.p{round}")).await, ["1", "20"]);
+    }
+    assert!(
+        refusal
+            .unwrap()
+            .message
+            .contains("a schema change has deleted them")
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_has_nothing_of_a_foreign_key_on_its_way_and_its_views_mean_the_same() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let script = "CREATE TABLE p (id INT PRIMARY KEY, z INT); INSERT INTO p VALUES (1, 1);
+        CREATE TABLE c (id INT PRIMARY KEY); INSERT INTO c VALUES (1);
+        CREATE VIEW v AS SELECT id, z FROM p NATURAL JOIN c; ALTER TABLE c ADD z INT DEFAULT 7";
+    all(s, script).await;
+    // It keeps the job from getting beyond its first step.
+    let (writer, changer) = (&mut node.session(), &mut node.session());
+    all(writer, "BEGIN; UPDATE c SET z = 8").await;
+    let watch = async {
+        until(s, "FOREIGN", "blocked by").await;
+        let ts = node.engine.store.timestamp().await.unwrap().0;
+        ok(writer, "ROLLBACK").await;
+        ts
+    };
+    let (_, ts) = tokio::join!(
+        ok(changer, "ALTER TABLE c ADD FOREIGN KEY (id) REFERENCES p (id)"),
+        watch
+    );
+    let directory = tempfile::tempdir().unwrap();
+    let place = format!("'file://{}'", directory.path().display());
+    ok(s, &format!("BACKUP DATABASE test TO {place} SNAPSHOT = {ts}")).await;
+    ok(s, &format!("RESTORE DATABASE test TO r FROM {place}")).await;
+    assert_eq!(rows(s, "SELECT * FROM r.v").await, ["1|1"]);
+    ok(s, "DELETE FROM r.p").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_cover_cascades_are_shared_by_table_and_follow_renames() {
+    let node = Node::open().await;
+    let (a, b) = (&mut node.session(), &mut node.session());
+    let script = "CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
+        CREATE TABLE t (a INT); CREATE TABLE u (b INT); CREATE TABLE shared (a INT); LOCK TABLES p WRITE, c READ, shared READ";
+    all(a, script).await;
+    ok(b, "SET lock_wait_timeout = 1").await;
+    assert_eq!(fails(b, "LOCK TABLES c READ").await, 1205);
+    all(
+        b,
+        "SET lock_wait_timeout = 20; LOCK TABLES t WRITE, u WRITE, shared READ",
+    )
+    .await;
+    all(
+        b,
+        "RENAME TABLE t TO x, u TO t; ALTER TABLE x RENAME y; SELECT a, b FROM y, t",
+    )
+    .await;
+    assert_eq!(fails(b, "RENAME TABLE shared TO z").await, 1099);
+    ok(a, "UNLOCK TABLES").await;
+    all(b, "UNLOCK TABLES; CREATE SEQUENCE s; FLUSH TABLES WITH READ LOCK").await;
+    for sql in ["CREATE USER x", "RESTORE DATABASE d FROM 'file:///nowhere'"] {
+        assert_eq!(fails(b, sql).await, 1223, "{sql}");
+    }
+    all(b, "UNLOCK TABLES; SET GLOBAL super_read_only = ON").await;
+    for sql in ["SELECT SETVAL(s, 9)", "SET PASSWORD = 'x'"] {
+        assert_eq!(fails(b, sql).await, 1290, "{sql}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_is_told_of_a_partition_that_went_and_a_backup_does_without_its_entries() {
+    let node = Node::open().await;
+    let (s, dump, changer) = (&mut node.session(), &mut node.session(), &mut node.session());
+    numbers(s).await;
+    let script = "CREATE TABLE t (id INT, b INT, UNIQUE (b) GLOBAL) PARTITION BY RANGE (id)
+            (PARTITION a VALUES LESS THAN (9990), PARTITION b VALUES LESS THAN MAXVALUE);
+        INSERT INTO t SELECT n, n FROM numbers; CREATE GLOBAL TEMPORARY TABLE g (x INT) ON COMMIT DELETE ROWS";
+    all(s, script).await;
+    ok(dump, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
+    let watch = async {
+        while node
+            .engine
+            .catalog
+            .view()
+            .table("test", "t")
+            .unwrap()
+            .physical_ids()
+            .count()
+            > 1
+        {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        node.engine.store.timestamp().await.unwrap().0
+    };
+    let (_, ts) = tokio::join!(ok(changer, "ALTER TABLE t DROP PARTITION a"), watch);
+    assert_eq!(fails(dump, "SELECT * FROM t").await, 1412);
+    let directory = tempfile::tempdir().unwrap();
+    let place = format!("'file://{}'", directory.path().display());
+    let backup = format!("BACKUP DATABASE test TO {place} SNAPSHOT = {ts}");
+    let (first, second) = tokio::join!(run(s, &backup), run(changer, &backup));
+    assert!(
+        first.is_ok() != second.is_ok(),
+        "of two backups to one place, one is refused"
+    );
+    all(
+        s,
+        &format!("RESTORE DATABASE test TO r FROM {place}; ADMIN CHECK TABLE r.t; SELECT * FROM r.g"),
+    )
+    .await;
+    assert_eq!(rows(s, "SELECT COUNT(b) FROM r.t FORCE INDEX (b)").await, ["10"]);
+    node.stop().await;
+}
