@@ -477,6 +477,8 @@ async fn reset_connection_and_change_user() {
             assert_eq!(found, [[format!("{user}@%"), "test".into(), id.clone()]]);
             assert_eq!(code(&mut conn, "INSERT INTO t VALUES (1)").await.0, 1142);
             assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM t").await, "0");
+            let listed = format!("SELECT user FROM information_schema.processlist WHERE id = {id}");
+            assert_eq!(rows(&mut conn, &listed).await, [[user]]);
         }
         match conn.change_user(change("native", "wrong")).await {
             Err(Error::Server(e)) => assert_eq!(e.code, 1045, "{e}"),

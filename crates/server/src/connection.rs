@@ -98,6 +98,7 @@ enum Next {
 
 /// Why the loop ended.
 pub(crate) enum Ended {
+    /// A last word to the client may still have to be sent.
     Closed,
     ChangeUser(Bytes),
 }
@@ -149,7 +150,7 @@ impl Connection {
                 biased;
                 payload = self.io.read_packet() => payload,
                 _ = &mut told_to_end => {
-                    self.farewell(Error::server_shutdown()).await;
+                    self.put_err(&Error::server_shutdown());
                     return Ended::Closed;
                 }
                 _ = idle.timeout() => {
@@ -161,18 +162,18 @@ impl Connection {
                 Ok(payload) => payload,
                 Err(ReadError::Closed) => return Ended::Closed,
                 Err(ReadError::TooLarge) => {
-                    self.farewell(Error::packet_too_large()).await;
+                    self.put_err(&Error::packet_too_large());
                     return Ended::Closed;
                 }
                 Err(ReadError::NoMemory { begin, why }) => {
                     self.passed_over(begin, why);
-                    if self.io.flush().await.is_err() {
+                    if !self.answer().await {
                         return Ended::Closed;
                     }
                     continue;
                 }
                 Err(ReadError::OutOfOrder) => {
-                    self.farewell(Error::packets_out_of_order()).await;
+                    self.put_err(&Error::packets_out_of_order());
                     return Ended::Closed;
                 }
                 Err(ReadError::Io(e)) => {
@@ -190,7 +191,7 @@ impl Connection {
             };
             // Whatever this one was, the next may be short.
             lanes::change_to(Lane::Short);
-            if self.io.flush().await.is_err() {
+            if !self.answer().await {
                 return Ended::Closed;
             }
             match next {
@@ -201,10 +202,15 @@ impl Connection {
         }
     }
 
-    /// The last word to a client whose connection ends.
-    async fn farewell(&mut self, error: Error) {
-        self.put_err(&error);
-        self.io.shutdown().await;
+    /// Sends what is to be sent. Whether the connection goes on: one that was killed neither waits for a client that does not read,
+    /// nor gets to the commands that have come meanwhile.
+    async fn answer(&mut self) -> bool {
+        let killed = self.session.killed();
+        tokio::select! {
+            biased;
+            sent = self.io.flush() => sent.is_ok() && !killed.is_cancelled(),
+            () = killed.cancelled() => false,
+        }
     }
 
     async fn dispatch(&mut self, mut payload: Bytes) -> std::io::Result<Next> {
@@ -267,10 +273,10 @@ impl Connection {
             },
             command::RESET_CONNECTION => {
                 self.prepared.clear();
-                let result = self.session.reset().await;
+                let result = Box::pin(self.session.reset()).await;
                 self.put_result(result);
             }
-            command::STMT_PREPARE => self.prepare(payload).await,
+            command::STMT_PREPARE => Box::pin(self.prepare(payload)).await,
             command::STMT_EXECUTE => self.execute(payload).await?,
             // These two have no answer, not even to say what is wrong.
             command::STMT_SEND_LONG_DATA => self.long_data(payload),

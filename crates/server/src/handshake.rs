@@ -52,7 +52,7 @@ pub(crate) fn capabilities(tls: bool) -> CapabilityFlags {
 #[derive(Debug, Clone)]
 pub(crate) struct ClientHello {
     pub capabilities: CapabilityFlags,
-    pub collation: u8,
+    pub collation: u16,
     pub user: String,
     pub database: Option<String>,
     pub plugin: String,
@@ -179,7 +179,7 @@ fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
     // What only the client claims counts for nothing.
     let mut capabilities = claimed & capabilities(true);
     let _max_packet = r.uint(4)?;
-    let collation = r.u8()?;
+    let collation = r.u8()?.into();
     r.bytes(23)?;
     let user = text(r.zero_terminated());
     let auth_response = if capabilities.contains(CapabilityFlags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA) {
@@ -245,9 +245,9 @@ pub(crate) fn parse_change_user(
     let auth_response = r.bytes(n)?;
     let database = Some(text(r.zero_terminated())).filter(|d| !d.is_empty());
     let collation = if r.is_empty() {
-        GREETING_COLLATION
+        GREETING_COLLATION.into()
     } else {
-        r.uint(2)? as u8
+        r.uint(2)? as u16
     };
     let plugin = if r.is_empty() {
         String::new()

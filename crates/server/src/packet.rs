@@ -110,6 +110,12 @@ impl PacketIo {
         }
     }
 
+    /// A packet that the client owes, as a part of a file: it has `read_timeout` to begin it.
+    pub(crate) async fn read_next_part(&mut self) -> Result<Bytes, ReadError> {
+        self.fill(1, false).await?;
+        self.read_packet().await
+    }
+
     pub(crate) async fn read_packet(&mut self) -> Result<Bytes, ReadError> {
         let mut whole: Option<BytesMut> = None;
         let mut held: Option<Held> = None;

@@ -281,8 +281,9 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
     loop {
         match connection.serve().await {
             Ended::Closed => {
-                connection.io.shutdown().await;
+                // Its locks do not wait for a client that does not read.
                 connection.session.close().await;
+                connection.io.shutdown().await;
                 return Ok(());
             }
             Ended::ChangeUser(payload) => {

@@ -193,7 +193,7 @@ impl ResultSink for Sink<'_> {
     }
 
     async fn read_file(&mut self) -> Result<Bytes> {
-        match self.io.read_packet().await {
+        match self.io.read_next_part().await {
             Ok(part) => {
                 self.file_goes_on = !part.is_empty();
                 Ok(part)

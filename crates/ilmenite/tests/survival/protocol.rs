@@ -359,6 +359,60 @@ async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_killed_connection_commits_nothing_and_holds_nothing() {
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    run(&mut root, "CREATE TABLE t (a INT PRIMARY KEY)").await;
+    let unread = "SELECT REPEAT('a', 10000000) FROM information_schema.collations";
+    for text in ["DO SLEEP(600)", unread] {
+        let mut raw = Raw::logged_in(server.address()).await;
+        assert_eq!(raw.query("BEGIN").await, 0);
+        assert_eq!(raw.query("INSERT INTO test.t VALUES (1)").await, 0);
+        raw.send(0, format!("\x03{text}").as_bytes()).await;
+        raw.send(0, b"\x03COMMIT").await;
+        let of_it = format!("FROM information_schema.processlist WHERE info = \"{text}\"");
+        wait_until(30, "it runs", async || {
+            number(&mut server.connect().await, &format!("SELECT COUNT(*) {of_it}")).await == 1
+        })
+        .await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let id = number(&mut root, &format!("SELECT id {of_it}")).await;
+        run(&mut root, &format!("KILL {id}")).await;
+        run(&mut root, "SET innodb_lock_wait_timeout = 20").await;
+        run(&mut root, "BEGIN; INSERT INTO t VALUES (1); ROLLBACK").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_does_not_come_is_not_waited_for() {
+    const CLIENT_LOCAL_FILES: u32 = 0x80;
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    run(&mut root, "CREATE TABLE t (a INT); SET GLOBAL local_infile = ON").await;
+    let (mut raw, _) = Raw::log_in(server.address(), "root", CLIENT_LOCAL_FILES).await;
+    assert_eq!(raw.query("SET net_read_timeout = 1").await, 0);
+    raw.send(0, b"\x03LOAD DATA LOCAL INFILE 'f' INTO TABLE test.t")
+        .await;
+    assert_eq!(raw.read().await.expect("a request").1[0], 0xfb);
+    raw.read_to_end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_that_was_stopped_stops_no_command_behind_it() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (a INT); INSERT INTO t VALUES (1), (2)").await;
+    let late = "SELECT /*+ MAX_EXECUTION_TIME(10) */ SLEEP(600) FROM t";
+    conn.query_drop(late).await.expect_err("too late");
+    conn.prep("SELECT a FROM t WHERE a IN (SELECT a FROM t)")
+        .await
+        .expect("prepared");
+    run(&mut conn, "LOCK TABLES t WRITE").await;
+    conn.query_drop(late).await.expect_err("too late");
+    assert!(conn.reset().await.expect("reset"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn statements_of_one_text_are_read_as_those_before_them_say() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
