@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use ilmenite_catalog::{ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_expr::{AggregateKind, BuildOptions, ColumnName, Expr};
+use ilmenite_expr::{AggregateKind, BuildOptions, Expr};
 use ilmenite_types::{Collation, FieldType};
 
 use crate::binder::{
@@ -19,6 +19,7 @@ use crate::condition::split_and;
 use crate::context::TableUse;
 use crate::from::{FromTree, derived};
 use crate::query::descending;
+use crate::resolve::named_column;
 use crate::{Extent, JoinKind, Privilege};
 
 impl Binder<'_> {
@@ -228,34 +229,17 @@ impl Binder<'_> {
 
     /// A column that is nothing but another takes its slot when it is used.
     fn view_column(&mut self, level: usize, ast: &Ast) -> Result<(ViewColumn, FieldType)> {
-        let parts: Vec<&str> = match ast {
-            Ast::Identifier(name) => vec![&name.value],
-            Ast::CompoundIdentifier(names) => names.iter().map(|name| name.value.as_str()).collect(),
-            _ => Vec::new(),
-        };
-        let name = match parts[..] {
-            [column] => Some((None, None, column)),
-            [table, column] => Some((None, Some(table), column)),
-            [schema, table, column] => Some((Some(schema), Some(table), column)),
-            _ => None,
-        };
-        if let Some((schema, table, column)) = name {
-            let name = ColumnName {
-                schema,
-                table,
-                column,
-            };
-            if let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)? {
-                let block = &self.blocks[level];
-                let found = &block.sources[source];
-                if found.readable == Extent::Columns
-                    && let Some(table) = found.named_table()
-                {
-                    self.env.check_columns(Privilege::Select, table, [column])?;
-                }
-                let ty = found.column(column).1.clone();
-                return Ok((ViewColumn::Column(source, column), ty));
+        if let Some(name) = named_column(ast)
+            && let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)?
+        {
+            let found = &self.blocks[level].sources[source];
+            if found.readable == Extent::Columns
+                && let Some(table) = found.named_table()
+            {
+                self.env.check_columns(Privilege::Select, table, [column])?;
             }
+            let ty = found.column(column).1.clone();
+            return Ok((ViewColumn::Column(source, column), ty));
         }
         let expr = self.expr(level, Clause::Fields, ast)?;
         let ty = expr.field_type().clone();

@@ -3,7 +3,7 @@
 use ilmenite_expr::{ColumnName, Expr, Op};
 use ilmenite_types::FieldType;
 
-use super::{Block, SourceKind, ViewColumn, same_name};
+use super::{Block, SourceKind, ViewColumn};
 use crate::Slot;
 
 impl Block {
@@ -117,25 +117,23 @@ impl Block {
 
     /// Is it a column that the name may mean?
     pub(crate) fn is_called(&self, expr: &Expr, name: &ColumnName<'_>) -> bool {
-        let Op::Column { slot, .. } = &expr.op else {
-            // What a view computes has its name.
-            return self
-                .sources
-                .iter()
-                .filter(|source| source.is_called(name))
-                .any(|source| match (&source.kind, source.find(name.column)) {
-                    (SourceKind::View { columns }, Some(at)) => {
-                        matches!(&columns[at].0, ViewColumn::Computed(computed) if computed == expr)
-                    }
-                    _ => false,
-                });
-        };
-        let Some((source, column)) = self.owner(*slot) else {
-            return false;
-        };
-        let (source, column) = self.as_named(source, column);
-        let source = &self.sources[source];
-        same_name(source.column(column).0, name.column) && source.is_called(name)
+        let sources = self.sources.iter().enumerate();
+        sources
+            .filter(|(_, source)| source.is_called(name))
+            .filter_map(|(at, source)| Some((at, source.find(name.column)?)))
+            .any(|(source, column)| self.stands_for(source, column, expr))
+    }
+
+    /// Is the expression what the column stands for? Several columns of a view may stand for one.
+    fn stands_for(&self, source: usize, column: usize, expr: &Expr) -> bool {
+        let (source, column) = self.behind(source, column);
+        match (&self.sources[source].kind, &expr.op) {
+            (SourceKind::View { columns }, _) => {
+                matches!(&columns[column].0, ViewColumn::Computed(computed) if computed == expr)
+            }
+            (_, Op::Column { slot, .. }) => self.owner(*slot) == Some((source, column)),
+            _ => false,
+        }
     }
 
     /// All slots of a source.

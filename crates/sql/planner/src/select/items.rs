@@ -6,6 +6,7 @@ use sqlparser::ast::{Expr as Ast, ObjectName, SelectItem, SelectItemQualifiedWil
 use crate::binder::{Binder, Block, Clause, Selected, SourceKind};
 use crate::context::Star;
 use crate::from::split_name;
+use crate::resolve::named_column;
 use crate::text::written;
 use crate::{Extent, Privilege, ResultColumn};
 use ilmenite_error::{Error, Result};
@@ -144,6 +145,14 @@ impl Binder<'_> {
 
     fn result_column(&self, level: usize, expr: &Expr, alias: Option<String>, ast: &Ast) -> ResultColumn {
         let block = &self.blocks[level];
+        // What a view's column stands for does not tell which it is: several may stand for the same.
+        if block.sources.iter().any(|source| source.view.is_some())
+            && let Some(name) = named_column(ast)
+            && let Ok(Some((source, column))) = self.find_in_block(level, &name, Clause::Fields)
+            && matches!(block.sources[source].kind, SourceKind::View { .. })
+        {
+            return column_of(block, source, column, alias, expr);
+        }
         if let Op::Column { slot, .. } = &expr.op
             && let Some((source, column)) = block.owner(*slot)
         {
