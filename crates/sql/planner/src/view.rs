@@ -2,8 +2,8 @@
 //! query's sources, hidden from its names, and its conditions among its conditions. Of others the rows are made first.
 
 use sqlparser::ast::{
-    Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByKind, Query, Select, SelectItem, SetExpr,
-    TableFactor, TableWithJoins, Visit, Visitor,
+    Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem,
+    SetExpr, TableFactor, TableWithJoins, Visit, Visitor,
 };
 use std::ops::ControlFlow;
 
@@ -13,13 +13,15 @@ use ilmenite_expr::{AggregateKind, BuildOptions, Expr};
 use ilmenite_types::{Collation, FieldType};
 
 use crate::binder::{
-    Binder, Block, Clause, IndexHints, OpenView, Origin, Source, SourceKind, ViewColumn, VisibleColumn,
+    Binder, Block, Clause, IndexHints, OpenView, Origin, Selected, Source, SourceKind, ViewColumn,
+    VisibleColumn,
 };
 use crate::condition::split_and;
 use crate::context::TableUse;
 use crate::from::{FromTree, derived};
-use crate::query::descending;
+use crate::query::{descending, ordinal};
 use crate::resolve::named_column;
+use crate::text::written;
 use crate::{Extent, JoinKind, Privilege};
 
 impl Binder<'_> {
@@ -204,11 +206,7 @@ impl Binder<'_> {
             columns.push(self.view_column(level, ast)?);
         }
         if let Some(OrderByKind::Expressions(items)) = order {
-            let mut keys = Vec::with_capacity(items.len());
-            for item in items {
-                keys.push((self.expr(level, Clause::Fields, &item.expr)?, descending(item)));
-            }
-            self.blocks[level].view_order = keys;
+            self.blocks[level].view_order = self.order_of_view(level, select, &columns, items)?;
         }
         let env = self.env;
         let block = &mut self.blocks[level];
@@ -225,6 +223,38 @@ impl Binder<'_> {
             source.read_for = Some(view);
         }
         Ok(Expanded::Tables(tree, columns))
+    }
+
+    /// The view's ORDER BY, which may mean its select list by names and by places.
+    fn order_of_view(
+        &mut self,
+        level: usize,
+        select: &Select,
+        columns: &[(ViewColumn, FieldType)],
+        items: &[OrderByExpr],
+    ) -> Result<Vec<(Expr, bool)>> {
+        let block = &mut self.blocks[level];
+        for (item, (stands_for, _)) in select.projection.iter().zip(columns) {
+            let name = match item {
+                SelectItem::ExprWithAlias { alias, .. } => alias.value.clone(),
+                SelectItem::UnnamedExpr(ast) => written(ast),
+                _ => return Err(Error::bug("a view that selects *")),
+            };
+            let expr = match stands_for {
+                ViewColumn::Column(source, column) => block.column_expr(*source, *column),
+                ViewColumn::Computed(expr) => expr.clone(),
+            };
+            block.selected.push(Selected { name, expr });
+        }
+        let mut keys = Vec::with_capacity(items.len());
+        for item in items {
+            let key = match ordinal(&item.expr, columns.len())? {
+                Some(at) => self.blocks[level].selected[at].expr.clone(),
+                None => self.expr(level, Clause::OrderBy, &item.expr)?,
+            };
+            keys.push((key, descending(item)));
+        }
+        Ok(keys)
     }
 
     /// A column that is nothing but another takes its slot when it is used.
