@@ -168,7 +168,15 @@ impl ExprBuilder<'_> {
             } => (data_type.as_ref(), charset.as_ref()),
             _ => return Err(Error::syntax(format!("'{returned}'"))),
         };
-        let ty = self.converted(document.clone(), data_type, charset)?.ty;
+        let mut ty = self.converted(document.clone(), data_type, charset)?.ty;
+        // Texts of documents are compared by their bytes. A connection that does so keeps its collation: with
+        // another of that kind none of its literals could be compared.
+        if charset.is_none()
+            && matches!(data_type, Some(DataType::Char(_) | DataType::Character(_)))
+            && self.options.collation != Collation::UTF8MB4_BIN
+        {
+            ty.collation = Collation::by_name("utf8mb4_0900_bin").unwrap_or(Collation::UTF8MB4_BIN);
+        }
         let Some(Datum::Bytes(path)) = self.operand(path)?.const_value().cloned() else {
             return Err(Error::syntax(format!("'{path}'")));
         };
