@@ -114,7 +114,7 @@ pub struct AggregateCall {
     pub order_by: Vec<(Expr, bool)>,
     pub separator: String,
     ty: FieldType,
-    coercibility: Coercibility,
+    pub(crate) coercibility: Coercibility,
 }
 
 impl AggregateCall {

@@ -22,7 +22,8 @@ impl ExprBuilder<'_> {
         self.scope.aggregate_begins();
         let call = self.aggregate_call(kind, args, clauses, distinct);
         self.in_aggregate = false;
-        self.scope.aggregate(call?)
+        let result = self.scope.aggregate(call?)?;
+        self.finish(result)
     }
 
     pub(super) fn aggregate_call(

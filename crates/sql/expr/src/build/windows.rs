@@ -10,7 +10,7 @@ use sqlparser::ast::{
 use super::{ExprBuilder, InWindow};
 use crate::agg::call::AggregateKind;
 use crate::kernel::arith::ArithOp;
-use crate::node::Expr;
+use crate::node::{Coercibility, Expr};
 use crate::types::{self, EvalType};
 use crate::typing::{arith, cast, collation, compare, time};
 use crate::window::{Bound, Frame, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
@@ -34,7 +34,7 @@ impl ExprBuilder<'_> {
             return Err(Error::not_supported_yet("IGNORE NULLS"));
         }
         self.in_window = InWindow::Arguments;
-        let mut call = match AggregateKind::from_name(name) {
+        let (mut call, coercibility) = match AggregateKind::from_name(name) {
             Some(AggregateKind::GroupConcat) => {
                 return Err(Error::not_supported_yet("group_concat as window function"));
             }
@@ -43,8 +43,11 @@ impl ExprBuilder<'_> {
             }
             Some(kind) => {
                 let call = self.aggregate_call(kind, args, clauses, false)?;
-                let ty = call.field_type().clone();
-                new_call(WindowFunction::Aggregate(call), Vec::new(), None, ty)
+                let (ty, coercibility) = (call.field_type().clone(), call.coercibility);
+                (
+                    new_call(WindowFunction::Aggregate(call), Vec::new(), None, ty),
+                    coercibility,
+                )
             }
             None => self.ranking(name, args)?,
         };
@@ -56,11 +59,16 @@ impl ExprBuilder<'_> {
         self.in_window = InWindow::Specification(window.clone());
         self.specify(&mut call, &spec, &window)?;
         self.in_window = InWindow::No;
-        self.scope.window(call)
+        let result = self.scope.window(call)?;
+        // A text is as strong as those that it is chosen from.
+        match result.ty.is_string() {
+            true => self.finish(result.with_coercibility(coercibility)),
+            false => Ok(result),
+        }
     }
 
-    /// A function that there is with OVER only.
-    fn ranking(&mut self, name: &str, args: &[FunctionArg]) -> Result<WindowCall> {
+    /// A function that there is with OVER only, and how strong the collation of its result is.
+    fn ranking(&mut self, name: &str, args: &[FunctionArg]) -> Result<(WindowCall, Coercibility)> {
         use WindowFunction::*;
         let wrong = || Error::syntax(format!("'{name}'"));
         let function = WindowFunction::from_name(name).ok_or_else(wrong)?;
@@ -80,18 +88,18 @@ impl ExprBuilder<'_> {
             }
             _ => return Err(wrong()),
         };
-        let mut ty = match (&function, &value) {
-            (PercentRank | CumeDist, _) => types::double(),
+        let (mut ty, coercibility) = match (&function, &value) {
+            (PercentRank | CumeDist, _) => (types::double(), Coercibility::Numeric),
             (_, Some(value)) => {
                 let of = [Some(value), default.as_ref()];
                 let of: Vec<&Expr> = of.into_iter().flatten().collect();
-                let mut ty = collation::common_type(&of, &name.to_lowercase())?.0;
+                let (mut ty, coercibility) = collation::common_type(&of, &name.to_lowercase())?;
                 if types::eval_type(&ty) == EvalType::Int {
                     ty.tp = TypeCode::LongLong;
                 }
-                types::without_key_flags(&ty)
+                (types::without_key_flags(&ty), coercibility)
             }
-            _ => types::uint(21),
+            _ => (types::uint(21), Coercibility::Numeric),
         };
         ty.flags.set(FieldFlags::NOT_NULL, value.is_none());
         let args = value.into_iter().chain(default);
@@ -105,7 +113,7 @@ impl ExprBuilder<'_> {
             };
             known.map_or(Ok(0), |value| call.checked_count(value))?;
         }
-        Ok(call)
+        Ok((call, coercibility))
     }
 
     fn specify(&mut self, call: &mut WindowCall, spec: &WindowSpec, window: &str) -> Result<()> {
