@@ -32,7 +32,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("SHA", 1, 1, t_ascii::<40>, sha1),
     pure("SHA2", 2, 2, t_sha2, sha2),
     pure("CRC32", 1, 1, t_uint, crc32),
-    pure("FORMAT", 2, 3, t_ascii::<450>, format_number),
+    pure("FORMAT", 2, 3, t_format, format_number),
     pure("FORMAT_BYTES", 1, 1, t_ascii::<16>, format_bytes),
     pure("FORMAT_PICO_TIME", 1, 1, t_ascii::<16>, format_pico_time),
     pure("COMPRESS", 1, 1, t_blob, compress),
@@ -49,6 +49,11 @@ fn t_ascii_long(args: &mut [Expr], options: &BuildOptions) -> Typed {
             .max(4),
     };
     of_connection(flen, options)
+}
+
+fn t_format(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    args[0] = args[0].clone().into_number();
+    of_connection(450, options)
 }
 
 fn t_sha2(args: &mut [Expr], options: &BuildOptions) -> Typed {

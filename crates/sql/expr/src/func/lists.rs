@@ -111,7 +111,11 @@ fn soundex(a: &Args<'_>) -> Result<Datum> {
         _ => None,
     };
     let s = arg!(a.string(0));
-    let mut letters = s.chars().filter(|c| c.is_alphabetic());
+    // Among bytes only those of ASCII are letters.
+    let is_text = !a.ty(0).collation.is_binary();
+    let mut letters = s
+        .chars()
+        .filter(|c| c.is_alphabetic() && (is_text || c.is_ascii()));
     let Some(first) = letters.next() else {
         return text("");
     };

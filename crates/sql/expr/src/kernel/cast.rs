@@ -219,7 +219,7 @@ fn show(x: &Datum) -> String {
 
 /// '0000' and what is no number are the year zero; '0', '00' and whatever else is 0 are 2000.
 pub(crate) fn is_short_year(text: &[u8]) -> bool {
-    text.len() != 4 && text.iter().any(u8::is_ascii_digit)
+    text.len() != 4 && value::double_prefix(text).1 > 0
 }
 
 /// A year as YEAR stores it: 1901 to 2155 or 0; two digits are 1970 to 2069. The text '0' is 2000, the number 0 is 0.
@@ -292,17 +292,19 @@ fn to_char(
     let mut text = value::text_of(x, from);
     if from.collation.is_binary() && matches!(x, Datum::Bytes(_) | Datum::Bit(_)) {
         // Bytes become characters only if they are some.
-        let Some(characters) = characters(&text, charset) else {
-            let from = std::str::from_utf8(&text).err().map_or(0, |e| e.valid_up_to());
-            let shown: String = text[from..].iter().take(6).map(|b| format!("{b:02X}")).collect();
-            ctx.lossy(Error::invalid_character_string(charset.name, shown))?;
-            return Ok(match ctx.is_strict() {
-                true => Datum::Null,
+        text = match characters(&text, charset) {
+            Some(characters) => characters,
+            None => {
+                let from = std::str::from_utf8(&text).err().map_or(0, |e| e.valid_up_to());
+                let shown: String = text[from..].iter().take(6).map(|b| format!("{b:02X}")).collect();
+                ctx.lossy(Error::invalid_character_string(charset.name, shown))?;
+                if ctx.sql_mode.is_strict() {
+                    return Ok(Datum::Null);
+                }
                 // What comes before is some.
-                false => Datum::Bytes(text.slice(..from)),
-            });
+                text.slice(..from)
+            }
         };
-        text = characters;
     } else if !charset.holds_all_of(from.charset()) {
         text = narrow(text, charset);
     }

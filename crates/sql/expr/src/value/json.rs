@@ -54,8 +54,7 @@ pub(crate) fn as_number(document: &Json) -> Option<Datum> {
         JsonKind::Double(n) => Datum::Double(n),
         JsonKind::Decimal(n) => Datum::Decimal(n),
         JsonKind::String(text) => Datum::Bytes(text.to_owned().into()),
-        JsonKind::Time(moment) => Datum::Time(moment),
-        JsonKind::Duration(time) => Datum::Duration(time),
+        JsonKind::Time(_) | JsonKind::Duration(_) => return None,
         JsonKind::Null | JsonKind::Opaque(..) | JsonKind::Array | JsonKind::Object => return None,
     })
 }
