@@ -182,7 +182,7 @@ impl Stand {
         self.peers.rotate_left(next);
         let mut look = Look {
             ours: &mut self.ours,
-            given: case.given,
+            given: case.given.of_statement(&texts[0]),
             seen: Vec::new(),
         };
         let kind = match case.way {

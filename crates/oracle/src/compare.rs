@@ -23,7 +23,19 @@ impl Given {
         strings: true,
         zeros: true,
     };
+
+    /// What is left of it for a statement that may have been cut down: without its ORDER BY it has no order.
+    pub(crate) fn of_statement(self, sql: &str) -> Given {
+        let last = sql.rsplit_once(" ORDER BY ");
+        Given {
+            order: self.order && last.is_some_and(|(_, keys)| !keys.contains(')')),
+            ..self
+        }
+    }
 }
+
+/// The kind of difference where the rows are the same, and stand at other places.
+pub(crate) const BY_ORDER: &str = "other values by order alone";
 
 /// Errors of values: whether one is met depends on which rows and conditions are looked at first.
 const OF_VALUES: &[u16] = &[
@@ -52,11 +64,18 @@ pub(crate) fn fault(of: &Outcome) -> Option<String> {
 pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option<String> {
     match (one, other) {
         (Outcome::Rows(one), Outcome::Rows(other)) => {
-            let same = one.len() == other.len() && prepared(one, given) == prepared(other, given);
-            (!same).then(|| match one.len() == other.len() {
-                true => "other values".to_owned(),
-                false => "more or fewer rows".to_owned(),
-            })
+            let differ = |given: Given| prepared(one, given) != prepared(other, given);
+            let anywhere = Given {
+                order: false,
+                ..given
+            };
+            if one.len() != other.len() {
+                Some("more or fewer rows".to_owned())
+            } else if differ(anywhere) {
+                Some("other values".to_owned())
+            } else {
+                (given.order && differ(given)).then(|| BY_ORDER.to_owned())
+            }
         }
         (Outcome::Done { affected: one }, Outcome::Done { affected: other }) => {
             (one != other).then(|| "affected rows".to_owned())
@@ -123,6 +142,19 @@ mod tests {
         assert_eq!(difference(&ab, &upper, given(false, false)), None);
         assert!(difference(&ab, &upper, given(false, true)).is_some());
         assert!(difference(&ab, &rows(&["a"]), given(false, false)).is_some());
+    }
+
+    #[test]
+    fn an_order_counts_only_while_the_statement_has_one() {
+        let ordered = Given {
+            order: true,
+            ..Given::ROWS
+        };
+        let (ab, ba) = (rows(&["a", "b"]), rows(&["b", "a"]));
+        let kind = |sql: &str| difference(&ab, &ba, ordered.of_statement(sql));
+        assert_eq!(kind("SELECT a FROM t ORDER BY 1").as_deref(), Some(BY_ORDER));
+        assert_eq!(kind("SELECT a FROM t"), None);
+        assert_eq!(kind("(SELECT a FROM t ORDER BY 1) EXCEPT (SELECT 1)"), None);
     }
 
     #[test]

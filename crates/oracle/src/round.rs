@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::check::{Case, Difference, Stand, Way};
 use crate::client::Outcome;
-use crate::compare::Given;
+use crate::compare::{BY_ORDER, Given};
 use crate::make::{Dialect, Made, Maker};
 use crate::tree::{Style, Tree};
 
@@ -242,21 +242,24 @@ pub(crate) fn script(greeting: &[String], case: &Case, found: &Difference) -> St
         .cloned()
         .chain(case.setup.iter().map(|tree| tree.sql(Style::Plain)))
         .for_each(|sql| text += &format!("{sql};\n"));
+    let keeps_order = found.kind.contains(BY_ORDER);
     for (sql, outcome) in &found.seen {
         let end = if sql.starts_with("--") { "" } else { ";" };
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "{sql}{end}\n{}", shown(outcome));
+        let _ = writeln!(text, "{sql}{end}\n{}", shown(outcome, keeps_order));
     }
     text
 }
 
 const SHOWN: usize = 12;
 
-fn shown(outcome: &Outcome) -> String {
+fn shown(outcome: &Outcome, keeps_order: bool) -> String {
     match outcome {
         Outcome::Rows(rows) => {
             let mut rows = rows.clone();
-            rows.sort();
+            if !keeps_order {
+                rows.sort();
+            }
             let lines = rows.iter().take(SHOWN).map(|row| {
                 let cells = row.iter().map(|cell| cell.as_deref().unwrap_or("NULL"));
                 format!(
