@@ -101,7 +101,8 @@ impl TableSource {
 
     /// Does each key that is read give a row?
     pub(super) fn keeps_all(&self) -> bool {
-        self.index_filter.is_empty() && self.filter.is_empty()
+        let entries = self.scan.readers.entries.as_ref();
+        self.index_filter.is_empty() && self.filter.is_empty() && !entries.is_some_and(EntryReader::selects)
     }
 
     /// Few rows: one worker would read them all.
