@@ -307,7 +307,9 @@ impl<'a> Access<'a> {
         let point = points && key.unique;
         let in_one = key.index.is_some_and(IndexInfo::is_global);
         let in_pieces = self.partitions.as_ref().filter(|_| !in_one);
-        let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(self.request.order, point, reverse));
+        let handles = point && key.index.is_none() && bounds.iter().all(ColumnBound::is_surely_numbers);
+        let order = self.request.order;
+        let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(order, handles, reverse));
         // Points go through their entries straight to the rows.
         let (index_filter, filter) = if key.index.is_some() && !covering && !point {
             residual

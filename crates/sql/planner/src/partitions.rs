@@ -253,10 +253,10 @@ impl PartitionedScan {
         Ok(left)
     }
 
-    /// Do rows come in this order when one partition is read after the other, each in that order? `points`: by keys of single rows.
+    /// Do rows come in this order when one partition is read after the other, each in that order? `handles`: single rows by their own keys.
     /// `reverse`: the last partition comes first. By a descending key that is not where the order is descending.
-    pub(crate) fn keeps(&self, order: &WantedOrder, points: bool, reverse: bool) -> bool {
-        if self.reads_one() || (points && self.by_handle.is_some()) {
+    pub(crate) fn keeps(&self, order: &WantedOrder, handles: bool, reverse: bool) -> bool {
+        if self.reads_one() || (handles && self.by_handle.is_some()) {
             return true;
         }
         let columns = self.partitioner.columns();

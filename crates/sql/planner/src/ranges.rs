@@ -104,6 +104,17 @@ impl ColumnBound {
         })
     }
 
+    /// It leaves single numbers, whatever it is compared with: a double, or a text that is read as one, may equal many.
+    pub(crate) fn is_surely_numbers(&self) -> bool {
+        let is_number = |interval: &Interval| match interval {
+            Interval::Point { comparer, .. } | Interval::Selected { comparer, .. } => {
+                matches!(comparer, Comparer::Int | Comparer::Decimal)
+            }
+            _ => false,
+        };
+        self.all.iter().any(|union| union.iter().all(is_number))
+    }
+
     /// It leaves all values.
     pub(crate) fn not_null(column: usize) -> ColumnBound {
         let all = vec![null_or_not(true).union];
