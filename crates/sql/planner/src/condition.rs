@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::binder::{Binder, Block};
 use crate::PlanMode;
 use ilmenite_error::Result;
-use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId};
+use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
 use ilmenite_types::TypeCode;
 
 /// Splits at AND, also what all branches of an OR ask for.
@@ -330,22 +330,36 @@ fn slots_to_sources(block: &Block, expr: &Expr) -> u64 {
     set
 }
 
-/// Is the condition not true whenever all columns of one of `sources` are NULL? (Only the plain cases.)
+/// Is the condition not true whenever all columns of `sources` are NULL? (Only the plain cases.)
 pub(crate) fn rejects_null(block: &Block, condition: &Expr, sources: u64) -> bool {
-    let reads = |arg: &Expr| match &arg.op {
-        Op::Column { slot, .. } => block
-            .owners
-            .get(*slot)
-            .is_some_and(|source| sources & (1 << source) != 0),
-        _ => false,
-    };
+    let mut args = condition.args.iter();
     match &condition.op {
-        Op::CompareInt(_) => condition.args.iter().any(reads),
-        Op::Compare(op, _) => *op != CmpOp::NullSafeEq && condition.args.iter().any(reads),
-        Op::Between { negated: false, .. }
-        | Op::In { negated: false, .. }
-        | Op::Like { negated: false, .. } => condition.args.first().is_some_and(reads),
-        Op::IsNull { negated: true } => condition.args.first().is_some_and(reads),
+        Op::And => args.any(|part| rejects_null(block, part, sources)),
+        Op::Or => args.all(|branch| rejects_null(block, branch, sources)),
+        Op::IsNull { negated: true }
+        | Op::IsTruth { negated: false, .. }
+        | Op::Subquery {
+            usage: SubqueryUse::In { negated: false },
+            ..
+        } => args.any(|arg| is_null_with(block, arg, sources)),
+        _ => is_null_with(block, condition, sources),
+    }
+}
+
+/// Is it NULL whenever all columns of `sources` are?
+fn is_null_with(block: &Block, expr: &Expr, sources: u64) -> bool {
+    let is_null = |arg: &Expr| is_null_with(block, arg, sources);
+    match &expr.op {
+        Op::Column { .. } => slots_to_sources(block, expr) & sources != 0,
+        Op::CompareInt(op) | Op::Compare(op, _) => *op != CmpOp::NullSafeEq && expr.args.iter().any(is_null),
+        Op::Between { .. } | Op::In { .. } | Op::Like { .. } => expr.args.first().is_some_and(is_null),
+        Op::Not
+        | Op::Cast { .. }
+        | Op::Collate
+        | Op::ArithInt(_)
+        | Op::Arith(..)
+        | Op::Negate(_)
+        | Op::DateArith { .. } => expr.args.iter().any(is_null),
         _ => false,
     }
 }

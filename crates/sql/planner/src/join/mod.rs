@@ -112,9 +112,9 @@ impl Binder<'_> {
                 kind = JoinKind::Inner;
             }
         }
-        // What an inner join asks holds for all below it as well; an outer join's ON only for its right side.
+        // What an inner or a semi join asks holds for all below it as well; an outer join's ON only for its right side.
         let both: Vec<Expr>;
-        let (for_left, for_right): (&[Expr], &[Expr]) = if kind == JoinKind::Inner {
+        let (for_left, for_right): (&[Expr], &[Expr]) = if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
             both = above.iter().chain(&on).cloned().collect();
             (&both, &both)
         } else {
