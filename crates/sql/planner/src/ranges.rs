@@ -397,17 +397,25 @@ impl Column<'_> {
         })
     }
 
-    /// Of each branch any one part bounds it: a point rather than a range.
+    /// Of each branch any one part bounds it: a point rather than a range, and to a range the others give the end that it lacks.
     fn any_of(&self, branches: &[Expr]) -> Option<Matched> {
         let mut union = Vec::new();
         for branch in branches {
             let mut parts = Vec::new();
             split_and(branch.clone(), &mut parts);
-            let best = parts
-                .iter()
-                .filter_map(|part| self.matched(part))
-                .min_by_key(|m| pinned(&m.union).is_none())?;
-            union.extend(best.union);
+            let mut matched = Vec::from_iter(parts.iter().filter_map(|part| self.matched(part)));
+            let points = matched.iter().position(|part| pinned(&part.union).is_some());
+            let mut rest = matched.drain(points.unwrap_or(0)..);
+            let mut best = rest.next()?.union;
+            if let [Interval::Between { low, high }] = &mut best[..] {
+                for other in rest {
+                    if let [Interval::Between { low: from, high: to }] = &other.union[..] {
+                        *low = low.take().or_else(|| from.clone());
+                        *high = high.take().or_else(|| to.clone());
+                    }
+                }
+            }
+            union.extend(best);
         }
         Some(Matched { union, exact: false })
     }
