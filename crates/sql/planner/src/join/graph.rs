@@ -187,6 +187,34 @@ impl Binder<'_> {
         });
     }
 
+    /// A query in FROM has no index to be looked up in, but can be planned for the list that an integer of its class is among.
+    pub(super) fn carry_lists(&self, level: usize, classes: &[Class], units: &mut [Unit]) {
+        let sources = &self.blocks[level].sources;
+        let is_query = |at: usize| matches!(sources[at].kind, SourceKind::Derived { .. });
+        for class in classes {
+            let is_list = |condition: &&Expr| match (&condition.op, &condition.args[..]) {
+                (Op::In { negated: false, .. }, [x, items @ ..]) => {
+                    x.field_type().is_integer() && class.columns.contains(x) && items.iter().all(is_fixed)
+                }
+                _ => false,
+            };
+            for column in &class.columns {
+                let source = self.sources_of(level, column);
+                let is_own = |unit: &Unit| unit.sources == source;
+                let own = units.iter().position(is_own);
+                let Some(own) = own.filter(|_| is_query(source.trailing_zeros() as usize)) else {
+                    continue;
+                };
+                let others = units.iter().filter(|unit| unit.sources != source);
+                let list = others.flat_map(|unit| &unit.conditions).find(is_list).cloned();
+                if let Some(mut list) = list {
+                    list.args[0] = column.clone();
+                    units[own].conditions.push(list);
+                }
+            }
+        }
+    }
+
     /// `others`: conditions over several inputs, with the sources each reads.
     pub(super) fn graph(
         &mut self,

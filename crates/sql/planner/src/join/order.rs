@@ -93,6 +93,7 @@ impl Binder<'_> {
         let rest = late.split_off(late.len().min(room));
         let mut classes = classes(&mut between);
         self.spread(level, &mut classes, &mut units);
+        self.carry_lists(level, &classes, &mut units);
         let (mut sides, mut inputs) = (Vec::new(), Vec::new());
         for unit in units {
             let (side, input) = self.side(level, unit)?;
