@@ -76,6 +76,7 @@ pub(crate) fn put_column(out: &mut Vec<u8>, column: &ResultColumn, collation: Op
 fn flags(column: &ResultColumn, is_text: bool) -> FieldFlags {
     let ft = &column.field_type;
     let mut flags = ft.flags;
+    flags.set(FieldFlags::NOT_NULL, column.never_null);
     let mut numeric = false;
     match ft.tp {
         TypeCode::Enum => flags.set(FieldFlags::ENUM, true),

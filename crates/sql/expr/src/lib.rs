@@ -8,7 +8,7 @@
 //! 3. `typing` makes the nodes: which operator serves operands of these types, what they are converted to, which
 //!    collation decides, what type the result has. `types` are the result types themselves.
 //! 4. `node` is what comes out: `Expr`, an operator with its operands and type; `display` is its text, `equal` its equality.
-//!    Nothing about types is decided per row.
+//!    Nothing about types is decided per row. `never_null`: whether it always has a value.
 //! 5. `eval` computes an `Expr` for a row: it evaluates operands and hands their values to a kernel or a function.
 //!    `wait`: calls that wait, since evaluating does not.
 //! 6. `kernel` is what operators do with values: arithmetic, comparison, patterns, casts, intervals, and assignment to
@@ -33,6 +33,7 @@ mod json_table;
 mod json_value;
 mod kernel;
 mod mode;
+mod never_null;
 mod node;
 mod options;
 mod scope;

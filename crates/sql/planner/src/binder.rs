@@ -333,6 +333,8 @@ pub(crate) struct DerivedColumn {
     pub name: String,
     pub field_type: FieldType,
     pub coercibility: Coercibility,
+    /// See [`ResultColumn::never_null`].
+    pub never_null: bool,
 }
 
 impl DerivedColumn {
@@ -341,6 +343,7 @@ impl DerivedColumn {
             name,
             field_type: column.field_type.clone(),
             coercibility: column.coercibility,
+            never_null: column.never_null,
         }
     }
 }

@@ -24,6 +24,8 @@ pub struct ResultColumn {
     pub field_type: FieldType,
     /// How much its collation counts where it meets others.
     pub coercibility: Coercibility,
+    /// NOT NULL, as clients and tables made of the result are told. The flag of the type is the planner's, and says nothing to them.
+    pub never_null: bool,
 }
 
 impl ResultColumn {
@@ -36,6 +38,7 @@ impl ResultColumn {
             table: String::new(),
             original_table: String::new(),
             schema: String::new(),
+            never_null: field_type.is_not_null(),
             field_type,
             coercibility: Coercibility::Implicit,
         }

@@ -67,6 +67,7 @@ impl Binder<'_> {
                 // Steps may give any text, and members of other lists.
                 column.field_type = common_type(&[&column.value(at); 2], "UNION")?.0;
             }
+            column.never_null = false;
             let ty = &mut column.field_type;
             ty.flags.set(FieldFlags::NOT_NULL, false);
             if ty.is_integer() {

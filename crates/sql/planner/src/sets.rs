@@ -8,7 +8,7 @@ use super::ops::project;
 use super::query::{Asked, Tail, settled};
 use crate::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, coerced, common_type};
+use ilmenite_expr::{Comparer, Expr, Op, coerced, common_type};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 /// What a tree of set operations is made of.
@@ -224,13 +224,15 @@ impl Binder<'_> {
             let (ty, coercibility) = common_type(&given, "VALUES")?;
             columns.push(ResultColumn {
                 coercibility,
+                never_null: true,
                 ..ResultColumn::computed(format!("column_{at}"), ty)
             });
         }
         for row in &mut rows {
-            for (expr, column) in row.iter_mut().zip(&columns) {
+            for (expr, column) in row.iter_mut().zip(&mut columns) {
                 let given = std::mem::replace(expr, Expr::null());
                 *expr = coerced(given, &column.field_type);
+                column.never_null &= expr.is_never_null(&|_| None);
             }
         }
         let root = Node::new(rows.len() as f64, NodeKind::Values { rows });
@@ -258,8 +260,14 @@ fn common_columns(branches: &[QueryPlan]) -> Result<Vec<ResultColumn>> {
             given = given.into_iter().map(bits_as_number).collect();
         }
         let (ty, coercibility) = common_type(&given.iter().collect::<Vec<_>>(), "UNION")?;
+        // Converting may make NULL of a value.
+        let column_has_value = |part: &Expr| matches!(part.op, Op::Column { .. }).then_some(true);
+        let never_null = branches.iter().zip(given).all(|(branch, expr)| {
+            branch.columns[at].never_null && coerced(expr, &ty).is_never_null(&column_has_value)
+        });
         columns.push(ResultColumn {
             coercibility,
+            never_null,
             ..ResultColumn::computed(first.columns[at].name.clone(), ty)
         });
     }

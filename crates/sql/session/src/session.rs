@@ -317,6 +317,7 @@ impl Session {
                 schema: database.clone(),
                 field_type: c.field_type.clone(),
                 coercibility: Coercibility::Implicit,
+                never_null: c.field_type.is_not_null(),
             })
             .collect())
     }

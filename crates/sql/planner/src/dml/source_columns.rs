@@ -91,6 +91,7 @@ impl SourceColumns {
                     name: name.next().unwrap_or_default(),
                     field_type: ty.clone(),
                     coercibility: Coercibility::Implicit,
+                    never_null: false,
                 }],
             };
             let alias = name.next();

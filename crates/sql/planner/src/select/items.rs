@@ -201,5 +201,7 @@ fn column_of(block: &Block, source: usize, column: usize, name: Option<String>, 
         schema: source.database.clone().unwrap_or_default(),
         field_type: ty,
         coercibility: expr.coercibility(),
+        // Known once all clauses are: see `nulls`.
+        never_null: false,
     }
 }

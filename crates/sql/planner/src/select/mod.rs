@@ -1,6 +1,6 @@
 //! One SELECT: its clauses in the order they mean something, and the operators that do them.
 //!
-//! `clauses` binds them (`items` the select list); `narrow` leaves out what is not needed;
+//! `clauses` binds them (`items` the select list, `nulls` what of it is never NULL); `narrow` leaves out what is not needed;
 //! `read` reads FROM and WHERE in whatever order helps what comes after;
 //! `group` puts the grouping over that, `rollup` says how WITH ROLLUP is done, `windows` puts window functions over both (`dependence`: what may be selected besides the keys), and `shape` the select list, DISTINCT, ORDER BY and LIMIT;
 //! `keyed` is a correlated subquery as a query of its own.
@@ -11,6 +11,7 @@ mod group;
 mod items;
 mod keyed;
 mod narrow;
+mod nulls;
 mod read;
 mod rollup;
 mod shape;
@@ -31,6 +32,7 @@ use dependence::Dependence;
 use ilmenite_error::{Error, Result};
 
 use items::Item;
+use nulls::mark_never_null;
 
 impl Binder<'_> {
     pub(crate) fn select(
@@ -49,6 +51,8 @@ impl Binder<'_> {
 
     fn select_in(&mut self, level: usize, select: &Select, tail: Tail<'_>) -> Result<QueryPlan> {
         let mut clauses = self.clauses(level, select, &tail)?;
+        let keys = clauses.grouped.then_some(&clauses.keys[..]);
+        mark_never_null(&self.blocks[level], &mut clauses.items, keys);
         self.take_keys(level, &mut clauses)?;
         let joinable = self
             .joinable(level, &clauses, &tail)
@@ -149,10 +153,11 @@ impl Binder<'_> {
         let (tree, visible) = self.named_table(level, (&database, name), name.to_owned(), &[], readable)?;
         let conditions = std::mem::take(&mut self.blocks[level].view_conditions);
         self.check_all_read(level, self.blocks[level].sources.len() - 1)?;
-        let items: Vec<Item> = visible
+        let mut items: Vec<Item> = visible
             .iter()
             .map(|v| self.column_item(level, v.source, v.column))
             .collect();
+        mark_never_null(&self.blocks[level], &mut items, None);
         let joined = self.plan_from(level, tree, conditions, &[], None)?;
         let columns = items.into_iter().map(|item| item.column).collect();
         self.close_block()?;

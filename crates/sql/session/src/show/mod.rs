@@ -151,6 +151,7 @@ async fn project(
             schema: schema.into(),
             field_type: source.columns()[at].field_type.clone(),
             coercibility: ilmenite_expr::Coercibility::Implicit,
+            never_null: source.columns()[at].field_type.is_not_null(),
         });
     }
     let mut found = RowSet::new(shown);

@@ -2,7 +2,7 @@
 
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState};
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{NodeKind, Planned, PlannedKind, QueryPlan, ResultColumn, same_name};
+use ilmenite_planner::{Planned, PlannedKind, ResultColumn, same_name};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::tables::StatementTables;
@@ -23,11 +23,10 @@ pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) ->
         let source = source_of(column, tables);
         let mut ty = stored(&column.field_type, source.is_none());
         let (mut default, mut default_is_expr, mut comment) = (None, false, String::new());
+        ty.flags.set(FieldFlags::NOT_NULL, column.never_null);
         match source {
             Some(source) => {
-                let flags = &mut ty.flags;
-                flags.set(FieldFlags::NOT_NULL, column.field_type.is_not_null());
-                flags.set(
+                ty.flags.set(
                     FieldFlags::ON_UPDATE_NOW,
                     source.field_type.flags.has(FieldFlags::ON_UPDATE_NOW),
                 );
@@ -38,13 +37,8 @@ pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) ->
                     default = Some("0".to_owned());
                 }
             }
-            None => {
-                let never_null = column.field_type.is_not_null() || is_value(plan, offset);
-                ty.flags.set(FieldFlags::NOT_NULL, never_null);
-                if never_null {
-                    default = implicit_default(&ty);
-                }
-            }
+            None if column.never_null => default = implicit_default(&ty),
+            None => {}
         }
         ty.flags.set(
             FieldFlags::NO_DEFAULT_VALUE,
@@ -78,17 +72,6 @@ fn source_of<'t>(column: &ResultColumn, tables: &'t StatementTables) -> Option<&
             && same_name(&named.found.info.name.original, &column.original_table)
     })?;
     table.found.info.column(&column.original_name)
-}
-
-/// Is what is selected there a value, and not NULL?
-fn is_value(plan: &QueryPlan, at: usize) -> bool {
-    match &plan.root.kind {
-        NodeKind::Project { exprs, .. } => exprs
-            .get(at)
-            .and_then(|expr| expr.const_value())
-            .is_some_and(|value| *value != Datum::Null),
-        _ => false,
-    }
 }
 
 /// What a column of that type is stored as. `computed`: its numbers have as many digits as the type says.

@@ -365,3 +365,58 @@ async fn explain_analyze_counts_the_rows_of_each_operator() {
     assert!(written[0].starts_with("Update_1|N/A|2|"), "{written:#?}");
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t WHERE k = 0").await, ["2"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_are_marked_not_null_where_no_row_can_have_one() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for statement in [
+        "CREATE TABLE t (a INT PRIMARY KEY, b INT, s VARCHAR(9) NOT NULL)",
+        "INSERT INTO t VALUES (1, NULL, 'x')",
+        "CREATE VIEW computed AS SELECT a + 1 AS x FROM t",
+        "CREATE VIEW joined AS SELECT t.a, u.a AS missing FROM t LEFT JOIN t u ON u.a = t.b",
+        "CREATE TABLE made SELECT a + 1 AS x, b + 1 AS y, NOW() AS z FROM t",
+    ] {
+        ok(s, statement).await;
+    }
+    // `!`: never NULL.
+    for (query, expected) in [
+        ("SELECT 1, 'a', NULL, NOW(), @v, DATABASE()", "!!?!??"),
+        ("SELECT a + 1, -a, a + b, a / 2, a % 2 FROM t", "!!???"),
+        (
+            "SELECT a = 1, b = 1, b <=> 1, b IS NULL, a IN (1, NULL) FROM t",
+            "!?!!?",
+        ),
+        (
+            "SELECT IFNULL(b, s), IF(b, a, 2), IF(a, b, 2), CASE WHEN a THEN 1 END FROM t",
+            "!!??",
+        ),
+        ("SELECT LENGTH(s), CONCAT(s, s), CAST(s AS DATE) FROM t", "!??"),
+        ("SELECT EXISTS (SELECT 1 FROM t), (SELECT a FROM t WHERE b)", "!?"),
+        ("SELECT RANK() OVER () + 1, LAG(a) OVER () FROM t", "!?"),
+        ("SELECT COUNT(*) + 1, MAX(a), IFNULL(SUM(a), 0) FROM t", "!?!"),
+        ("SELECT a, a + 1, 1, COUNT(*) FROM t WHERE a = 5", "??!!"),
+        ("SELECT a + 1, COUNT(*) FROM t GROUP BY a", "!!"),
+        (
+            "SELECT b IS NULL, COUNT(*) FROM t GROUP BY b IS NULL WITH ROLLUP",
+            "?!",
+        ),
+        ("SELECT t.a + 1, u.a + 1 FROM t LEFT JOIN t u ON u.a = t.b", "!?"),
+        ("SELECT x + 1 FROM (SELECT a + 1 AS x FROM t) d", "!"),
+        ("SELECT x FROM computed", "!"),
+        ("SELECT x FROM t LEFT JOIN computed ON x = b", "?"),
+        ("SELECT * FROM joined", "!?"),
+        ("SELECT a, a FROM t UNION SELECT 2, b FROM t", "!?"),
+        ("VALUES ROW(1, 2), ROW(3, NULL)", "!?"),
+        (
+            "WITH RECURSIVE r (n) AS (SELECT 1 UNION SELECT NULL FROM r) SELECT n FROM r",
+            "?",
+        ),
+        ("SELECT * FROM made", "!?!"),
+    ] {
+        let columns = ok(s, query).await.columns;
+        let marks = columns.iter().map(|c| if c.never_null { '!' } else { '?' });
+        assert_eq!(marks.collect::<String>(), expected, "{query}");
+    }
+    node.stop().await;
+}
