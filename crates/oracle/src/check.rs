@@ -99,7 +99,7 @@ impl Stand {
     pub(crate) fn new(ours: &Server, peers: &[Server], database: &str) -> Stand {
         let client = |server: &Server| Client::new(server.place.clone());
         Stand {
-            ours: client(ours),
+            ours: Client::ours(ours.place.clone()),
             peers: peers.iter().map(client).collect(),
             refused: BTreeMap::new(),
             peers_error: None,

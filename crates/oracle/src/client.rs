@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mysql_async::consts::ColumnType;
+use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::{Protocol, Queryable};
 use mysql_async::{Column, Conn, Error, OptsBuilder, Params, QueryResult, Value};
 
@@ -24,6 +24,8 @@ pub(crate) struct Client {
     greeting: Vec<String>,
     /// A connection that was given up, with its statement perhaps still at work.
     given_up: Option<u32>,
+    /// To Ilmenite, which is held to what it says of columns. Others are not: they are known to err in that.
+    is_ours: bool,
 }
 
 /// `None` is NULL.
@@ -39,7 +41,7 @@ pub(crate) enum Outcome {
         code: u16,
         text: String,
     },
-    /// The connection is gone, or nothing came in time.
+    /// The connection is gone, nothing came in time, or what came contradicts itself.
     Broken(String),
 }
 
@@ -50,6 +52,14 @@ impl Client {
             conn: None,
             greeting: Vec::new(),
             given_up: None,
+            is_ours: false,
+        }
+    }
+
+    pub(crate) fn ours(place: Place) -> Client {
+        Client {
+            is_ours: true,
+            ..Client::new(place)
         }
     }
 
@@ -91,7 +101,8 @@ impl Client {
     }
 
     pub(crate) async fn run(&mut self, sql: &str) -> Outcome {
-        self.outcome(async |conn| read(conn.query_iter(sql).await?).await)
+        let is_ours = self.is_ours;
+        self.outcome(async |conn| read(conn.query_iter(sql).await?, is_ours).await)
             .await
     }
 
@@ -101,7 +112,8 @@ impl Client {
             true => Params::Empty,
             false => Params::Positional(parameters),
         };
-        self.outcome(async |conn| read(conn.exec_iter(sql, parameters).await?).await)
+        let is_ours = self.is_ours;
+        self.outcome(async |conn| read(conn.exec_iter(sql, parameters).await?, is_ours).await)
             .await
     }
 
@@ -130,19 +142,25 @@ impl Client {
     }
 }
 
-async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>) -> Result<Outcome, Error> {
+async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>, is_ours: bool) -> Result<Outcome, Error> {
     let columns = result.columns().unwrap_or_default();
     if columns.is_empty() {
         let affected = result.affected_rows();
         result.drop_result().await?;
         return Ok(Outcome::Done { affected });
     }
-    let mut rows = Vec::new();
+    let mut rows: Vec<Row> = Vec::new();
     while let Some(row) = result.next().await? {
         let cells = row.unwrap().into_iter().zip(columns.iter());
         rows.push(cells.map(|(value, column)| text(value, column)).collect());
     }
     result.drop_result().await?;
+    let is_wrong = |(at, column): (usize, &Column)| {
+        column.flags().contains(ColumnFlags::NOT_NULL_FLAG) && rows.iter().any(|row| row[at].is_none())
+    };
+    if is_ours && columns.iter().enumerate().any(is_wrong) {
+        return Ok(Outcome::Broken("NULL in a column that is marked NOT NULL".into()));
+    }
     Ok(Outcome::Rows(rows))
 }
 

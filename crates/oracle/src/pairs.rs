@@ -93,7 +93,7 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
     let (other, dialect) = Server::peer(peer).await?;
     let ilmenite = Server::ilmenite(program).await?;
     let mut stand = Pairs {
-        ours: Client::new(ilmenite.place.clone()),
+        ours: Client::ours(ilmenite.place.clone()),
         peer: Client::new(other.place.clone()),
         known: Known::new()?,
         arbiters: others
