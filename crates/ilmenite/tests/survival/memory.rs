@@ -280,7 +280,7 @@ async fn the_limit_is_not_the_clients_to_lift() {
         run(&mut root, text).await;
     }
     run(&mut user, "SET tidb_mem_quota_query = 10000000").await;
-    let query = "SELECT COUNT(DISTINCT REPEAT(n, 10000)) FROM test.s";
+    let query = "SELECT JSON_LENGTH(JSON_ARRAYAGG(REPEAT(n, 5000))) FROM test.s";
     assert_eq!(refused(&mut user, query).await, 8175);
     run(&mut user, "SET tidb_mem_quota_query = DEFAULT").await;
     assert_eq!(number(&mut user, query).await, 1500);

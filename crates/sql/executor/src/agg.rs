@@ -1,5 +1,8 @@
 //! GROUP BY and aggregates, by hash. Groups that do not fit the statement's memory wait in temporary files: the groups met
 //! first are finished in memory, rows of others are set aside by the hash of their key, and each part is done afterwards.
+//! `distinct`: the same for the different values within groups.
+
+mod distinct;
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -47,6 +50,8 @@ struct Round {
     depth: u32,
     hasher: RandomState,
     states_bytes: u64,
+    /// Once memory is too full for states to keep their different values.
+    values: Option<distinct::Values>,
 }
 
 impl<'p> AggregateExecutor<'p> {
@@ -76,6 +81,7 @@ impl<'p> AggregateExecutor<'p> {
             // Another hash at every depth, or all rows of a part would fall into one again.
             hasher: RandomState::with_seeds(u64::from(depth) + 1, 2, 3, 4),
             states_bytes: 0,
+            values: None,
         }
     }
 
@@ -140,20 +146,40 @@ impl<'p> AggregateExecutor<'p> {
             }
         };
         let Group { states, .. } = &mut round.groups[at];
-        for (state, call) in states.iter_mut().zip(&self.node.calls) {
+        let calls = &self.node.calls;
+        for (nth, (state, call)) in states.iter_mut().zip(calls).enumerate() {
+            if let Some(values) = &mut round.values
+                && distinct::may_spill(call)
+            {
+                values.update(state, call, at * calls.len() + nth, &row, rt)?;
+                continue;
+            }
             let before = state.memory_bytes();
             state.update(call, &row, eval)?;
             round.states_bytes += state.memory_bytes().saturating_sub(before) as u64;
         }
         if round.states_bytes > 64 << 10 {
-            memory.grow(round.states_bytes)?;
+            let may_spill = round.values.is_none() && calls.iter().any(distinct::may_spill);
+            if !may_spill {
+                memory.grow(round.states_bytes)?;
+            } else if !memory.take(round.states_bytes) {
+                let freed = distinct::held_bytes(&round.groups, calls);
+                let kept = (memory.bytes() + round.states_bytes).saturating_sub(freed);
+                memory.shrink_to(kept);
+                let uncounted = kept - memory.bytes();
+                memory.grow(uncounted)?;
+                round.values = Some(distinct::Values::of(&mut round.groups, calls, rt).await?);
+            }
             round.states_bytes = 0;
         }
         Ok(())
     }
 
     /// The groups of a round are ready; what it set aside comes later.
-    fn end(&mut self, round: Round) -> Result<()> {
+    async fn end(&mut self, mut round: Round, rt: &Runtime<'_>) -> Result<()> {
+        if let Some(values) = round.values.take() {
+            values.finish(&mut round.groups, &self.node.calls, rt).await?;
+        }
         if let Some(parts) = round.parts {
             for part in parts.into_iter().filter(|part| part.rows() > 0) {
                 self.aside.push((part.finish()?, round.depth + 1));
@@ -185,7 +211,7 @@ impl<'p> AggregateExecutor<'p> {
             });
         }
         self.memory = Some(memory);
-        self.end(round)
+        self.end(round, rt).await
     }
 
     async fn next_round(&mut self, rt: &Runtime<'_>) -> Result<bool> {
@@ -202,7 +228,7 @@ impl<'p> AggregateExecutor<'p> {
             self.add(&mut round, row, &mut memory, rt).await?;
         }
         self.memory = Some(memory);
-        self.end(round)?;
+        self.end(round, rt).await?;
         Ok(true)
     }
 }

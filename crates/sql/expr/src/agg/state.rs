@@ -174,7 +174,7 @@ impl AggregateState {
     }
 
     /// Takes in a row's arguments, and what GROUP_CONCAT orders by, evaluated by `eval`.
-    pub(crate) fn add_row(
+    pub fn add_row(
         &mut self,
         call: &AggregateCall,
         args: Vec<Datum>,
@@ -182,6 +182,12 @@ impl AggregateState {
         ctx: &EvalContext,
     ) -> Result<()> {
         self.add(call, Input { args, keys }, ctx)
+    }
+
+    /// Gives up the different arguments it has had, as they came. From now on the caller tells them apart, these too.
+    pub fn take_distinct(&mut self) -> Vec<Vec<Datum>> {
+        let rows = self.distinct.take().into_iter().flat_map(|d| d.rows);
+        rows.map(|input| input.args).collect()
     }
 
     /// SUM or AVG that has come to `sum` / 10^`scale` so far, which is 0 for integers.

@@ -60,6 +60,42 @@ async fn the_quota_changes_no_answer() {
     node.stop().await;
 }
 
+/// F280.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn different_values_of_aggregates_go_on_on_disk() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    numbers(ctx).await;
+    let calls = "COUNT(DISTINCT NULLIF(n % 7000, 5)) a, COUNT(DISTINCT n % 90, CONCAT('x', n % 101)) b, \
+                 SUM(DISTINCT n % 6000) c, AVG(DISTINCT n * 0.5) d, SUM(DISTINCT 1e0 / (n + 1)) e, COUNT(*) f";
+    for (query, begins) in [
+        (format!("SELECT {calls} FROM numbers"), "6999|9090|17997000|"),
+        (
+            format!("SELECT {calls} FROM numbers GROUP BY n % 2 ORDER BY a"),
+            "3499|4545|9000000|",
+        ),
+        // Groups that do not fit, either.
+        (
+            format!(
+                "SELECT SUM(a), SUM(b), SUM(c), SUM(d) FROM (SELECT {calls} FROM numbers GROUP BY n % 1000) q"
+            ),
+            "6999|10000|17997000|",
+        ),
+    ] {
+        let mut answers = Vec::new();
+        for quota_bytes in [1 << 30, 2 << 20, 512 << 10] {
+            ok(ctx, &format!("SET tidb_mem_quota_query = {quota_bytes}")).await;
+            answers.push(rows(ctx, &query).await);
+        }
+        answers.dedup();
+        assert!(
+            matches!(&answers[..], [one] if one[0].starts_with(begins)),
+            "{query}: {answers:?}"
+        );
+    }
+    node.stop().await;
+}
+
 /// Beyond 8,192 ranges the beginning of a key was once looked up as if it were a whole one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_lists_find_their_rows_by_unique_keys() {
