@@ -76,7 +76,7 @@ pub(crate) struct Joinable {
     pub conditions: Vec<Expr>,
     /// Its columns.
     pub selected: Vec<Expr>,
-    /// It has DISTINCT, too, which is nothing to EXISTS and IN.
+    /// It has DISTINCT, too, or the tables of its subqueries repeat its rows: both are nothing to EXISTS and IN.
     pub is_distinct: bool,
     /// By alias and database.
     pub tables: Vec<(String, Option<String>, TableUse, IndexHints)>,

@@ -14,7 +14,7 @@ use crate::from::FromTree;
 use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 
 /// Of more tables than these the order is not looked for.
-const MAX_TABLES: usize = 8;
+pub(super) const MAX_TABLES: usize = 8;
 
 /// How a side is read for one row of the other.
 pub(super) struct Lookup {

@@ -1,7 +1,7 @@
 //! FROM and WHERE as a plan: outer joins made inner where that is the same, and conditions pushed to where they can be decided.
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
-//! together (`subquery`: those that subqueries read as well), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
+//! together (`subquery`: those that subqueries read as well; `nested`: and those within them), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
 //! `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
@@ -12,6 +12,7 @@ mod lateral;
 mod lookup;
 mod merge;
 mod method;
+mod nested;
 mod order;
 mod semi;
 mod sorted;

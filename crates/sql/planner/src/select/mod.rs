@@ -98,6 +98,7 @@ impl Binder<'_> {
             selected,
             clauses.distinct,
         )
+        .or_else(|| self.joinable_with_nested(level, tree, &clauses.conditions, &clauses.items.first()?.expr))
     }
 
     fn mode(&self, mode: u64) -> bool {

@@ -1,0 +1,115 @@
+//! `EXISTS (… b WHERE EXISTS (… c …))` is `EXISTS (… b, c …)`: how often a row comes is nothing to EXISTS and IN. So a subquery with
+//! such ones in it is tables and conditions as well, which the query around it may join.
+
+use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
+
+use super::lookup::MAX_TABLES;
+use super::subquery::{Moving, source_of};
+use crate::JoinKind;
+use crate::binder::{Binder, Block, Joinable};
+use crate::condition::{equal_sides, is_fixed};
+use crate::tree::FromTree;
+
+impl Binder<'_> {
+    /// The query of block `level` with the tables of its subqueries among its own. `None`: one of them is no such join.
+    pub(crate) fn joinable_with_nested(
+        &self,
+        level: usize,
+        tree: &FromTree,
+        conditions: &[Expr],
+        selected: &Expr,
+    ) -> Option<Joinable> {
+        let is_subquery = |condition: &Expr| matches!(condition.op, Op::Subquery { .. });
+        let is_column = |expr: &Expr| matches!(expr.op, Op::Column { .. });
+        if !conditions.iter().any(is_subquery) {
+            return None;
+        }
+        let (nested, plain): (Vec<Expr>, Vec<Expr>) = conditions.iter().cloned().partition(is_subquery);
+        let own = Joinable::of(&self.blocks[level], tree, &plain, Vec::new(), true)?;
+        // A block apart: the query's own plan stays as it is, for whoever does not join it.
+        let (mut block, mut all) = (Block::default(), Vec::new());
+        let (mut tree, mut around) = own.copy_to(&mut block, None, &mut all);
+        for condition in &nested {
+            let Op::Subquery { id, usage, .. } = &condition.op else {
+                return None;
+            };
+            let inner = self.joinable.get(&id.0)?;
+            let outer = self.subqueries.get(id.0)?.as_ref()?.outer.iter();
+            let outer = outer.map(|expr| around.expr(&mut block, expr.clone())).collect();
+            let (right, mut within) = inner.copy_to(&mut block, Some(outer), &mut all);
+            match (usage, &condition.args[..]) {
+                (SubqueryUse::Exists { negated: false }, _) => {}
+                (SubqueryUse::In { negated: false }, [x])
+                    if is_column(x) && is_column(&inner.selected[0]) =>
+                {
+                    let x = around.expr(&mut block, x.clone());
+                    let member = within.expr(&mut block, inner.selected[0].clone());
+                    all.push(ilmenite_expr::comparison(CmpOp::Eq, x, member).ok()?);
+                }
+                _ => return None,
+            }
+            tree = FromTree::Join {
+                kind: JoinKind::Inner,
+                left: Box::new(tree),
+                right: Box::new(right),
+                on: Vec::new(),
+                straight: false,
+            };
+        }
+        if block.sources.len() > MAX_TABLES || self.may_multiply(&block, &all) {
+            return None;
+        }
+        let selected = around.expr(&mut block, selected.clone());
+        Joinable::of(&block, &tree, &all, vec![selected], true)
+    }
+
+    /// May the tables joined have more rows than any of them? Not where unique keys lead from a row of one to those of all others.
+    fn may_multiply(&self, block: &Block, conditions: &[Expr]) -> bool {
+        let owner = |expr: &Expr| match expr.op {
+            Op::Column { slot, .. } => block.owner(slot),
+            _ => None,
+        };
+        let is_given = |column: (usize, usize), known: &[usize]| {
+            conditions.iter().flat_map(equal_sides).any(|(own, other)| {
+                let is_known = owner(other).is_some_and(|(source, _)| known.contains(&source));
+                owner(own) == Some(column) && (is_known || (is_fixed(other) && !other.has_outer()))
+            })
+        };
+        let is_found = |source: usize, known: &[usize]| {
+            let keys = self.keys_of_source(&block.sources[source]);
+            keys.iter()
+                .any(|key| key.iter().all(|column| is_given((source, *column), known)))
+        };
+        let count = block.sources.len();
+        (0..count).all(|first| {
+            let mut known = vec![first];
+            while let Some(next) = (0..count).find(|at| !known.contains(at) && is_found(*at, &known)) {
+                known.push(next);
+            }
+            known.len() < count
+        })
+    }
+}
+
+impl Joinable {
+    /// Adds its tables to the block, and all that it asks of them to `conditions`.
+    fn copy_to(
+        &self,
+        block: &mut Block,
+        outer: Option<Vec<Expr>>,
+        conditions: &mut Vec<Expr>,
+    ) -> (FromTree, Moving) {
+        let mut moving = Moving {
+            first: block.sources.len(),
+            owners: self.owners.clone(),
+            outer,
+        };
+        block.sources.extend(self.tables.iter().map(source_of));
+        let mut tree = moving.tree(block, self.tree.clone());
+        tree.take_conditions(conditions);
+        for condition in &self.conditions {
+            conditions.push(moving.expr(block, condition.clone()));
+        }
+        (tree, moving)
+    }
+}
