@@ -1,18 +1,20 @@
 //! Correlated subqueries whose rows are found by a key. Each run by itself costs a little; all their rows at once cost much, and
 //! then nearly nothing. So they are run by row until that has cost as much as all at once would: whatever comes, it never costs
 //! more than twice the better of both.
+//!
+//! Likewise by a key are kept the rows of a subquery of IN whose last conditions are decided on demand.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ahash::AHashMap;
-use ilmenite_planner::KeyedPlan;
+use ilmenite_planner::{KeyOfRows, KeyedPlan, Needs, Node};
 use ilmenite_types::Datum;
 use tokio::sync::OnceCell;
 
-use super::runtime::{MemoryGuard, Runtime, collect, holds_now};
+use super::runtime::{MemoryGuard, Runtime, collect, holds, holds_now};
 use crate::result::Row;
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, append_group_key};
 
 /// One such subquery.
@@ -53,7 +55,7 @@ impl Keyed {
             // those is to see neither.
             let warnings = &rt.eval.warnings;
             let before = warnings.mark();
-            let rows = KeyedRows::of(plan, rt).await.ok();
+            let rows = KeyedRows::of(&plan.plan.root, &plan.keys, rt).await.ok();
             if warnings.count() == before.1 {
                 return rows;
             }
@@ -67,15 +69,73 @@ impl Keyed {
     }
 }
 
+/// See `Wanted::OnDemand`. No row is held against the conditions twice, so it never costs much more than all members would.
+#[derive(Default)]
+pub(crate) struct OnDemand {
+    /// `None`: they cannot be kept.
+    kept: OnceCell<Option<(KeyedRows, Decided)>>,
+}
+
+/// Whether a value is a member, at the first row that has it.
+type Decided = Vec<OnceLock<bool>>;
+
+impl OnDemand {
+    /// The outer row, which is one value, if that is a member of the subquery `whole`.
+    pub(crate) async fn rows(
+        &self,
+        whole: usize,
+        key: &KeyOfRows,
+        outer: &[Datum],
+        rt: &Runtime<'_>,
+    ) -> Result<Vec<Row>> {
+        let answer = |is_member: bool| Vec::from_iter(is_member.then(|| outer.to_vec()));
+        if outer[0] == Datum::Null {
+            return Ok(Vec::new());
+        }
+        let last = rt.subqueries.plan(whole)?.plan.last_filter();
+        let (input, conditions, _) = last.ok_or_else(|| Error::bug("no conditions to decide on demand"))?;
+        let kept = self.kept.get_or_init(|| async {
+            let rows = KeyedRows::of(input, std::slice::from_ref(key), rt).await.ok();
+            rows.map(|rows| {
+                let known = vec![OnceLock::new(); rows.rows.len()];
+                (rows, known)
+            })
+        });
+        let Some((kept, known)) = kept.await else {
+            // The members alone take less memory; any other error comes again.
+            let members = rt.subqueries.members(rt, whole).await?;
+            return Ok(answer(members.has(outer, &rt.eval)? == Some(true)));
+        };
+        let mut value = Vec::new();
+        append_group_key(&outer[0], &key.comparer, &rt.eval, &mut value)?;
+        let Some(found) = kept.by_key.get(&value) else {
+            return Ok(Vec::new());
+        };
+        let known = &known[found[0] as usize];
+        if let Some(is_member) = known.get() {
+            return Ok(answer(*is_member));
+        }
+        let (needs, mut is_member) = (Needs::of(conditions), false);
+        for (tried, at) in found.iter().enumerate() {
+            rt.env.statement.turn_at(tried).await?;
+            is_member = holds(conditions, &needs, &kept.rows[*at as usize], rt).await?;
+            if is_member {
+                break;
+            }
+        }
+        Ok(answer(*known.get_or_init(|| is_member)))
+    }
+}
+
 impl KeyedRows {
-    async fn of(plan: &KeyedPlan, rt: &Runtime<'_>) -> Result<KeyedRows> {
-        let (rows, mut memory) = collect(&plan.plan.root, rt, usize::MAX).await?;
+    async fn of(root: &Node, keys: &[KeyOfRows], rt: &Runtime<'_>) -> Result<KeyedRows> {
+        let (rows, mut memory) = collect(root, rt, usize::MAX).await?;
         let mut by_key: AHashMap<Vec<u8>, Vec<u32>> = AHashMap::new();
         let mut key = Vec::new();
         'rows: for (at, row) in rows.iter().enumerate() {
             rt.env.statement.turn_at(at).await?;
             key.clear();
-            for part in &plan.keys {
+            for part in keys {
                 if row[part.at] == Datum::Null {
                     continue 'rows;
                 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::cte::KeptRows;
-use super::keyed::{Answer, Keyed, OfNothing};
+use super::keyed::{Answer, Keyed, OfNothing, OnDemand};
 use crate::env::StatementEnv;
 use crate::members::{Members, extremes};
 use crate::profile::{Counted, operator_of};
@@ -341,6 +341,7 @@ pub(crate) struct SubqueryRunner<'a> {
     /// Of each that is a CTE: its rows, once somebody reads them.
     kept: Vec<OnceCell<KeptRows>>,
     keyed: Vec<(Keyed, OfNothing)>,
+    on_demand: Vec<OnDemand>,
     /// Of those that read themselves: what their last step gave.
     working: Mutex<Vec<(usize, Arc<Vec<Row>>)>>,
 }
@@ -354,6 +355,7 @@ impl<'a> SubqueryRunner<'a> {
             caches: Mutex::new(caches),
             kept: plans.iter().map(|_| OnceCell::new()).collect(),
             keyed: plans.iter().map(|_| Default::default()).collect(),
+            on_demand: plans.iter().map(|_| OnDemand::default()).collect(),
             working: Mutex::default(),
         }
     }
@@ -514,6 +516,10 @@ impl<'a> SubqueryRunner<'a> {
                     rows = extremes(rows.into_iter().chain(batch.drain(..)), comparer, &rt.eval)?;
                 }
                 rows.iter_mut().for_each(|row| detach(row));
+                Ok(Run::of(Ok(Arc::new(rows))))
+            }
+            Wanted::OnDemand { whole, key } => {
+                let rows = Box::pin(self.on_demand[*whole].rows(*whole, key, outer, &inner)).await?;
                 Ok(Run::of(Ok(Arc::new(rows))))
             }
             Wanted::All | Wanted::First(_) => {

@@ -5,7 +5,7 @@ mod scan;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ilmenite_expr::{AggregateCall, Coercibility, Comparer, Expr, JsonTable, WindowCall};
+use ilmenite_expr::{AggregateCall, Coercibility, Comparer, Expr, JsonTable, Op, WindowCall};
 use ilmenite_types::{Datum, FieldType};
 
 use crate::context::VirtualTable;
@@ -79,6 +79,20 @@ impl QueryPlan {
             calc_found_rows: false,
             calc_limit: None,
             has_limit: false,
+        }
+    }
+
+    /// Where it ends by holding rows against conditions and giving one column of them: those rows, the conditions, the column.
+    pub fn last_filter(&self) -> Option<(&Node, &[Expr], Slot)> {
+        let NodeKind::Project { input, exprs } = &self.root.kind else {
+            return None;
+        };
+        let [only] = &exprs[..] else { return None };
+        match (&input.kind, &only.op) {
+            (NodeKind::Filter { input, conditions }, Op::Column { slot, .. }) => {
+                Some((&**input, &conditions[..], *slot))
+            }
+            _ => None,
         }
     }
 }
@@ -460,6 +474,12 @@ pub enum Wanted {
     Members(Vec<Comparer>),
     /// ANY and ALL: the least, the greatest, and a NULL.
     Extremes(Comparer),
+    /// IN: the one outer value, if it is a member of the subquery `whole`. Of that one's [`QueryPlan::last_filter`] the rows are kept by
+    /// `key`, and held against the conditions once they are asked for. Its own plan is not run.
+    OnDemand {
+        whole: usize,
+        key: Box<KeyOfRows>,
+    },
 }
 
 impl Wanted {

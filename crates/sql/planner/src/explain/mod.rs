@@ -12,6 +12,7 @@ use crate::text::{expr_text, list_text};
 use crate::{
     Aggregate, Candidate, CteScan, InsertSource, Join, JoinKind, JoinMethod, Limit, Needs, Node, NodeId,
     NodeKind, Planned, PlannedKind, SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, Union, VirtualScan,
+    Wanted,
 };
 
 #[derive(Debug, Clone)]
@@ -334,7 +335,14 @@ impl Writer<'_> {
                     [] => "once".to_owned(),
                     outer => format!("for each [{}]", list_text(outer)),
                 };
-                self.headed(format!("Subquery#{id}"), info, &subquery.plan.root);
+                let (info, plan) = match subquery.wanted {
+                    Wanted::OnDemand { whole, .. } => (
+                        format!("once, its last Selection {info}"),
+                        &self.subqueries[whole].plan,
+                    ),
+                    _ => (info, &subquery.plan),
+                };
+                self.headed(format!("Subquery#{id}"), info, &plan.root);
                 if let Some(keyed) = &subquery.keyed {
                     let info = format!("for all at once, after {} runs", keyed.worth_after);
                     self.headed(format!("Subquery#{id}"), info, &keyed.plan.root);

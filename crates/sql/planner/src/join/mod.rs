@@ -2,10 +2,11 @@
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
 //! together (`subquery`: those that subqueries read as well; `nested`: and those within them), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
-//! `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
+//! `demand` subqueries that are finished only for the values asked for, `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
 mod by_row;
+mod demand;
 mod graph;
 mod late;
 mod lateral;
@@ -69,6 +70,7 @@ impl Binder<'_> {
                 self.members_by_row(level, condition, &plain)?;
             }
         }
+        self.members_on_demand(level, &mut conditions)?;
         self.read_indexed(level, &mut conditions)?;
         let implied = conditions
             .iter()

@@ -1,0 +1,88 @@
+//! `x IN (SELECT … WHERE costly)`: where running the subqueries of its last conditions for all of its rows costs more than all that the
+//! query around it reads, they are run only for the rows that equal an `x`.
+
+use ilmenite_error::Result;
+use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
+
+use super::method::has_subquery;
+use crate::access::Request;
+use crate::binder::{Binder, SourceKind};
+use crate::switches::Optimization;
+use crate::{KeyOfRows, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted, cost};
+
+impl Binder<'_> {
+    /// `conditions` are those of WHERE, to which it is all one whether IN is false or NULL.
+    pub(super) fn members_on_demand(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
+        // Within a subquery the tables are read in every run, and the members made but once.
+        let runs_once = self.blocks[level].groups && !self.blocks.iter().any(|block| block.carrier);
+        if !runs_once || !self.env.may(Optimization::SemiJoin) {
+            return Ok(());
+        }
+        for at in 0..conditions.len() {
+            let Some((subquery, of_runs)) = self.on_demand(&conditions[at]) else {
+                continue;
+            };
+            if self.cost_of_asking(level, conditions)? < of_runs
+                && let Op::Subquery { id, fixed, .. } = &mut conditions[at].op
+            {
+                // Under another number: copies of the condition may stand elsewhere.
+                (*id, *fixed) = (SubqueryId(self.subqueries.len()), false);
+                self.subqueries.push(Some(subquery));
+            }
+        }
+        Ok(())
+    }
+
+    /// What would stand for the condition's subquery, and what its last conditions cost for all rows.
+    fn on_demand(&self, condition: &Expr) -> Option<(SubqueryPlan, f64)> {
+        let Op::Subquery {
+            id,
+            usage: SubqueryUse::In { negated: false },
+            comparers,
+            fixed: true,
+            ..
+        } = &condition.op
+        else {
+            return None;
+        };
+        let [x] = &condition.args[..] else { return None };
+        let whole = &self.subqueries.get(id.0)?.as_ref()?.plan;
+        let (input, last, at) = whole.last_filter()?;
+        let costly = last.iter().filter(|condition| self.is_late(condition));
+        let of_runs: f64 = costly
+            .map(|condition| self.cost_of_runs(condition, input.rows))
+            .sum();
+        let key = Box::new(KeyOfRows {
+            at,
+            outer: Expr::outer(0, x.field_type().clone(), ""),
+            comparer: comparers[0].clone(),
+        });
+        let subquery = SubqueryPlan {
+            plan: QueryPlan::of(Node::new(1.0, NodeKind::Empty), whole.columns.to_vec()),
+            outer: vec![x.clone()],
+            keyed: None,
+            wanted: Wanted::OnDemand { whole: id.0, key },
+            volatile: false,
+        };
+        (matches!(x.op, Op::Column { .. }) && of_runs > 0.0).then_some((subquery, of_runs))
+    }
+
+    /// Reading each table by itself, and asking for each row: no member leads to them any more.
+    fn cost_of_asking(&self, level: usize, conditions: &[Expr]) -> Result<f64> {
+        let mut sum = 0.0;
+        for (at, source) in self.blocks[level].sources.iter().enumerate() {
+            match source.kind {
+                SourceKind::Table(_) => {}
+                SourceKind::View { .. } => continue,
+                _ => return Ok(f64::INFINITY),
+            }
+            let own = conditions
+                .iter()
+                .filter(|condition| !has_subquery(condition) && self.sources_of(level, condition) == 1 << at);
+            let own: Vec<Expr> = own.cloned().collect();
+            let choice = self.choose_path(&Request::alone(level, at, &own))?;
+            sum += choice.cost + choice.rows * cost::SEEK;
+        }
+        Ok(sum)
+    }
+}
