@@ -142,7 +142,7 @@ pub(crate) fn check(
     {
         return Err(conflict(v.ts));
     }
-    if m.check == Check::MustNotExist && newest.as_ref().is_some_and(|v| v.value().is_some()) {
+    if m.check == Check::MustNotExist && newest.as_ref().is_some_and(|v| v.value.is_some()) {
         return Err(Error::KeyExists { key: m.key.to_vec() });
     }
     Ok(newest.is_some())

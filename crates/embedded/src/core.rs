@@ -12,6 +12,7 @@ use crate::keyspaces::Keyspaces;
 use crate::log::{Log, NewRecord};
 use crate::options::EmbeddedOptions;
 use crate::oracle::Oracle;
+use crate::preallocate::Preallocation;
 use crate::shutdown::Shutdown;
 use crate::space::{self, Purpose};
 use crate::transactions::Transactions;
@@ -27,6 +28,7 @@ pub(crate) struct Core {
     pub gc: Gc,
     pub queue: Queue,
     pub batches: Batches,
+    pub preallocation: Preallocation,
     pub log: Option<Arc<Log>>,
     pub failure: Failure,
     pub shutdown: Shutdown,

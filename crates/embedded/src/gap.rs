@@ -1,9 +1,9 @@
 //! Where a partition has no entries: who asks for many keys in order, most of which are new, need not look for each.
 
-use fjall::Readable;
-
+use crate::entries::Entries;
 use crate::keyspaces::Keyspaces;
 use crate::staged::View;
+use crate::tables::Reach;
 use ilmenite_store::Result;
 
 /// Fewer keys are looked for one by one.
@@ -61,12 +61,12 @@ impl Gap {
         let Some(keyspace) = keyspaces.lookup(partition) else {
             return Ok(false);
         };
-        let next = view.range(&keyspace.inner, stored..).next();
-        let next = next.map(|entry| entry.key().map_err(|e| keyspaces.map_error(e)));
+        let next = Entries::open(keyspaces, view, &keyspace, Reach::onward(stored))
+            .and_then(|mut entries| Ok(entries.next()?.map(|(entry, _)| entry.to_vec())));
         let known = self.known.insert(Known {
             partition: partition.to_vec(),
             from: stored.to_vec(),
-            to: next.transpose()?.map(|key| key.to_vec()),
+            to: next.map_err(|e| keyspaces.map_error(e))?,
         });
         Ok(known.is_before_end(stored))
     }

@@ -121,7 +121,7 @@ fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
 }
 
 /// The oldest first.
-fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = BTreeMap::<u64, PathBuf>::new();
     for entry in fs::read_dir(path)? {
         let file = entry?.path();

@@ -27,6 +27,7 @@ use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::registry;
 use crate::staged::{Staged, View};
+use crate::tables::Seen;
 
 const DEFAULT_NAME: &str = "default";
 const META_NAME: &str = "meta";
@@ -42,6 +43,7 @@ pub(crate) struct VersionedKeyspace {
     pub inner: Keyspace,
     pub garbage: Garbage,
     pub cache: RangeCache,
+    pub seen: Seen,
 }
 
 impl VersionedKeyspace {
@@ -51,6 +53,7 @@ impl VersionedKeyspace {
             inner,
             garbage,
             cache: RangeCache::new(range_cache.clone()),
+            seen: Seen::default(),
         })
     }
 

@@ -14,14 +14,14 @@
 //! **The life of a commit.** `store` is the face, `Store` for the layers above. `commit`: the caller locks the keys and
 //! makes the checks, puts what is to be written (`commit::write`) into the queue (`commit::queue`) and waits; the committer
 //! (`commit::committer`), one thread, makes one batch of the engine of all that wait, takes commit timestamps from the
-//! oracle, numbers the batch (`watermark`) and has it synced; then it tells the range caches, lets the oracle show the
-//! timestamps, and the callers go on. What became garbage by it is counted (`garbage`).
+//! oracle, numbers the batch (`watermark`) and has it synced (into blocks that `preallocate` has ready); then it tells the range
+//! caches, lets the oracle show the timestamps, and the callers go on. What became garbage by it is counted (`garbage`).
 //!
 //! **The life of a read.** `read` of one key: from the range cache, which has the newest rows of ranges that are read often
 //! (`range_cache`, filled by `range_cache::fill`), or the newest version at the timestamp in a snapshot of the engine.
 //! `scan` of a range: it is cut into the parts that lie in one keyspace each (`segment`); in each a cursor
-//! (`scan::cursor`) walks entries, goes on in the range cache where they are mostly old, and on a long way past the engine's
-//! iterator, in its `tables`. `lookup`: many keys and short ranges at once, in the tables as well.
+//! (`scan::cursor`) walks entries, and goes on in the range cache where they are mostly old. `lookup`: many keys and short ranges at
+//! once. All that go forward take their `entries` past the engine's iterator, from its `tables`.
 //!
 //! **The life of an ingest.** `ingest`: sorted pairs at a given timestamp go past journal and memtable straight into
 //! tables, which become visible at once in the end, under whatever is newer. `delete_range` drops what lies there,
@@ -53,6 +53,7 @@ mod commit;
 mod compaction;
 mod core;
 mod delete_range;
+mod entries;
 mod error;
 mod failure;
 mod format;
@@ -73,6 +74,7 @@ mod metrics;
 mod open;
 mod options;
 mod oracle;
+mod preallocate;
 mod range_cache;
 mod read;
 mod regions;

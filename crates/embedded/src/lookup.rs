@@ -1,5 +1,5 @@
 //! Many keys and short ranges at once: those of joins by an index, and rows behind index entries. In their order they are
-//! found by going on in the tables from one to the next; the engine's iterator would begin anew for each.
+//! found by going on from one to the next.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,17 +7,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::core::Core;
+use crate::entries::Entries;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::staged::View;
-use crate::tables::{TableIter, Tables};
+use crate::tables::Reach;
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// One partition's rows at a timestamp, read forward.
 pub(crate) struct Lookup {
     keyspace: Arc<VersionedKeyspace>,
     view: View,
-    iter: TableIter,
+    iter: Entries,
     ts: Timestamp,
     seek_after_entries: u32,
     /// A place to go to, and the key that was read last.
@@ -34,26 +35,22 @@ enum End {
 }
 
 impl Lookup {
-    /// For lookups from the key `first` on. `None`: a memtable is being written to a table, or there is no partition.
-    pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp) -> Result<Option<Lookup>> {
+    /// For lookups from the key `first` on. `None`: there is no partition. `is_long`: see `Reach`.
+    pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Lookup>> {
         let keyspaces = &core.keyspaces;
         let prefix = keyspaces.partition_of(first);
         let Some(keyspace) = keyspaces.lookup(prefix).filter(|keyspace| !keyspace.is_default()) else {
             return Ok(None);
         };
-        let (view, tables) = keyspaces.staged.view(Timestamp::ZERO, || {
-            Tables::at_snapshot(std::iter::once(&keyspace.inner), || keyspaces.db.snapshot())
-        });
+        let view = keyspaces.view();
         // The snapshot comes first: what it has stays.
         core.gc.check_readable(ts)?;
-        let from = &first[prefix.len()..];
-        let iter = tables
-            .into_iter()
-            .next()
-            .flatten()
-            .map(|tables| tables.behind(from));
-        let iter = iter.transpose().map_err(|e| keyspaces.map_error(e))?;
-        Ok(iter.map(|iter| Lookup {
+        let reach = Reach {
+            is_long,
+            ..Reach::onward(&first[prefix.len()..])
+        };
+        let iter = Entries::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspaces.map_error(e))?;
+        Ok(Some(Lookup {
             keyspace,
             view,
             iter,
@@ -78,8 +75,7 @@ impl Lookup {
     pub(crate) fn get(&mut self, core: &Core, key: &[u8]) -> Result<Option<&[u8]>> {
         let stored = &key[self.keyspace.prefix.len()..];
         self.go_to(core, stored, self.view.times.newest_place(self.ts))?;
-        while self.iter.advance().map_err(|e| core.keyspaces.map_error(e))? {
-            let (entry, raw) = self.iter.entry();
+        while let Some((entry, raw)) = self.iter.next().map_err(|e| core.keyspaces.map_error(e))? {
             match format::split(entry) {
                 Some((key, _)) if key != stored => return Ok(None),
                 Some((_, ts)) if !self.view.times.sees(ts, self.ts) || format::is_lock_record(raw) => {}
@@ -87,10 +83,9 @@ impl Lookup {
                 None => return Err(self.keyspace.damaged("an entry that is no version")),
             }
         }
-        if !self.iter.has_entry() {
+        let Some((_, raw)) = self.iter.entry() else {
             return Ok(None);
-        }
-        let (_, raw) = self.iter.entry();
+        };
         format::decode_value(raw).ok_or_else(|| self.keyspace.damaged("a value that does not decode"))
     }
 
@@ -107,8 +102,7 @@ impl Lookup {
         let map_error = |e| core.keyspaces.map_error(e);
         self.iter.seek(start).map_err(map_error)?;
         let (mut decided, mut passed) = (false, 0);
-        while self.iter.advance().map_err(map_error)? {
-            let (entry, raw) = self.iter.entry();
+        while let Some((entry, raw)) = self.iter.next().map_err(map_error)? {
             let Some((key, ts)) = format::split(entry) else {
                 return Err(self.keyspace.damaged("an entry that is no version"));
             };
@@ -155,8 +149,7 @@ impl Lookup {
     }
 }
 
-/// `Store::read_ranges`, for as many of the ranges as lie in one partition and can be looked up in its tables. Whether there
-/// were any.
+/// `Store::read_ranges`, for as many of the ranges as lie in one partition. Whether there were any.
 pub(crate) fn read_ranges(
     core: &Core,
     ranges: &mut VecDeque<KeyRange>,
@@ -177,7 +170,7 @@ pub(crate) fn read_ranges(
     if prefix.is_empty() || count < core.keyspaces.thresholds.min_lookups {
         return Ok(false);
     }
-    let Some(mut lookup) = Lookup::open(core, &first.start, ts)? else {
+    let Some(mut lookup) = Lookup::open(core, &first.start, ts, true)? else {
         return Ok(false);
     };
     while count > 0
@@ -201,7 +194,7 @@ pub(crate) fn read_ranges(
     Ok(true)
 }
 
-/// `Store::batch_get`, if all keys lie in one partition and can be looked up in its tables.
+/// `Store::batch_get`, if all keys lie in one partition.
 pub(crate) fn batch_get(core: &Core, keys: &[Bytes], ts: Timestamp) -> Result<Option<Vec<Option<Bytes>>>> {
     let mut order: Vec<u32> = (0..keys.len() as u32).collect();
     order.sort_unstable_by(|a, b| keys[*a as usize].cmp(&keys[*b as usize]));
@@ -213,7 +206,7 @@ pub(crate) fn batch_get(core: &Core, keys: &[Bytes], ts: Timestamp) -> Result<Op
     if keys.len() < core.keyspaces.thresholds.min_lookups || prefix.is_empty() || !last.starts_with(prefix) {
         return Ok(None);
     }
-    let Some(mut lookup) = Lookup::open(core, first, ts)? else {
+    let Some(mut lookup) = Lookup::open(core, first, ts, false)? else {
         return Ok(None);
     };
     let mut values: Vec<Option<Bytes>> = vec![None; keys.len()];

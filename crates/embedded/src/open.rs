@@ -21,6 +21,7 @@ use crate::maintenance;
 use crate::meta;
 use crate::options::EmbeddedOptions;
 use crate::oracle::{Clock, Oracle, PersistBound};
+use crate::preallocate::Preallocation;
 use crate::registry;
 use crate::shutdown::Shutdown;
 use crate::space::{self, Purpose};
@@ -82,6 +83,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         ),
         queue: Queue::new(),
         batches,
+        preallocation: Preallocation::default(),
         log: None,
         failure: Failure::new(),
         shutdown: Shutdown::default(),

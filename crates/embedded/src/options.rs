@@ -86,8 +86,6 @@ pub struct ReadThresholds {
     /// What a range of the range cache holds at most when it is filled: each commit to it copies it. Grown to twice this
     /// it is dropped.
     pub cache_range_rows: usize,
-    /// Entries walked after which a long scan past the caches leaves the engine's iterator and reads its tables.
-    pub tables_after_entries: u32,
     /// A longer memtable is written to a table when a long scan comes: the next one is faster.
     pub max_memtable_entries: usize,
     /// Keys and ranges that are looked up together. Fewer are read one by one: their rows may be in the range cache.
@@ -100,7 +98,6 @@ impl Default for ReadThresholds {
             seek_after_entries: 32,
             cache_after_entries: 64,
             cache_range_rows: 64,
-            tables_after_entries: 512,
             max_memtable_entries: 32 << 10,
             min_lookups: 4,
         }

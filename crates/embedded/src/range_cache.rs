@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicUsize, Ordering};
 
 use ahash::RandomState;
+use fjall::UserKey;
 use parking_lot::{Mutex, RwLock};
 
 use crate::metrics::METRICS;
@@ -238,10 +239,22 @@ impl Range {
     }
 }
 
+/// A stored key, behind its first bytes as a number: those decide nearly every comparison, and lie in the map itself.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Start(u128, UserKey);
+
+impl Start {
+    fn at(stored_key: &[u8]) -> Start {
+        let (mut first, len) = ([0; 16], stored_key.len().min(16));
+        first[..len].copy_from_slice(&stored_key[..len]);
+        Start(u128::from_be_bytes(first), stored_key.into())
+    }
+}
+
 /// The ranges of one keyspace.
 pub(crate) struct RangeCache {
     /// By the stored key they start at; no two overlap.
-    ranges: RwLock<BTreeMap<Vec<u8>, Arc<Range>>>,
+    ranges: RwLock<BTreeMap<Start, Arc<Range>>>,
     /// How many there are, to pass by the lock when there are none. Only readers may: see `write`.
     len: AtomicUsize,
     caches: Arc<RangeCaches>,
@@ -317,7 +330,7 @@ impl RangeCache {
             let mut last = None;
             {
                 let ranges = self.ranges.read();
-                let due = ranges.range::<Vec<u8>, _>((from.as_ref(), Bound::Unbounded));
+                let due = ranges.range((from.as_ref(), Bound::Unbounded));
                 for (start, range) in due.take(TICK_RANGES) {
                     if range.is_idle() {
                         idle.push(start.clone());
@@ -347,7 +360,8 @@ impl RangeCache {
     /// Makes a range to be filled, and says where the next one starts.
     fn announce(&self, stored_key: &[u8]) -> Option<(Arc<Range>, Option<Vec<u8>>)> {
         let mut ranges = self.ranges.write();
-        if let Some((start, range)) = before(&ranges, stored_key) {
+        let start = Start::at(stored_key);
+        if let Some((_, range)) = ranges.range(..=&start).next_back() {
             let covers = match &*range.state.lock() {
                 State::Filling => true,
                 State::Filled(states) => states[0].end.as_ref().is_none_or(|end| **end > *stored_key),
@@ -356,36 +370,23 @@ impl RangeCache {
             if covers {
                 return None;
             }
-            if start == stored_key {
-                ranges.remove(stored_key);
-            }
         }
-        let behind = (Bound::Excluded(stored_key), Bound::Unbounded);
-        let limit = ranges
-            .range::<[u8], _>(behind)
-            .next()
-            .map(|(start, _)| start.clone());
+        let next = ranges.range((Bound::Excluded(&start), Bound::Unbounded)).next();
+        let limit = next.map(|(start, _)| start.1.to_vec());
         let range = Arc::new(Range {
             state: Mutex::new(State::Filling),
             left: AtomicU8::new(IDLE_TICKS),
         });
-        ranges.insert(stored_key.to_vec(), range.clone());
+        ranges.insert(start, range.clone());
         self.len.store(ranges.len(), Ordering::Relaxed);
         Some((range, limit))
     }
 }
 
-fn before<'r>(
-    ranges: &'r BTreeMap<Vec<u8>, Arc<Range>>,
-    stored_key: &[u8],
-) -> Option<(&'r Vec<u8>, &'r Arc<Range>)> {
-    let upto = (Bound::Unbounded, Bound::Included(stored_key));
-    ranges.range::<[u8], _>(upto).next_back()
-}
-
 /// The range that has `stored_key`, or one that ends before it.
-fn find(ranges: &BTreeMap<Vec<u8>, Arc<Range>>, stored_key: &[u8]) -> Option<Arc<Range>> {
-    before(ranges, stored_key).map(|(_, range)| range.clone())
+fn find<'r>(ranges: &'r BTreeMap<Start, Arc<Range>>, stored_key: &[u8]) -> Option<&'r Range> {
+    let before = ranges.range(..=Start::at(stored_key)).next_back();
+    before.map(|(_, range)| &**range)
 }
 
 #[cfg(test)]

@@ -3,66 +3,64 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fjall::{Readable, UserValue};
+use fjall::Readable;
 
+use crate::entries::Entries;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::range_cache::fill::fill;
 use crate::staged::View;
 use ilmenite_store::{Result, Timestamp};
 
-/// A version as the engine returned it.
 pub(crate) struct Version {
     /// When it was committed; zero: by the reader's own transaction, which goes on.
     pub ts: Timestamp,
-    raw: UserValue,
+    /// `None`: a delete marker, or a lock record.
+    pub value: Option<Bytes>,
+    pub is_lock_record: bool,
 }
 
-impl Version {
-    pub(crate) fn value(&self) -> Option<&[u8]> {
-        // `versions_between` has seen that it decodes.
-        format::decode_value(&self.raw).flatten()
-    }
-
-    pub(crate) fn is_lock_record(&self) -> bool {
-        format::is_lock_record(&self.raw)
-    }
-}
-
-/// The versions of one stored key committed in `since..=at`, newest first, lock records among them.
-fn versions_between<'s>(
-    keyspaces: &'s Keyspaces,
+/// Gives `goes_on` the versions of a key committed in `since..=at`, newest first, lock records among them.
+fn versions_between(
+    keyspaces: &Keyspaces,
     view: &View,
-    keyspace: &'s VersionedKeyspace,
-    stored_key: &[u8],
-    since: Timestamp,
-    at: Timestamp,
-) -> impl Iterator<Item = Result<Version>> + use<'s> {
-    let bound = |ts: Timestamp| [stored_key, &format::suffix(ts)].concat();
-    let entry_len = stored_key.len() + SUFFIX_LEN;
-    let times = view.times.clone();
-    let newest = bound(times.newest_place(at));
-    let mut iter = (since <= at).then(|| view.range(&keyspace.inner, newest..=bound(since)));
-    std::iter::from_fn(move || {
-        loop {
-            let (key, raw) = match iter.as_mut()?.next()?.into_inner() {
-                Ok(pair) => pair,
-                Err(e) => return Some(Err(keyspaces.map_error(e))),
-            };
-            // Of another length: a key that begins like this one, which the caller never stored.
-            if key.len() != entry_len {
-                continue;
-            }
-            let intact = format::is_lock_record(&raw) || format::decode_value(&raw).is_some();
-            let (Some((_, place)), true) = (format::split(&key), intact) else {
-                return Some(Err(keyspace.damaged("an entry that is no version")));
-            };
-            let Some(ts) = times.of(place).filter(|ts| *ts <= at) else {
-                continue;
-            };
-            return Some(Ok(Version { ts, raw }));
+    key: &[u8],
+    (since, at): (Timestamp, Timestamp),
+    mut goes_on: impl FnMut(Version) -> bool,
+) -> Result<()> {
+    let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
+        return Ok(());
+    };
+    let map_error = |e| keyspaces.map_error(e);
+    let mut bound = Vec::with_capacity(key.len() + SUFFIX_LEN);
+    keyspace.encode_key(key, &mut bound);
+    let key_len = bound.len();
+    bound.extend_from_slice(&format::suffix(view.times.newest_place(at)));
+    let mut entries = Entries::of_key(keyspaces, view, &keyspace, &bound).map_err(map_error)?;
+    bound[key_len..].copy_from_slice(&format::suffix(since));
+    while let Some((entry, raw)) = entries.next().map_err(map_error)?
+        && *entry <= *bound
+    {
+        // Of another length: a key that begins like this one, which the caller never stored.
+        if entry.len() != bound.len() {
+            continue;
         }
-    })
+        let is_lock_record = format::is_lock_record(raw);
+        let value = format::decode_value(raw).or(is_lock_record.then_some(None));
+        let (Some((_, place)), Some(value)) = (format::split(entry), value) else {
+            return Err(keyspace.damaged("an entry that is no version"));
+        };
+        if let Some(ts) = view.times.of(place).filter(|ts| *ts <= at)
+            && !goes_on(Version {
+                ts,
+                value: value.map(Bytes::copy_from_slice),
+                is_lock_record,
+            })
+        {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// The newest version of `key` at `at`, a delete marker included.
@@ -82,39 +80,25 @@ pub(crate) fn newest_write(
     key: &[u8],
     at: Timestamp,
 ) -> Result<(Option<Version>, Option<Timestamp>)> {
-    let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
-        return Ok((None, None));
-    };
-    let mut stored = Vec::with_capacity(key.len() + SUFFIX_LEN);
-    keyspace.encode_key(key, &mut stored);
-    let mut written = None;
-    for version in versions_between(keyspaces, view, &keyspace, &stored, Timestamp::ZERO, at) {
-        let version = version?;
+    let (mut newest, mut written) = (None, None);
+    versions_between(keyspaces, view, key, (Timestamp::ZERO, at), |version| {
         written = written.or(Some(version.ts));
-        if !version.is_lock_record() {
-            return Ok((Some(version), written));
-        }
-    }
-    Ok((None, written))
+        newest = Some(version).filter(|version| !version.is_lock_record);
+        newest.is_none()
+    })?;
+    Ok((newest, written))
 }
 
 /// The value of `key` at `at`, from the engine. One that is read again goes to the range cache.
 pub(crate) fn get(keyspaces: &Keyspaces, view: &View, key: &[u8], at: Timestamp) -> Result<Option<Bytes>> {
-    let version = newest(keyspaces, view, key, at)?;
-    let value = version.and_then(|v| v.value().map(Bytes::copy_from_slice));
-    if value.is_some() {
-        remember(keyspaces, key);
-    }
-    Ok(value)
-}
-
-/// The row of `key` was read from the engine: one that is read again goes to the range cache.
-pub(crate) fn remember(keyspaces: &Keyspaces, key: &[u8]) {
-    if let Some((keyspace, stored_key)) = partition(keyspaces, key)
+    let value = newest(keyspaces, view, key, at)?.and_then(|version| version.value);
+    if value.is_some()
+        && let Some((keyspace, stored_key)) = partition(keyspaces, key)
         && keyspace.cache.read_again(key)
     {
         fill(keyspaces, &keyspace, stored_key);
     }
+    Ok(value)
 }
 
 /// The value of `key` at `at`, if the range cache has it.
@@ -171,10 +155,8 @@ pub(crate) fn versions(
     since: Timestamp,
 ) -> Result<Vec<(Timestamp, Option<Bytes>)>> {
     let all = writes(keyspaces, view, key, since)?;
-    let versions = all.into_iter().filter(|v| !v.is_lock_record());
-    Ok(versions
-        .map(|v| (v.ts, v.value().map(Bytes::copy_from_slice)))
-        .collect())
+    let versions = all.into_iter().filter(|v| !v.is_lock_record);
+    Ok(versions.map(|v| (v.ts, v.value)).collect())
 }
 
 /// Versions and lock records of `key` since `since`, newest first.
@@ -184,10 +166,10 @@ pub(crate) fn writes(
     key: &[u8],
     since: Timestamp,
 ) -> Result<Vec<Version>> {
-    let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
-        return Ok(Vec::new());
-    };
-    let mut stored = Vec::with_capacity(key.len() + SUFFIX_LEN);
-    keyspace.encode_key(key, &mut stored);
-    versions_between(keyspaces, view, &keyspace, &stored, since, Timestamp::MAX).collect()
+    let mut all = Vec::new();
+    versions_between(keyspaces, view, key, (since, Timestamp::MAX), |version| {
+        all.push(version);
+        true
+    })?;
+    Ok(all)
 }

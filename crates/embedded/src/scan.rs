@@ -9,16 +9,16 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use fjall::{UserKey, UserValue};
 
+use crate::entries::Entries;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
 use crate::options::ReadThresholds;
 use crate::range_cache::fill::fill;
 use crate::segment::{Segment, segments};
 use crate::staged::View;
-use crate::tables::{Tables, seal_long_memtables};
-use cursor::{Cursor, Entries};
+use cursor::Cursor;
 use ilmenite_base::background;
-use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
+use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
 pub(crate) use renewed::RenewedScan;
 
 /// Ranges that one scan copies to the cache: a long one passes most rows just once.
@@ -27,12 +27,8 @@ const MAX_FILLS: u32 = 16;
 pub(crate) struct EmbeddedScan {
     keyspaces: Arc<Keyspaces>,
     view: View,
-    /// It began as a long one.
-    is_long: bool,
     /// Those to come.
     segments: VecDeque<Segment>,
-    /// Of a long scan: what the partitions' keyspaces among them hold besides the snapshot.
-    tables: VecDeque<Option<Tables>>,
     thresholds: ReadThresholds,
     cursor: Option<Cursor>,
     ts: Timestamp,
@@ -58,38 +54,8 @@ impl EmbeddedScan {
         ts: Timestamp,
         options: ScanOptions,
     ) -> Self {
-        let segments = segments(&keyspaces, range);
-        Self::of_segments(segments, None, keyspaces, view, ts, options)
-    }
-
-    /// A long scan, of its own snapshot.
-    pub(crate) fn of_stored(
-        keyspaces: Arc<Keyspaces>,
-        range: &KeyRange,
-        ts: Timestamp,
-        options: ScanOptions,
-    ) -> Self {
-        let segments = segments(&keyspaces, range);
-        seal_long_memtables(
-            partitions(segments.iter()),
-            keyspaces.thresholds.max_memtable_entries,
-        );
-        let (view, tables) = long_view(&keyspaces, segments.iter());
-        Self::of_segments(segments, Some(tables), keyspaces, view, ts, options)
-    }
-
-    fn of_segments(
-        segments: VecDeque<Segment>,
-        tables: Option<Vec<Option<Tables>>>,
-        keyspaces: Arc<Keyspaces>,
-        view: View,
-        ts: Timestamp,
-        options: ScanOptions,
-    ) -> Self {
         EmbeddedScan {
-            segments,
-            is_long: tables.is_some(),
-            tables: tables.unwrap_or_default().into(),
+            segments: segments(&keyspaces, range),
             thresholds: keyspaces.thresholds,
             keyspaces,
             view,
@@ -125,27 +91,21 @@ impl EmbeddedScan {
     }
 
     /// Forward, between two batches: goes on in a new snapshot, if what it reads is still all there.
-    fn renew(&mut self, is_readable: impl Fn(Timestamp) -> bool) {
-        let of_cursor = self.cursor.as_ref().map(|cursor| &cursor.segment);
-        let (view, tables) = match self.is_long {
-            true => long_view(&self.keyspaces, of_cursor.into_iter().chain(&self.segments)),
-            false => (self.keyspaces.view(), Vec::new()),
-        };
+    fn renew(&mut self, is_readable: impl Fn(Timestamp) -> bool) -> Result<()> {
+        let view = self.keyspaces.view();
         // The snapshot comes first: what it has stays.
         if !is_readable(self.ts) {
-            return;
+            return Ok(());
         }
         self.view = view;
-        self.tables = tables.into();
-        if let Some(cursor) = &mut self.cursor {
-            if !cursor.segment.keyspace.is_default() {
-                cursor.tables = self.tables.pop_front().flatten();
-            }
-            // A batch ends with the row that fills it: what follows of its key is older.
-            if let (Some(_), Some(key)) = (&cursor.iter, &self.decided) {
-                cursor.seek(&self.view, [&key[..], &[0xff; SUFFIX_LEN]].concat());
-            }
+        // A batch ends with the row that fills it: what follows of its key is older.
+        if let (Some(cursor), Some(key)) = (&mut self.cursor, &self.decided)
+            && cursor.iter.is_some()
+        {
+            let behind = [&key[..], &[0xff; SUFFIX_LEN]].concat();
+            cursor.iter = Some(cursor.entries(&self.keyspaces, &self.view, &behind)?);
         }
+        Ok(())
     }
 
     /// Opens the next segment. `false`: there is none.
@@ -160,15 +120,10 @@ impl EmbeddedScan {
         let Some(segment) = next else {
             return Ok(false);
         };
-        let tables = match segment.keyspace.is_default() {
-            true => None,
-            false => self.tables.pop_front().flatten(),
-        };
         self.cursor = Some(Cursor::open(
             &self.keyspaces,
             &self.view,
             segment,
-            tables,
             &self.options,
             self.ts,
         )?);
@@ -180,27 +135,27 @@ impl EmbeddedScan {
     }
 
     /// Rows of the cache, as far as they go. `false`: the segment has been read.
-    fn forward_cached(&mut self, batch: &mut KvBatch) -> bool {
+    fn forward_cached(&mut self, batch: &mut KvBatch) -> Result<bool> {
         let Some(cursor) = &mut self.cursor else {
-            return false;
+            return Ok(false);
         };
         let Some((rows, next)) = &mut cursor.cached else {
-            return true;
+            return Ok(true);
         };
         let segment = &cursor.segment;
         while self.remaining > 0 && batch.bytes() < self.options.batch_bytes.max(1) {
             if *next >= rows.pairs.len() {
                 let end = match (&rows.end, &segment.end) {
-                    (None, _) => return false,
-                    (Some(end), Some(last)) if **end >= **last => return false,
+                    (None, _) => return Ok(false),
+                    (Some(end), Some(last)) if **end >= **last => return Ok(false),
                     (Some(end), _) => end.clone(),
                 };
-                cursor.go_on(&self.view, &end, self.ts);
-                return true;
+                cursor.go_on(&self.keyspaces, &self.view, &end, self.ts)?;
+                return Ok(true);
             }
             let key = rows.pairs.key(*next);
             if segment.end.as_ref().is_some_and(|end| key >= &end[..]) {
-                return false;
+                return Ok(false);
             }
             let value = match self.options.key_only {
                 true => &[],
@@ -210,7 +165,7 @@ impl EmbeddedScan {
             self.remaining -= 1;
             *next += 1;
         }
-        true
+        Ok(true)
     }
 
     fn forward(&mut self, batch: &mut KvBatch) -> Result<()> {
@@ -223,19 +178,17 @@ impl EmbeddedScan {
                 return Ok(());
             };
             if cursor.cached.is_some() {
-                if !self.forward_cached(batch) {
+                if !self.forward_cached(batch)? {
                     self.cursor = None;
                 }
                 continue;
             }
             background::at(walked);
             walked += 1;
-            if !cursor.advance().map_err(|e| self.keyspaces.map_error(e))? {
+            let next = cursor.iter.as_mut().map_or(Ok(None), Entries::next);
+            let Some((entry, raw)) = next.map_err(|e| self.keyspaces.map_error(e))? else {
                 self.cursor = None;
                 continue;
-            }
-            let Some((entry, raw)) = cursor.iter.as_ref().and_then(Entries::entry) else {
-                return Err(Error::Bug("a scan advanced to no entry".into()));
             };
             let keyspace = &cursor.segment.keyspace;
             let Some((key, ts)) = format::split(entry) else {
@@ -257,7 +210,7 @@ impl EmbeddedScan {
                 }
             }
             if decided || !self.view.times.sees(ts, self.ts) {
-                self.pass(decided);
+                self.pass(decided)?;
                 continue;
             }
             if format::is_lock_record(raw) {
@@ -290,13 +243,13 @@ impl EmbeddedScan {
 
     /// Passes an entry that is of no use: its key is done with (`decided`), or it is too new. Where there are many such,
     /// goes on in the cache, or behind those of the key.
-    fn pass(&mut self, decided: bool) {
+    fn pass(&mut self, decided: bool) -> Result<()> {
         let Some(cursor) = &mut self.cursor else {
-            return;
+            return Ok(());
         };
         let entry = cursor.iter.as_ref().and_then(Entries::entry);
         let Some((key, ts)) = entry.and_then(|(entry, _)| format::split(entry)) else {
-            return;
+            return Ok(());
         };
         self.wasted += 1;
         if self.wasted >= self.thresholds.cache_after_entries
@@ -317,7 +270,7 @@ impl EmbeddedScan {
                 self.passed = 0;
                 cursor.cached = Some((rows, next + usize::from(passes)));
                 cursor.iter = None;
-                return;
+                return Ok(());
             }
         }
         self.passed += 1;
@@ -328,8 +281,11 @@ impl EmbeddedScan {
                 // Behind this entry in any case: one that is not committed may be older than the reader.
                 false => format::suffix(self.ts.min(ts.prev())),
             };
-            cursor.seek(&self.view, [key, &suffix].concat());
+            let to = [key, &suffix].concat();
+            let moved = cursor.iter.as_mut().map_or(Ok(()), |iter| iter.seek(&to));
+            moved.map_err(|e| self.keyspaces.map_error(e))?;
         }
+        Ok(())
     }
 
     /// The versions of a key come oldest first here: the last one at `ts` or before is the one.
@@ -383,24 +339,6 @@ impl EmbeddedScan {
         }
         Ok(())
     }
-}
-
-fn partitions<'s>(
-    segments: impl Iterator<Item = &'s Segment> + Clone,
-) -> impl Iterator<Item = &'s fjall::Keyspace> + Clone {
-    let partitions = segments.filter(|segment| !segment.keyspace.is_default());
-    partitions.map(|segment| &segment.keyspace.inner)
-}
-
-/// A snapshot, and what the keyspaces of partitions among the segments hold besides.
-fn long_view<'s>(
-    keyspaces: &Keyspaces,
-    segments: impl Iterator<Item = &'s Segment> + Clone,
-) -> (View, Vec<Option<Tables>>) {
-    let partitions = partitions(segments);
-    keyspaces.staged.view(Timestamp::ZERO, || {
-        Tables::at_snapshot(partitions.clone(), || keyspaces.db.snapshot())
-    })
 }
 
 #[async_trait]

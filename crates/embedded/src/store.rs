@@ -25,6 +25,7 @@ use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
 use crate::space::Purpose;
 use crate::staged::{self, EmbeddedStage, View};
+use crate::tables::seal_long_memtables;
 use ilmenite_store::{
     CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions,
     Stage, Store, Timestamp,
@@ -131,9 +132,6 @@ impl Store for EmbeddedStore {
             let wanted: Vec<Bytes> = missed.iter().map(|at| keys[*at].clone()).collect();
             if let Some(found) = lookup::batch_get(&self.core, &wanted, ts)? {
                 for (at, value) in missed.into_iter().zip(found) {
-                    if value.is_some() {
-                        read::remember(keyspaces, &keys[at]);
-                    }
                     values[at] = value;
                 }
                 return Ok(values);
@@ -150,12 +148,13 @@ impl Store for EmbeddedStore {
         self.core.check_open()?;
         let keyspaces = self.core.keyspaces.clone();
         let reverse = options.reverse;
-        let scan = if options.bypass_cache && !reverse {
-            EmbeddedScan::of_stored(keyspaces, &range, ts, options)
-        } else {
-            let view = keyspaces.view();
-            EmbeddedScan::new(keyspaces, view, &range, ts, options)
-        };
+        if options.bypass_cache && !reverse {
+            let partitions = keyspaces.overlapping(&range);
+            let partitions = partitions.iter().map(|keyspace| &keyspace.inner);
+            seal_long_memtables(partitions, keyspaces.thresholds.max_memtable_entries);
+        }
+        let view = keyspaces.view();
+        let scan = EmbeddedScan::new(keyspaces, view, &range, ts, options);
         // The snapshot comes first: what it has stays.
         self.core.gc.check_readable(ts)?;
         Ok(match reverse {
@@ -240,7 +239,7 @@ impl Store for EmbeddedStore {
                 conflict = Some(found);
             }
             existed.push((key.clone(), newest.is_some()));
-            values.push(newest.and_then(|v| v.value().map(Bytes::copy_from_slice)));
+            values.push(newest.and_then(|v| v.value));
         }
         if keep_on_conflict && !shared && conflict.is_none() {
             conflict = taken.keys.iter().find_map(|key| {

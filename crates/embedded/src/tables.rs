@@ -1,8 +1,8 @@
-//! Long scans past the engine's iterator, which makes values of their own of each entry and hands them through seven layers
+//! Reads past the engine's iterator, which makes values of their own of each entry and hands them through seven layers
 //! even where a range lies in one run of tables.
 //!
-//! What is read is the same: the tables of a keyspace and its memtable as they were when a snapshot was taken, entries up
-//! to its sequence number, of each key the newest. Tables as they are later would not do: the engine drops entries that an
+//! What is read is the same: the tables of a keyspace and its memtable, entries up to a snapshot's sequence number, of each key
+//! the newest. Tables that have changed since the snapshot (`Seen`) would not do: the engine drops entries that an
 //! open snapshot needs from a table it writes anew, and counts on the old one for it.
 //!
 //! The engine's interfaces for this are those it has for its own crates: hence the exact version of it in Cargo.toml.
@@ -10,74 +10,57 @@
 mod block;
 mod source;
 
+use std::ops::Deref;
 use std::sync::Arc;
 
-use fjall::{AbstractTree, Keyspace, SeqNo, Snapshot};
-use lsm_tree::{Memtable, Table, TreeId};
+use fjall::{AbstractTree, Database, Keyspace, SeqNo, Snapshot, UserKey};
+use lsm_tree::Table;
+use parking_lot::Mutex;
 
+use crate::format;
 use source::Source;
 
-/// All that a keyspace held when a snapshot was taken.
-pub(crate) struct Tables {
-    seqno: SeqNo,
-    tree: TreeId,
-    memtable: Arc<Memtable>,
-    /// Each of tables in order, which do not overlap.
-    runs: Vec<Vec<Table>>,
+/// Tables in order, which do not overlap.
+type Run = Arc<dyn Deref<Target = [Table]> + Send + Sync>;
+
+/// What a reader wants.
+#[derive(Clone, Copy)]
+pub(crate) struct Reach<'k> {
+    /// The first entry.
+    pub from: &'k [u8],
+    /// Entries of this stored key, and of those behind it, may be left out.
+    pub end: Option<&'k [u8]>,
+    /// Its blocks must not drive out of the cache what is read again and again.
+    pub is_long: bool,
 }
 
-impl Tables {
-    /// Takes a snapshot. With it what the keyspaces held, except where a memtable was being written to a table, or something
-    /// changed at that moment.
-    pub(crate) fn at_snapshot<'k>(
-        keyspaces: impl Iterator<Item = &'k Keyspace> + Clone,
-        snapshot: impl FnOnce() -> Snapshot,
-    ) -> (Snapshot, Vec<Option<Self>>) {
-        let before: Vec<_> = keyspaces.clone().map(state).collect();
-        let snapshot = snapshot();
-        let tables = keyspaces.zip(before).map(|(keyspace, before)| {
-            let tree = &keyspace.tree;
-            let memtable = tree.active_memtable();
-            let version = tree.current_version();
-            if before.is_none() || before != state(keyspace) {
-                return None;
-            }
-            let runs = version.iter_levels().flat_map(|level| level.iter());
-            Some(Tables {
-                seqno: snapshot.seqno(),
-                tree: tree.id(),
-                memtable,
-                runs: runs.map(|run| run.to_vec()).collect(),
-            })
-        });
-        let tables = tables.collect();
-        (snapshot, tables)
-    }
-
-    /// The entries behind `from`.
-    pub(crate) fn behind(&self, from: &[u8]) -> fjall::Result<TableIter> {
-        let mut sources = Vec::new();
-        sources.extend(Source::of_memtable(self.memtable.clone(), from, self.seqno)?);
-        for run in &self.runs {
-            sources.extend(Source::of_tables(run, self.tree, from, self.seqno)?);
+impl<'k> Reach<'k> {
+    pub(crate) fn onward(from: &'k [u8]) -> Self {
+        Reach {
+            from,
+            end: None,
+            is_long: false,
         }
-        let mut iter = TableIter {
-            sources,
-            lead: 0,
-            bound: None,
-            tie: false,
-            given: false,
-        };
-        iter.choose();
-        Ok(iter)
     }
 }
 
-/// What changes with the memtable or the tables. `None`: there is more than tables and a memtable.
-fn state(keyspace: &Keyspace) -> Option<(u64, u64)> {
-    let tree = &keyspace.tree;
-    let state = (tree.active_memtable().id(), tree.current_version().id());
-    (tree.sealed_memtable_count() == 0).then_some(state)
+fn is_beyond(entry: &[u8], end: Option<&[u8]>) -> bool {
+    end.is_some_and(|end| format::split(entry).is_some_and(|(key, _)| key >= end))
+}
+
+/// The engine's number for the tables of a keyspace when they were last looked at, and a sequence number at which they were that.
+#[derive(Default)]
+pub(crate) struct Seen(Mutex<Option<(u64, SeqNo)>>);
+
+impl Seen {
+    /// From which sequence number on snapshots have these tables, at the latest. Each change of tables takes one.
+    fn since(&self, version: u64, db: &Database) -> SeqNo {
+        let mut seen = self.0.lock();
+        match *seen {
+            Some((known, since)) if known == version => since,
+            _ => seen.insert((version, db.visible_seqno())).1,
+        }
+    }
 }
 
 /// Has long memtables written to tables, in the background, for the next long scan: tables are read many times as fast.
@@ -104,9 +87,46 @@ pub(crate) struct TableIter {
     tie: bool,
     /// The lead's entry has been given.
     given: bool,
+    /// See `Reach`.
+    end: Option<UserKey>,
 }
 
 impl TableIter {
+    /// `None`: a memtable is being written to a table, or the tables may be newer than the snapshot.
+    pub(crate) fn open(
+        db: &Database,
+        keyspace: &Keyspace,
+        seen: &Seen,
+        snapshot: &Snapshot,
+        reach: Reach<'_>,
+    ) -> fjall::Result<Option<TableIter>> {
+        let (tree, seqno) = (&keyspace.tree, snapshot.seqno());
+        // In the order in which entries move, so that none slips between two looks.
+        let memtable = tree.active_memtable();
+        if tree.sealed_memtable_count() > 0 {
+            return Ok(None);
+        }
+        let version = tree.current_version();
+        if seen.since(version.id(), db) > seqno {
+            return Ok(None);
+        }
+        let mut sources = Vec::new();
+        sources.extend(Source::of_memtable(memtable, reach, seqno)?);
+        for run in version.iter_levels().flat_map(|level| level.iter()) {
+            sources.extend(Source::of_tables(run.clone(), tree, reach, seqno)?);
+        }
+        let mut iter = TableIter {
+            sources,
+            lead: 0,
+            bound: None,
+            tie: false,
+            given: false,
+            end: reach.end.map(UserKey::from),
+        };
+        iter.choose();
+        Ok(Some(iter))
+    }
+
     fn choose(&mut self) {
         self.sources.retain(|source| !source.has_ended());
         let heads = self.sources.iter().enumerate();
@@ -170,10 +190,15 @@ impl TableIter {
             if !lead.is_tombstone() {
                 return Ok(true);
             }
+            // Garbage collection may have left millions.
+            if is_beyond(lead.key(), self.end.as_deref()) {
+                self.sources.clear();
+                self.given = false;
+            }
         }
     }
 
-    /// Goes on so that `advance` finds the first entry at or behind `to`, or, if there it is already, one behind that.
+    /// Goes on so that `advance` finds the first entry at or behind `to`; or the one that it gave last, if that is no less.
     pub(crate) fn seek(&mut self, to: &[u8]) -> fjall::Result<()> {
         for source in &mut self.sources {
             source.seek(to)?;
@@ -183,15 +208,10 @@ impl TableIter {
         Ok(())
     }
 
-    /// Has `advance` found something?
-    pub(crate) fn has_entry(&self) -> bool {
-        !self.sources.is_empty()
-    }
-
     /// The entry that `advance` went to.
-    pub(crate) fn entry(&self) -> (&[u8], &[u8]) {
-        let lead = &self.sources[self.lead];
-        (lead.key(), lead.value())
+    #[inline]
+    pub(crate) fn entry(&self) -> Option<(&[u8], &[u8])> {
+        self.sources.get(self.lead).map(|lead| (lead.key(), lead.value()))
     }
 }
 

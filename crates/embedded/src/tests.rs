@@ -29,7 +29,6 @@ pub(crate) const SMALL_THRESHOLDS: ReadThresholds = ReadThresholds {
     seek_after_entries: 3,
     cache_after_entries: 2,
     cache_range_rows: 3,
-    tables_after_entries: 2,
     max_memtable_entries: 4,
     min_lookups: 2,
 };

@@ -22,6 +22,9 @@ use crate::read;
 use crate::space::Purpose;
 use ilmenite_store::{Error, Result, Timestamp};
 
+/// What a batch takes in the journal besides its requests, about.
+const MARK_BYTES: usize = 80;
+
 /// The committer's thread.
 pub(crate) fn run(core: &Core) {
     loop {
@@ -260,9 +263,14 @@ impl<'c> Group<'c> {
         core.batches.applied(mark.number, self.sync);
         core.oracle.end_flight(self.new_bound);
         METRICS.commits.inc_by(self.accepted.len() as u64);
+        let mut bytes = 0;
         for accepted in self.accepted {
+            bytes += accepted.queued.bytes();
             accepted.count_garbage();
             accepted.queued.finish(&core.transactions, accepted.commit_ts);
+        }
+        if self.sync {
+            core.preallocation.synced(&core.keyspaces, bytes + MARK_BYTES);
         }
     }
 }
@@ -331,7 +339,7 @@ fn check(core: &Core, request: &WriteRequest, commit_ts: Timestamp) -> Result<()
     let view = core.keyspaces.view();
     for p in &request.preconditions {
         let newest = read::newest(&core.keyspaces, &view, &p.key, Timestamp::MAX)?;
-        if newest.as_ref().and_then(|v| v.value()) != p.value.as_deref() {
+        if newest.as_ref().and_then(|v| v.value.as_deref()) != p.value.as_deref() {
             return Err(Error::PreconditionFailed { key: p.key.to_vec() });
         }
     }

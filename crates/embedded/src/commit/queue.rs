@@ -31,6 +31,10 @@ pub(crate) struct QueuedRequest {
 }
 
 impl QueuedRequest {
+    pub(crate) fn bytes(&self) -> usize {
+        self.room.bytes
+    }
+
     /// It was not written, or nobody knows; what it holds is given back.
     pub(crate) fn reject(self, error: Error) {
         let QueuedRequest { request, done, .. } = self;
@@ -138,7 +142,7 @@ impl Queue {
             && bytes < MAX_BATCH_BYTES
             && let Some(queued) = state.requests.pop_front()
         {
-            bytes += queued.room.bytes;
+            bytes += queued.bytes();
             requests.push(queued);
         }
         state.writing = !requests.is_empty();

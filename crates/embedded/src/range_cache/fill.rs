@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use fjall::Readable;
-
 use super::{RANGE_BYTES, Rows};
+use crate::entries::Entries;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::metrics::METRICS;
 use crate::staged::View;
+use crate::tables::Reach;
 use ilmenite_store::{KvBatch, Result, Timestamp};
 
 /// Entries walked to fill one range.
@@ -46,26 +46,24 @@ pub(super) fn read(
     let mut pairs = KvBatch::new();
     let mut since = Timestamp::ZERO;
     let mut end: Option<Arc<[u8]>> = limit.map(Arc::from);
-    let mut decided: Option<fjall::UserKey> = None;
+    let mut decided: Option<Vec<u8>> = None;
     let mut passed = 0;
-    let mut iter = view.range(&keyspace.inner, start..);
+    let map_error = |e| keyspaces.map_error(e);
+    let mut iter = Entries::open(keyspaces, view, keyspace, Reach::onward(start)).map_err(map_error)?;
     for walked in 0.. {
-        let Some(entry) = iter.next() else {
+        let Some((entry, raw)) = iter.next().map_err(map_error)? else {
             break;
         };
-        let (entry, raw) = entry.into_inner().map_err(|e| keyspaces.map_error(e))?;
-        let Some((key, place)) = format::split(&entry) else {
+        let Some((key, place)) = format::split(entry) else {
             // The scan that goes on in the engine says so.
             return Ok(None);
         };
-        if let Some(decided) = &decided
-            && decided.len() == entry.len()
-            && decided[..key.len()] == *key
-        {
+        if decided.as_deref() == Some(key) {
             passed += 1;
             if passed >= thresholds.seek_after_entries {
                 passed = 0;
-                iter = view.range(&keyspace.inner, [key, &[0xff; SUFFIX_LEN]].concat()..);
+                let behind = [key, &[0xff; SUFFIX_LEN]].concat();
+                iter.seek(&behind).map_err(map_error)?;
             }
             continue;
         }
@@ -80,10 +78,10 @@ pub(super) fn read(
             end = Some(Arc::from(key));
             break;
         }
-        let Some(ts) = view.times.of(place).filter(|_| !format::is_lock_record(&raw)) else {
+        let Some(ts) = view.times.of(place).filter(|_| !format::is_lock_record(raw)) else {
             continue;
         };
-        let Some(value) = format::decode_value(&raw) else {
+        let Some(value) = format::decode_value(raw) else {
             return Ok(None);
         };
         since = since.max(ts);
@@ -91,7 +89,7 @@ pub(super) fn read(
         if let Some(value) = value {
             pairs.push(key, value);
         }
-        decided = Some(entry);
+        key.clone_into(decided.get_or_insert_default());
     }
     if pairs.bytes() > 2 * RANGE_BYTES {
         return Ok(None);

@@ -5,29 +5,13 @@ use std::sync::Arc;
 
 use fjall::{Readable, Snapshot, UserKey, UserValue};
 
+use crate::entries::Entries;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::range_cache::Rows;
 use crate::segment::Segment;
-use crate::tables::{TableIter, Tables};
+use crate::tables::Reach;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
-
-pub(super) enum Entries {
-    /// And the entry it is at.
-    Engine(fjall::Iter, Option<(UserKey, UserValue)>),
-    /// Forward.
-    Tables(TableIter),
-}
-
-impl Entries {
-    /// The entry that the cursor advanced to.
-    pub(super) fn entry(&self) -> Option<(&[u8], &[u8])> {
-        match self {
-            Entries::Engine(_, at) => at.as_ref().map(|(entry, raw)| (&entry[..], &raw[..])),
-            Entries::Tables(iter) => Some(iter.entry()),
-        }
-    }
-}
 
 /// Walks the rows of a segment: its entries in the engine, or copies of rows in the range cache.
 ///
@@ -36,13 +20,11 @@ impl Entries {
 /// start entries of a key below it are skipped, and at the end those of a key below it are still taken.
 pub(super) struct Cursor {
     pub(super) segment: Segment,
-    /// What the keyspace held when the snapshot was taken, of a long scan that may go on in it.
-    pub(super) tables: Option<Tables>,
-    tables_after_entries: u32,
-    /// `None`: there are none, or `cached` is read.
+    is_long: bool,
+    /// Forward. `None`: `cached` is read.
     pub(super) iter: Option<Entries>,
-    /// Entries since it was opened, or moved.
-    walked: u32,
+    /// `None`: there are no entries.
+    backward: Option<fjall::Iter>,
     pub(super) started: bool,
     /// Forward: the rows being read, and the next of them.
     pub(super) cached: Option<(Arc<Rows>, usize)>,
@@ -53,49 +35,39 @@ impl Cursor {
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,
         segment: Segment,
-        tables: Option<Tables>,
         options: &ScanOptions,
         ts: Timestamp,
     ) -> Result<Self> {
-        let reverse = options.reverse;
         let mut cursor = Cursor {
             segment,
-            tables,
-            tables_after_entries: keyspaces.thresholds.tables_after_entries,
+            is_long: options.bypass_cache,
             iter: None,
-            walked: 0,
+            backward: None,
             started: false,
             cached: None,
         };
         let segment = &cursor.segment;
-        if !reverse
-            && !options.bypass_cache
-            && let Some(cached) = Self::cached(segment, &segment.start, ts)
-        {
-            cursor.cached = Some(cached);
+        if options.reverse {
+            cursor.backward = backward(keyspaces, snapshot, segment)?;
             return Ok(cursor);
         }
-        let start = Bound::Included(segment.start.clone());
-        let end = match &segment.end {
-            None => Bound::Unbounded,
-            Some(end) if segment.keyspace.is_default() => Bound::Excluded(end.clone()),
-            // Going forward, `take` sees the end by itself.
-            Some(_) if !reverse => Bound::Unbounded,
-            Some(end) => match key_below(keyspaces, snapshot, &segment.keyspace, end)? {
-                Some(last) => Bound::Included(last),
-                None => Bound::Excluded(end.clone()),
-            },
-        };
-        let empty = match (&start, &end) {
-            (Bound::Included(s), Bound::Included(e)) => s > e,
-            (Bound::Included(s), Bound::Excluded(e)) => s >= e,
-            _ => false,
-        };
-        if !empty {
-            let iter = snapshot.range(&segment.keyspace.inner, (start, end));
-            cursor.iter = Some(Entries::Engine(iter, None));
+        if !options.bypass_cache {
+            cursor.cached = Self::cached(segment, &segment.start, ts);
+        }
+        if cursor.cached.is_none() {
+            cursor.iter = Some(cursor.entries(keyspaces, snapshot, &segment.start)?);
         }
         Ok(cursor)
+    }
+
+    /// Those of the segment from `from` on.
+    pub(super) fn entries(&self, keyspaces: &Keyspaces, snapshot: &Snapshot, from: &[u8]) -> Result<Entries> {
+        let reach = Reach {
+            from,
+            end: self.segment.end.as_deref(),
+            is_long: self.is_long,
+        };
+        Entries::open(keyspaces, snapshot, &self.segment.keyspace, reach).map_err(|e| keyspaces.map_error(e))
     }
 
     /// The rows that a reader at `ts` finds in the cache where `stored` lies, and the first of them behind it.
@@ -106,48 +78,45 @@ impl Cursor {
     }
 
     /// The rows of the cache have been read up to `end`: goes on there, in the next ones or in the engine.
-    pub(super) fn go_on(&mut self, snapshot: &Snapshot, end: &[u8], ts: Timestamp) {
+    pub(super) fn go_on(
+        &mut self,
+        keyspaces: &Keyspaces,
+        snapshot: &Snapshot,
+        end: &[u8],
+        ts: Timestamp,
+    ) -> Result<()> {
         self.cached = Self::cached(&self.segment, end, ts);
         if self.cached.is_none() {
             self.segment.start = end.to_vec();
             self.started = false;
-            self.seek(snapshot, end.to_vec());
+            self.iter = Some(self.entries(keyspaces, snapshot, end)?);
         }
-    }
-
-    /// Goes on at the first entry at or behind `stored`, the end being seen by the reader.
-    pub(super) fn seek(&mut self, snapshot: &Snapshot, stored: Vec<u8>) {
-        let iter = snapshot.range(&self.segment.keyspace.inner, stored..);
-        self.iter = Some(Entries::Engine(iter, None));
-        self.walked = 0;
-    }
-
-    /// Goes on to the next entry, forward. `false`: there is none. After many, goes on in tables.
-    pub(super) fn advance(&mut self) -> fjall::Result<bool> {
-        if self.walked == self.tables_after_entries
-            && let Some(tables) = &self.tables
-            && let Some(Entries::Engine(_, Some((entry, _)))) = &self.iter
-        {
-            self.iter = Some(Entries::Tables(tables.behind(entry)?));
-        }
-        self.walked = self.walked.saturating_add(1);
-        match &mut self.iter {
-            None => Ok(false),
-            Some(Entries::Tables(iter)) => iter.advance(),
-            Some(Entries::Engine(iter, at)) => {
-                *at = iter.next().map(fjall::Guard::into_inner).transpose()?;
-                Ok(at.is_some())
-            }
-        }
+        Ok(())
     }
 
     /// The entry before, of a cursor that goes backward.
     pub(super) fn previous(&mut self) -> fjall::Result<Option<(UserKey, UserValue)>> {
-        match &mut self.iter {
-            Some(Entries::Engine(iter, _)) => iter.next_back().map(fjall::Guard::into_inner).transpose(),
-            None | Some(Entries::Tables(_)) => Ok(None),
-        }
+        let previous = self.backward.as_mut().and_then(fjall::Iter::next_back);
+        previous.map(fjall::Guard::into_inner).transpose()
     }
+}
+
+fn backward(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<fjall::Iter>> {
+    let end = match &segment.end {
+        None => Bound::Unbounded,
+        Some(end) if segment.keyspace.is_default() => Bound::Excluded(end.clone()),
+        Some(end) => match key_below(keyspaces, snapshot, &segment.keyspace, end)? {
+            Some(last) => Bound::Included(last),
+            None => Bound::Excluded(end.clone()),
+        },
+    };
+    let is_empty = match &end {
+        Bound::Included(end) => segment.start > *end,
+        Bound::Excluded(end) => segment.start >= *end,
+        Bound::Unbounded => false,
+    };
+    let range = (Bound::Included(segment.start.clone()), end);
+    Ok((!is_empty).then(|| snapshot.range(&segment.keyspace.inner, range)))
 }
 
 /// The last possible entry of the key, if there is one, whose entries lie around `end` although it is below it: the

@@ -34,7 +34,7 @@ impl RenewedScan {
 impl Scan for RenewedScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         if self.since.elapsed() > SNAPSHOT_TIME {
-            self.scan.renew(|ts| self.core.gc.check_readable(ts).is_ok());
+            self.scan.renew(|ts| self.core.gc.check_readable(ts).is_ok())?;
             self.since = Instant::now();
         }
         self.scan.read_batch(batch)

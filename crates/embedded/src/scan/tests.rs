@@ -51,20 +51,26 @@ async fn filled(dir: &tempfile::TempDir) -> (EmbeddedStore, Vec<(String, String)
 }
 
 /// All rows, and whether the scan ended in tables. `renew`: in a new snapshot after each batch.
-fn read(s: &EmbeddedStore, ts: Timestamp, range: &KeyRange, renew: bool) -> (Vec<(String, String)>, bool) {
+fn read(
+    s: &EmbeddedStore,
+    view: View,
+    ts: Timestamp,
+    range: &KeyRange,
+    renew: bool,
+) -> (Vec<(String, String)>, bool) {
     let options = ScanOptions {
         batch_bytes: 1 << 10,
         bypass_cache: true,
         ..ScanOptions::default()
     };
-    let mut scan = EmbeddedScan::of_stored(s.core.keyspaces.clone(), range, ts, options);
+    let mut scan = EmbeddedScan::new(s.core.keyspaces.clone(), view, range, ts, options);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (mut rows, mut in_tables) = (Vec::new(), false);
     let mut batch = KvBatch::new();
     while scan.read_batch(&mut batch).unwrap() {
         rows.extend(batch.iter().map(|(k, v)| (text(k), text(v))));
         if renew {
-            scan.renew(|_| true);
+            scan.renew(|_| true).unwrap();
         }
         let entries = scan.cursor.as_ref().and_then(|cursor| cursor.iter.as_ref());
         if let Some(entries) = entries {
@@ -75,16 +81,25 @@ fn read(s: &EmbeddedStore, ts: Timestamp, range: &KeyRange, renew: bool) -> (Vec
 }
 
 #[tokio::test]
-async fn a_long_scan_goes_on_in_tables_and_a_short_one_does_not() {
+async fn a_scan_reads_the_tables_unless_they_are_newer_than_its_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let (s, expected) = filled(&dir).await;
     let ts = s.timestamp().await.unwrap();
-    let (rows, in_tables) = read(&s, ts, &KeyRange::prefix(b"pA"), false);
-    assert_eq!(rows, expected);
-    assert!(in_tables, "{ROWS} rows, and the iterator to their end");
-    let (rows, in_tables) = read(&s, ts, &KeyRange::new(key(5000), key(5300)), false);
-    assert_eq!(rows, expected[5000..5300]);
-    assert!(!in_tables);
+    let keyspaces = &s.core.keyspaces;
+    let keyspace = keyspaces.lookup(b"pA").unwrap();
+    for (from, to) in [(0, ROWS), (5000, 5300)] {
+        let (range, old) = (KeyRange::new(key(from), key(to)), keyspaces.view());
+        write(&s, &[(&key(5100), None)]).await;
+        keyspace.inner.major_compact().unwrap();
+        // The engine's own compactions may come in between.
+        let reads = (0..100).map(|_| read(&s, keyspaces.view(), ts, &range, false));
+        let mut reads = reads.inspect(|(rows, _)| assert_eq!(*rows, expected[from..to]));
+        assert!(reads.any(|(_, in_tables)| in_tables));
+        assert_eq!(
+            read(&s, old, ts, &range, false),
+            (expected[from..to].to_vec(), false)
+        );
+    }
 }
 
 /// A snapshot of the engine's keeps all in memory that is written after it.
@@ -99,9 +114,8 @@ async fn a_scan_that_renews_its_snapshot_reads_the_same() {
         .map(|(key, _)| (&key[..], None))
         .collect();
     write(&s, &newer).await;
-    let (rows, in_tables) = read(&s, ts, &KeyRange::prefix(b"pA"), true);
+    let (rows, _) = read(&s, s.core.keyspaces.view(), ts, &KeyRange::prefix(b"pA"), true);
     assert_eq!(rows, expected);
-    assert!(!in_tables, "each snapshot is read a little");
 
     let options = ScanOptions {
         batch_bytes: 1 << 10,
@@ -109,7 +123,13 @@ async fn a_scan_that_renews_its_snapshot_reads_the_same() {
         ..ScanOptions::default()
     };
     let range = KeyRange::prefix(b"pA");
-    let mut scan = EmbeddedScan::of_stored(s.core.keyspaces.clone(), &range, ts, options);
+    let mut scan = EmbeddedScan::new(
+        s.core.keyspaces.clone(),
+        s.core.keyspaces.view(),
+        &range,
+        ts,
+        options,
+    );
     let mut batch = KvBatch::new();
     let mut count = 0;
     while scan.read_batch(&mut batch).unwrap() {
@@ -120,7 +140,7 @@ async fn a_scan_that_renews_its_snapshot_reads_the_same() {
             &[(&first, Some("later")), (&expected[ROWS - 1].0, Some("later"))],
         )
         .await;
-        scan.renew(|_| true);
+        scan.renew(|_| true).unwrap();
     }
     assert_eq!(count, ROWS);
 }

@@ -175,7 +175,7 @@ impl Stage for EmbeddedStage {
         self.core.gc.check_readable(ts)?;
         let value = |key: &Bytes| {
             let newest = read::newest(&self.core.keyspaces, &view, key, ts)?;
-            Ok(newest.and_then(|v| v.value().map(Bytes::copy_from_slice)))
+            Ok(newest.and_then(|v| v.value))
         };
         keys.iter().map(value).collect()
     }

@@ -1,17 +1,20 @@
 //! The entries of tables one after another, read where they lie in their blocks: the engine's iterator makes values of
 //! their own of them, which costs more than all else about a scan.
 
-use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use lsm_tree::table::block::BlockType;
 use lsm_tree::table::{Block, BlockHandle, GlobalTableId};
-use lsm_tree::{CompressionType, InternalValue, Memtable, Result, SeqNo, Table, TreeId, ValueType};
+use lsm_tree::{
+    AbstractTree, AnyTree, DescriptorTable, InternalValue, Memtable, Result, SeqNo, Table, TreeId, UserKey,
+    UserValue, ValueType,
+};
 
 use super::block::{Entries, Handles, Item};
+use super::{Reach, Run, is_beyond};
 
 /// Entries in the order of their keys, of each key the newest below a sequence number.
 pub(crate) struct Source {
@@ -48,41 +51,58 @@ impl Rest {
 }
 
 impl Source {
-    /// What tables that do not overlap have behind `from`. `None`: nothing.
+    /// What is wanted of a run of the tree. `None`: nothing.
     pub(super) fn of_tables(
-        tables: &[Table],
-        tree: TreeId,
-        from: &[u8],
+        run: Run,
+        tree: &AnyTree,
+        reach: Reach<'_>,
         seqno: SeqNo,
     ) -> Result<Option<Source>> {
         debug_assert!(
-            tables.is_sorted_by(|a, b| a.metadata.key_range.max() < b.metadata.key_range.min()),
+            run.is_sorted_by(|a, b| a.metadata.key_range.max() < b.metadata.key_range.min()),
             "tables of one run follow each other"
         );
-        let first = tables.partition_point(|table| **table.metadata.key_range.max() < *from);
+        let first = run.partition_point(|table| **table.metadata.key_range.max() < *reach.from);
+        let wanted =
+            run[first..].partition_point(|table| !is_beyond(table.metadata.key_range.min(), reach.end));
+        if wanted == 0 {
+            return Ok(None);
+        }
         let blocks = Blocks {
-            tree,
-            tables: tables[first..].iter().cloned().collect(),
-            from: from.to_vec(),
+            tree: tree.id(),
+            files: tree.tree_config().descriptor_table.clone(),
+            is_long: reach.is_long,
+            run,
+            left: first..first + wanted,
+            from: reach.from.to_vec(),
             table: None,
             entries: None,
         };
-        Source::new(Rest::Blocks(Box::new(blocks)), from, seqno)
+        Source::new(Rest::Blocks(Box::new(blocks)), seqno)
     }
 
-    /// What a memtable has behind `from`.
-    pub(super) fn of_memtable(memtable: Arc<Memtable>, from: &[u8], seqno: SeqNo) -> Result<Option<Source>> {
+    /// What is wanted of a memtable.
+    pub(super) fn of_memtable(
+        memtable: Arc<Memtable>,
+        reach: Reach<'_>,
+        seqno: SeqNo,
+    ) -> Result<Option<Source>> {
+        if memtable.is_empty() {
+            return Ok(None);
+        }
         let recent = Recent {
             memtable,
-            behind: (from.to_vec(), SeqNo::MAX),
+            behind: (reach.from.to_vec(), SeqNo::MAX),
+            end: reach.end.map(UserKey::from),
             ahead: 1,
             data: Vec::new(),
             items: VecDeque::new(),
+            value: UserValue::empty(),
         };
-        Source::new(Rest::Memtable(recent), from, seqno)
+        Source::new(Rest::Memtable(recent), seqno)
     }
 
-    fn new(rest: Rest, from: &[u8], seqno: SeqNo) -> Result<Option<Source>> {
+    fn new(rest: Rest, seqno: SeqNo) -> Result<Option<Source>> {
         let mut source = Source {
             seqno,
             rest,
@@ -90,12 +110,7 @@ impl Source {
             key: Vec::new(),
             ended: false,
         };
-        while source.advance()? {
-            if source.key[..] > *from {
-                return Ok(Some(source));
-            }
-        }
-        Ok(None)
+        Ok(source.advance()?.then_some(source))
     }
 
     pub(super) fn key(&self) -> &[u8] {
@@ -108,7 +123,10 @@ impl Source {
 
     pub(super) fn value(&self) -> &[u8] {
         let (start, end) = self.head.value;
-        &self.rest.data()[start..end]
+        match &self.rest {
+            Rest::Blocks(_) => &self.rest.data()[start..end],
+            Rest::Memtable(recent) => &recent.value,
+        }
     }
 
     pub(super) fn is_tombstone(&self) -> bool {
@@ -169,15 +187,21 @@ struct Recent {
     memtable: Arc<Memtable>,
     /// The entry copied last, or one before what is wanted.
     behind: (Vec<u8>, SeqNo),
+    /// See `Reach`: behind it a load may have put millions that are too new.
+    end: Option<UserKey>,
     ahead: usize,
-    /// The last piece, and what is left of its entries.
+    /// The keys of the last piece, and what is left of its entries. Values are not copied: they may be huge, and not wanted.
     data: Vec<u8>,
-    items: VecDeque<Item>,
+    items: VecDeque<(Item, UserValue)>,
+    /// Of the entry that was given last.
+    value: UserValue,
 }
 
 impl Recent {
     fn seek(&mut self, to: &[u8]) {
-        let before = self.items.partition_point(|item| item.is_before(&self.data, to));
+        let before = self
+            .items
+            .partition_point(|(item, _)| item.is_before(&self.data, to));
         self.items.drain(..before);
         if self.items.is_empty() {
             to.clone_into(&mut self.behind.0);
@@ -191,7 +215,9 @@ impl Recent {
         if self.items.is_empty() {
             self.copy_next();
         }
-        self.items.pop_front()
+        let (item, value) = self.items.pop_front()?;
+        self.value = value;
+        Some(item)
     }
 
     fn copy_next(&mut self) {
@@ -209,20 +235,19 @@ impl Recent {
             .items
             .range((from, Bound::Unbounded))
             .take(self.ahead)
+            .take_while(|entry| !is_beyond(&entry.key().user_key, self.end.as_deref()))
         {
             let (key, start) = (entry.key(), data.len());
             data.extend_from_slice(&key.user_key);
-            let mid = data.len();
-            data.extend_from_slice(entry.value());
-            self.items.push_back(Item {
-                prefix: (0, 0),
-                rest: (start, mid),
+            let item = Item {
+                rest: (start, data.len()),
                 seqno: key.seqno,
-                value: (mid, data.len()),
                 tombstone: key.is_tombstone(),
-            });
+                ..Item::default()
+            };
+            self.items.push_back((item, entry.value().clone()));
         }
-        if let Some(last) = self.items.back() {
+        if let Some((last, _)) = self.items.back() {
             data[last.rest.0..last.rest.1].clone_into(&mut self.behind.0);
             self.behind.1 = last.seqno;
         }
@@ -233,7 +258,11 @@ impl Recent {
 /// The blocks of tables.
 struct Blocks {
     tree: TreeId,
-    tables: VecDeque<Table>,
+    files: Files,
+    is_long: bool,
+    run: Run,
+    /// Its tables that are still to come.
+    left: Range<usize>,
     /// Entries before this are passed over.
     from: Vec<u8>,
     table: Option<OpenTable>,
@@ -241,10 +270,11 @@ struct Blocks {
     entries: Option<Entries>,
 }
 
+/// The files that the engine keeps open.
+type Files = Option<Arc<DescriptorTable>>;
+
 struct OpenTable {
-    table: Table,
-    id: GlobalTableId,
-    file: OnceCell<File>,
+    file: TableFile,
     index: Handles,
     /// Of a table with an index in two levels: the block of the second that the first gave last.
     second: Option<Handles>,
@@ -260,9 +290,13 @@ impl Blocks {
         self.entries = None;
         to.clone_into(&mut self.from);
         let ends_before = |table: &Table| **table.metadata.key_range.max() < *to;
-        if self.table.as_ref().is_none_or(|open| ends_before(&open.table)) {
+        if self
+            .table
+            .as_ref()
+            .is_none_or(|open| ends_before(&open.file.table))
+        {
             self.table = None;
-            self.tables.drain(..self.tables.partition_point(ends_before));
+            self.left.start += self.run[self.left.clone()].partition_point(ends_before);
         }
     }
 
@@ -282,14 +316,24 @@ impl Blocks {
     fn next_block(&mut self) -> Result<Option<Entries>> {
         loop {
             let Some(open) = &mut self.table else {
-                let Some(table) = self.tables.pop_front() else {
+                let Some(table) = self.left.next().map(|at| &self.run[at]) else {
                     return Ok(None);
                 };
-                self.table = Some(OpenTable::new(table, self.tree)?);
+                let file = TableFile {
+                    id: (self.tree, table.metadata.id).into(),
+                    table: table.clone(),
+                    files: self.files.clone(),
+                };
+                self.table = Some(OpenTable {
+                    index: file.index_block(table.regions.tli)?,
+                    second: None,
+                    file,
+                });
                 continue;
             };
             if let Some(handle) = open.next_handle(&self.from)? {
-                let mut entries = Entries::new(open.block(handle)?, open.table.global_seqno());
+                let block = open.file.block(handle, BlockType::Data, self.is_long)?;
+                let mut entries = Entries::new(block, open.file.table.global_seqno());
                 entries.seek(&self.from);
                 return Ok(Some(entries));
             }
@@ -299,22 +343,9 @@ impl Blocks {
 }
 
 impl OpenTable {
-    fn new(table: Table, tree: TreeId) -> Result<OpenTable> {
-        let id = (tree, table.metadata.id).into();
-        let file = OnceCell::new();
-        let index = index_block(&table, id, &file, table.regions.tli)?;
-        Ok(OpenTable {
-            id,
-            table,
-            file,
-            index,
-            second: None,
-        })
-    }
-
     /// The next block that does not end before `from`.
     fn next_handle(&mut self, from: &[u8]) -> Result<Option<BlockHandle>> {
-        if self.table.regions.index.is_none() {
+        if self.file.table.regions.index.is_none() {
             return Ok(self.index.next(from));
         }
         loop {
@@ -326,58 +357,57 @@ impl OpenTable {
             let Some(at) = self.index.next(from) else {
                 return Ok(None);
             };
-            self.second = Some(index_block(&self.table, self.id, &self.file, at)?);
+            self.second = Some(self.file.index_block(at)?);
         }
     }
+}
 
-    /// A block of entries, from the engine's cache if it is there. Others go there while there is room: a scan must not
-    /// drive out what is read again and again.
-    fn block(&self, handle: BlockHandle) -> Result<Block> {
-        let cache = &self.table.cache;
-        if let Some(block) = cache.get_block(self.id, handle.offset()) {
+struct TableFile {
+    table: Table,
+    id: GlobalTableId,
+    files: Files,
+}
+
+impl TableFile {
+    fn index_block(&self, at: BlockHandle) -> Result<Handles> {
+        self.block(at, BlockType::Index, false).map(Handles::new)
+    }
+
+    /// From the engine's cache, or into it; for a long read only while there is room.
+    fn block(&self, at: BlockHandle, of: BlockType, is_long: bool) -> Result<Block> {
+        let (cache, metadata) = (&self.table.cache, &self.table.metadata);
+        if let Some(block) = cache.get_block(self.id, at.offset()) {
             return Ok(block);
         }
-        let compression = self.table.metadata.data_block_compression;
-        let block = read(&self.table, &self.file, handle, BlockType::Data, compression)?;
-        if cache.size() + u64::from(handle.size()) < cache.capacity() / 8 * 7 {
-            cache.insert_block(self.id, handle.offset(), block.clone());
+        let compression = match of {
+            BlockType::Data => metadata.data_block_compression,
+            _ => metadata.index_block_compression,
+        };
+        let block = Block::from_file(&*self.open()?, at, compression)?;
+        if block.header.block_type != of {
+            return Err(lsm_tree::Error::InvalidTag((
+                "BlockType",
+                block.header.block_type.into(),
+            )));
+        }
+        if !is_long || cache.size() + u64::from(at.size()) < cache.capacity() / 8 * 7 {
+            cache.insert_block(self.id, at.offset(), block.clone());
         }
         Ok(block)
     }
-}
 
-/// A block of a table's index: the engine keeps them in its cache, too.
-fn index_block(table: &Table, id: GlobalTableId, file: &OnceCell<File>, at: BlockHandle) -> Result<Handles> {
-    if let Some(block) = table.cache.get_block(id, at.offset()) {
-        return Ok(Handles::new(block));
-    }
-    let compression = table.metadata.index_block_compression;
-    let block = read(table, file, at, BlockType::Index, compression)?;
-    table.cache.insert_block(id, at.offset(), block.clone());
-    Ok(Handles::new(block))
-}
-
-fn read(
-    table: &Table,
-    file: &OnceCell<File>,
-    at: BlockHandle,
-    of: BlockType,
-    compression: CompressionType,
-) -> Result<Block> {
-    let file = match file.get() {
-        Some(file) => file,
-        None => {
-            let opened = File::open(&*table.path)?;
-            file.get_or_init(|| opened)
+    fn open(&self) -> Result<Arc<File>> {
+        if let Some(file) = self
+            .files
+            .as_ref()
+            .and_then(|files| files.access_for_table(&self.id))
+        {
+            return Ok(file);
         }
-    };
-    let block = Block::from_file(file, at, compression)?;
-    if block.header.block_type == of {
-        Ok(block)
-    } else {
-        Err(lsm_tree::Error::InvalidTag((
-            "BlockType",
-            block.header.block_type.into(),
-        )))
+        let file = Arc::new(File::open(&*self.table.path)?);
+        if let Some(files) = &self.files {
+            files.insert_for_table(self.id, file.clone());
+        }
+        Ok(file)
     }
 }

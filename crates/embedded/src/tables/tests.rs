@@ -21,24 +21,52 @@ fn key(i: u32) -> Vec<u8> {
 }
 
 fn in_engine(keyspace: &Keyspace, snapshot: &Snapshot, from: &[u8]) -> Pairs {
-    let behind = (Bound::Excluded(from), Bound::<&[u8]>::Unbounded);
+    let behind = (Bound::Included(from), Bound::<&[u8]>::Unbounded);
     let pair = |guard: fjall::Guard| guard.into_inner().map(|(k, v)| (k.to_vec(), v.to_vec()));
     let pairs = snapshot.range::<&[u8], _>(keyspace, behind).map(pair);
     pairs.collect::<fjall::Result<_>>().unwrap()
 }
 
-fn with_tables(db: &Database, keyspace: &Keyspace) -> (Snapshot, Option<Tables>) {
-    let keyspaces = std::iter::once(keyspace);
-    seal_long_memtables(keyspaces.clone(), MAX_MEMTABLE_ENTRIES);
-    let (snapshot, mut tables) = Tables::at_snapshot(keyspaces, || db.snapshot());
-    (snapshot, tables.pop().unwrap())
+/// A keyspace as a snapshot has it.
+struct Tables<'t> {
+    db: &'t Database,
+    keyspace: &'t Keyspace,
+    seen: &'t Seen,
+    snapshot: Snapshot,
 }
 
-fn in_tables(tables: &Tables, from: &[u8]) -> Pairs {
-    let mut iter = tables.behind(from).unwrap();
+impl<'t> Tables<'t> {
+    fn now(db: &'t Database, keyspace: &'t Keyspace, seen: &'t Seen) -> Self {
+        let snapshot = db.snapshot();
+        Tables {
+            db,
+            keyspace,
+            seen,
+            snapshot,
+        }
+    }
+
+    /// Once the engine has nothing left to do.
+    fn at_rest(db: &'t Database, keyspace: &'t Keyspace, seen: &'t Seen) -> Self {
+        let tries = (0..1000).map(|_| {
+            let tables = Tables::now(db, keyspace, seen);
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            tables
+        });
+        let rests =
+            |tables: &Tables<'_>| db.active_compactions() == 0 && tables.open(Reach::onward(b"~")).is_some();
+        tries.into_iter().find(rests).unwrap()
+    }
+
+    fn open(&self, reach: Reach<'_>) -> Option<TableIter> {
+        TableIter::open(self.db, self.keyspace, self.seen, &self.snapshot, reach).unwrap()
+    }
+}
+
+fn rest_of(mut iter: TableIter) -> Pairs {
     let mut pairs = Vec::new();
     while iter.advance().unwrap() {
-        let (key, value) = iter.entry();
+        let (key, value) = iter.entry().unwrap();
         pairs.push((key.to_vec(), value.to_vec()));
     }
     assert!(!iter.advance().unwrap());
@@ -46,11 +74,13 @@ fn in_tables(tables: &Tables, from: &[u8]) -> Pairs {
 }
 
 /// Some entries here and there, each time going on from the last, as the engine finds them by themselves.
-fn look_up(tables: &Tables, snapshot: &Snapshot, keyspace: &Keyspace, random: &mut StdRng) {
-    let all = in_engine(keyspace, snapshot, &[]);
+fn look_up(tables: &Tables<'_>, random: &mut StdRng) {
+    let all = in_engine(tables.keyspace, &tables.snapshot, &[]);
     let mut places: Vec<_> = (0..10).map(|_| key(random.random_range(0..70))).collect();
     places.sort();
-    let mut iter = tables.behind(&[]).unwrap();
+    let Some(mut iter) = tables.open(Reach::onward(&[])) else {
+        return;
+    };
     let mut last = Vec::new();
     for place in places {
         iter.seek(&place).unwrap();
@@ -58,7 +88,7 @@ fn look_up(tables: &Tables, snapshot: &Snapshot, keyspace: &Keyspace, random: &m
         let found = all.iter().filter(|(key, _)| *key >= from);
         for (key, value) in found.take(random.random_range(0..5)) {
             assert!(iter.advance().unwrap());
-            assert_eq!(iter.entry(), (&key[..], &value[..]));
+            assert_eq!(iter.entry(), Some((&key[..], &value[..])));
             last.clone_from(key);
         }
     }
@@ -74,15 +104,16 @@ fn options(seed: u64) -> KeyspaceCreateOptions {
         .index_block_partitioning_policy(PartitioningPolicy::all(seed as usize / 2 % 2 == 1))
 }
 
-/// Keys are written, removed and ingested again and again, memtables flushed and tables compacted, and every so often all
-/// snapshots taken so far are read both ways.
+/// Keys are written, removed and ingested again and again, memtables flushed and tables compacted, and every so often
+/// snapshots are read both ways: from the start, and on from where they were begun before all that.
 fn run(seed: u64) -> usize {
     const KEYS: u32 = 60;
     let mut random = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let db = Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("k", || options(seed)).unwrap();
-    let mut snapshots = vec![with_tables(&db, &keyspace)];
+    let seen = Seen::default();
+    let (mut snapshots, mut begun) = (Vec::new(), Vec::new());
     let mut read = 0;
     for step in 0..120u32 {
         match random.random_range(0..20) {
@@ -103,24 +134,23 @@ fn run(seed: u64) -> usize {
             }
             14 => keyspace.major_compact().unwrap(),
             15 | 16 => keyspace.rotate_memtable_and_wait().unwrap(),
-            17 => {
-                snapshots.push(with_tables(&db, &keyspace));
+            _ => {
+                snapshots.push(Tables::now(&db, &keyspace, &seen));
                 if snapshots.len() > 4 {
                     snapshots.remove(random.random_range(0..4));
                 }
-            }
-            _ => {
+                for (iter, expected) in begun.drain(..) {
+                    assert_eq!(rest_of(iter), expected, "seed {seed}, step {step}");
+                }
                 let from = key(random.random_range(0..KEYS));
-                for (snapshot, tables) in &snapshots {
-                    if let Some(tables) = tables {
-                        let found = in_tables(tables, &from);
-                        assert_eq!(
-                            found,
-                            in_engine(&keyspace, snapshot, &from),
-                            "seed {seed}, step {step}"
-                        );
+                for tables in &snapshots {
+                    let open = || tables.open(Reach::onward(&from));
+                    if let (Some(now), Some(later)) = (open(), open()) {
+                        let expected = in_engine(&keyspace, &tables.snapshot, &from);
+                        assert_eq!(rest_of(now), expected, "seed {seed}, step {step}");
+                        begun.push((later, expected));
                         read += 1;
-                        look_up(tables, snapshot, &keyspace, &mut random);
+                        look_up(tables, &mut random);
                     }
                 }
             }
@@ -152,13 +182,9 @@ fn indexes_of_two_levels_are_read() {
         }
         ingestion.finish().unwrap();
         let in_two_levels = |table: &Table| table.regions.index.is_some();
-        // A compaction that is just over changes what there is to take: then once more.
-        let taken = (0..100).find_map(|_| match with_tables(&db, &keyspace) {
-            (snapshot, Some(tables)) => Some((snapshot, tables)),
-            _ => None,
-        });
-        let (snapshot, tables) = taken.unwrap();
-        let two_levels = tables.runs.iter().flatten().all(in_two_levels);
+        let seen = Seen::default();
+        let tables = Tables::at_rest(&db, &keyspace, &seen);
+        let two_levels = keyspace.tree.current_version().iter_tables().all(in_two_levels);
         assert_eq!(two_levels, seed >= 2, "seed {seed}");
         let middle = keys.iter().step_by(97).cloned();
         for from in [vec![], b"~".to_vec(), keys.last().unwrap().clone()]
@@ -166,15 +192,16 @@ fn indexes_of_two_levels_are_read() {
             .chain(middle)
         {
             for from in [from.clone(), [&from[..], b"!"].concat()] {
-                assert_eq!(in_tables(&tables, &from), in_engine(&keyspace, &snapshot, &from));
+                let found = rest_of(tables.open(Reach::onward(&from)).unwrap());
+                assert_eq!(found, in_engine(&keyspace, &tables.snapshot, &from));
             }
         }
         for step in [1, 2, 7, 300] {
-            let mut iter = tables.behind(&[]).unwrap();
+            let mut iter = tables.open(Reach::onward(&[])).unwrap();
             for key in keys.iter().step_by(step) {
                 iter.seek(key).unwrap();
                 assert!(iter.advance().unwrap());
-                assert_eq!(iter.entry().0, key);
+                assert_eq!(iter.entry().unwrap().0, key);
             }
         }
     }
@@ -189,12 +216,38 @@ fn long_blocks_are_read() {
     let keyspace = db.keyspace("k", options).unwrap();
     (0..70).for_each(|i| keyspace.insert(key(i), vec![i as u8; 20_000]).unwrap());
     keyspace.rotate_memtable_and_wait().unwrap();
-    let taken = (0..100).find_map(|_| {
-        let (snapshot, tables) = with_tables(&db, &keyspace);
-        Some((snapshot, tables?))
-    });
-    let ((snapshot, tables), random) = (taken.unwrap(), &mut StdRng::seed_from_u64(0));
-    (0..10).for_each(|_| look_up(&tables, &snapshot, &keyspace, random));
+    let (seen, random) = (Seen::default(), &mut StdRng::seed_from_u64(0));
+    let tables = Tables::at_rest(&db, &keyspace, &seen);
+    (0..10).for_each(|_| look_up(&tables, random));
+}
+
+#[test]
+fn what_lies_behind_the_end_is_not_walked() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Database::builder(dir.path()).open().unwrap();
+    let keyspace = db.keyspace("k", KeyspaceCreateOptions::default).unwrap();
+    let entry = |key: u8| [key; 1 + format::SUFFIX_LEN];
+    keyspace.insert(entry(2), "first").unwrap();
+    [1, 3, 4]
+        .into_iter()
+        .for_each(|key| keyspace.remove(entry(key)).unwrap());
+    keyspace.insert(entry(5), "last").unwrap();
+    keyspace.rotate_memtable_and_wait().unwrap();
+    keyspace.insert(entry(6), "later").unwrap();
+    let seen = Seen::default();
+    let tables = Tables::at_rest(&db, &keyspace, &seen);
+    let count = |end| {
+        rest_of(
+            tables
+                .open(Reach {
+                    end,
+                    ..Reach::onward(&[])
+                })
+                .unwrap(),
+        )
+        .len()
+    };
+    assert_eq!([count(Some(&[1])), count(Some(&[4])), count(None)], [0, 1, 3]);
 }
 
 #[test]
@@ -204,15 +257,20 @@ fn damage_is_an_error() {
     let keyspace = db.keyspace("k", KeyspaceCreateOptions::default).unwrap();
     (0..100).for_each(|i| keyspace.insert(key(i), "value").unwrap());
     keyspace.rotate_memtable_and_wait().unwrap();
-    let (_snapshot, tables) = with_tables(&db, &keyspace);
-    let tables = tables.unwrap();
-    let file = std::fs::OpenOptions::new()
-        .write(true)
-        .open(&*tables.runs[0][0].path)
-        .unwrap();
+    let seen = Seen::default();
+    let tables = Tables::at_rest(&db, &keyspace, &seen);
+    let path = keyspace
+        .tree
+        .current_version()
+        .iter_tables()
+        .next()
+        .unwrap()
+        .path
+        .clone();
+    let file = std::fs::OpenOptions::new().write(true).open(&*path).unwrap();
     std::os::unix::fs::FileExt::write_at(&file, b"?", 100).unwrap();
-    let found = tables.behind(b"").and_then(|mut iter| iter.advance());
-    assert!(found.is_err(), "{found:?}");
+    let found = TableIter::open(&db, &keyspace, &seen, &tables.snapshot, Reach::onward(&[]));
+    assert!(found.is_err());
 }
 
 #[test]
@@ -224,21 +282,18 @@ fn a_long_memtable_is_flushed() {
     for i in 0..keys {
         keyspace.insert(key(i), "v").unwrap();
     }
-    let (snapshot, before) = Tables::at_snapshot(std::iter::once(&keyspace), || db.snapshot());
-    let before = before.into_iter().next().flatten().unwrap();
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    let tables = loop {
-        assert!(std::time::Instant::now() < deadline, "not flushed");
-        match with_tables(&db, &keyspace) {
-            (_, Some(tables)) if !tables.runs.is_empty() => break tables,
-            _ => std::thread::sleep(std::time::Duration::from_millis(5)),
-        }
-    };
+    let seen = Seen::default();
+    let before = Tables::now(&db, &keyspace, &seen)
+        .open(Reach::onward(&[]))
+        .unwrap();
+    seal_long_memtables(std::iter::once(&keyspace), MAX_MEMTABLE_ENTRIES);
+    let tables = Tables::at_rest(&db, &keyspace, &seen);
+    assert_eq!(keyspace.tree.table_count(), 1);
     for i in 0..2 * keys {
         keyspace.insert(key(i), "later").unwrap();
     }
-    let expected = in_engine(&keyspace, &snapshot, b"");
+    let expected = in_engine(&keyspace, &tables.snapshot, b"");
     assert_eq!(expected.len(), keys as usize);
-    assert_eq!(in_tables(&before, b""), expected);
-    assert_eq!(in_tables(&tables, b""), expected);
+    assert_eq!(rest_of(before), expected);
+    assert_eq!(rest_of(tables.open(Reach::onward(&[])).unwrap()), expected);
 }

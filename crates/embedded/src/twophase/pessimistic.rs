@@ -89,10 +89,7 @@ impl TwoPhase {
             if conflict_ts.is_some() && !request.force {
                 return Err(conflict());
             }
-            let value = newest
-                .as_ref()
-                .and_then(|v| v.value())
-                .map(Bytes::copy_from_slice);
+            let value = newest.as_ref().and_then(|v| v.value.clone());
             if request.must_not_exist.get(i) == Some(&true) && value.is_some() {
                 return Err(match conflict_ts {
                     Some(_) => conflict(),

@@ -323,7 +323,7 @@ impl TwoPhase {
                 return Err(not_found("a key that was not locked was written since"));
             }
         }
-        let value = newest.as_ref().and_then(|v| v.value());
+        let value = newest.as_ref().and_then(|v| v.value.as_deref());
         if checks_existence && value.is_some() {
             return Err(TxnError::AlreadyExists { key: m.key.clone() });
         }

@@ -271,12 +271,16 @@ impl TwoPhase {
         let snapshot = self.core.keyspaces.view();
         let writes = read::writes(&self.core.keyspaces, &snapshot, key, Timestamp::ZERO)?;
         let version = |v: read::Version| {
-            let kind = match v.value() {
-                _ if v.is_lock_record() => VersionKind::Lock,
+            let kind = match v.value.as_deref() {
+                _ if v.is_lock_record => VersionKind::Lock,
                 Some(_) => VersionKind::Put,
                 None => VersionKind::Delete,
             };
-            (v.ts, kind, Bytes::copy_from_slice(v.value().unwrap_or_default()))
+            (
+                v.ts,
+                kind,
+                Bytes::copy_from_slice(v.value.as_deref().unwrap_or_default()),
+            )
         };
         Ok((lock, writes.into_iter().map(version).collect()))
     }
