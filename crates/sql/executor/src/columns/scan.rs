@@ -23,8 +23,11 @@ use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
 
-/// Keys of a morsel, about.
+/// Keys of a morsel, about. Of a smaller table they are fewer, so that there are some for several workers, but not so few that
+/// cutting takes longer than reading.
 const MORSEL_KEYS: u64 = 64 << 10;
+const FEWEST_MORSEL_KEYS: u64 = 4 << 10;
+const MORSELS: u64 = 4;
 
 /// Rows behind index entries are read so many bytes at once.
 const FETCH_BYTES: usize = 1 << 20;
@@ -126,15 +129,19 @@ impl TableSource {
 
     pub(super) async fn morsels(&self, rt: &Runtime<'_>) -> Result<Vec<KeyRange>> {
         let ranges = TableAccess::new(&self.scan).ranges(&[], &rt.eval)?;
+        let keys = self.scan.scan_rows as u64 / ranges.len().max(1) as u64;
+        let morsel_keys = (self.scan.scan_rows as u64)
+            .div_ceil(MORSELS)
+            .clamp(FEWEST_MORSEL_KEYS, MORSEL_KEYS);
         let mut morsels = Vec::new();
         for range in ranges {
             let range = KeyRange::new(range.start, range.end);
-            if self.scan.scan_rows < MORSEL_KEYS as f64 {
+            if keys < 2 * FEWEST_MORSEL_KEYS && self.scan.scan_rows < MORSEL_KEYS as f64 {
                 morsels.push(range);
                 continue;
             }
             for region in rt.view.store.regions(&range).await? {
-                let count = region.approximate_keys.div_ceil(MORSEL_KEYS);
+                let count = region.approximate_keys.div_ceil(morsel_keys);
                 let region = KeyRange {
                     start: region.range.start.max(range.start.clone()),
                     end: earlier(region.range.end, range.end.clone()),

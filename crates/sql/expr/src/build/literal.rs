@@ -133,7 +133,7 @@ impl ExprBuilder<'_> {
 }
 
 fn literal(bytes: &[u8], collation: Collation) -> Expr {
-    let flen = if collation.is_binary() {
+    let flen = if collation.is_binary() || bytes.is_ascii() {
         bytes.len()
     } else {
         String::from_utf8_lossy(bytes).chars().count()

@@ -9,6 +9,7 @@ mod arith;
 mod case;
 mod condition;
 mod keys;
+mod text;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -189,6 +190,10 @@ impl Expr {
             Op::ArithInt(op) => self.arith_columns(*op, None, batch, rows, ctx)?,
             Op::Arith(op, kind) => self.arith_columns(*op, Some(*kind), batch, rows, ctx)?,
             Op::Case => self.case_columns(batch, rows, ctx)?,
+            Op::Func(def) => match self.parts_of_texts(def.name, batch, rows) {
+                Some(parts) => Values::Each(Arc::new(parts)),
+                None => self.values_by_row(batch, rows, ctx)?,
+            },
             _ if self.has_truths() => {
                 let truths = self.truths(batch, rows, ctx)?;
                 let datum = |truth: Option<bool>| truth.map_or(Datum::Null, |b| Datum::Int(b.into()));

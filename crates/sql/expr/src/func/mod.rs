@@ -17,7 +17,7 @@ mod locale;
 mod math;
 mod regexp;
 mod sequence;
-mod string;
+pub(crate) mod string;
 mod string_types;
 mod time;
 

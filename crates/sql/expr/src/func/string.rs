@@ -1,5 +1,7 @@
 //! String functions.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum};
@@ -173,21 +175,25 @@ fn substring(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.text(0));
     let start = arg!(a.int(1));
     let count = if a.len() > 2 { arg!(a.int(2)) } else { i64::MAX };
-    let chars = Chars::of(&s, a.is_binary(0));
+    text(s.slice(part(&s, a.is_binary(0), start, count)))
+}
+
+/// The bytes of SUBSTRING.
+pub(crate) fn part(text: &[u8], is_binary: bool, start: i64, count: i64) -> Range<usize> {
+    let chars = Chars::of(text, is_binary);
     let from = match start {
-        0 => return text(""),
         1.. => start - 1,
         _ => (chars.count() as i64).saturating_add(start),
     };
-    if from < 0 || count <= 0 {
-        return text("");
+    if start == 0 || from < 0 || count <= 0 {
+        return 0..0;
     }
     let from = chars.start(from as usize);
     let rest = Chars {
-        text: &s[from..],
+        text: &text[from..],
         ..chars
     };
-    text(s.slice(from..from + rest.start(count as usize)))
+    from..from + rest.start(count as usize)
 }
 
 fn left(a: &Args<'_>) -> Result<Datum> {

@@ -1,0 +1,46 @@
+//! Parts of texts over columns: other places in the same memory.
+
+use ilmenite_types::column::{Texts, Values};
+use ilmenite_types::{Column, Datum};
+
+use super::Batch;
+use crate::func::string::part;
+use crate::node::{Expr, Op};
+
+impl Expr {
+    /// SUBSTRING or LEFT of a column, at places that are constants. `None`: it is something else.
+    pub(super) fn parts_of_texts(&self, function: &str, batch: &Batch, rows: &[u32]) -> Option<Column> {
+        let int = |arg: &Expr| match arg.const_value() {
+            Some(Datum::Int(number)) => Some(*number),
+            _ => None,
+        };
+        let (text, start, count) = match (function, &self.args[..]) {
+            ("LEFT", [text, count]) => (text, 1, int(count)?),
+            ("SUBSTRING" | "SUBSTR", [text, start]) => (text, int(start)?, i64::MAX),
+            ("SUBSTRING" | "SUBSTR" | "MID", [text, start, count]) => (text, int(start)?, int(count)?),
+            _ => return None,
+        };
+        let Op::Column { slot, .. } = text.op else {
+            return None;
+        };
+        let column = batch
+            .columns
+            .get(slot)?
+            .as_ref()
+            .filter(|_| text.ty.is_string())?
+            .take(rows);
+        let Values::Text(texts) = &column.values else {
+            return None;
+        };
+        let place = |at: usize| {
+            let part = part(texts.get(at), text.ty.collation.is_binary(), start, count);
+            let begin = texts.places[at].0;
+            (begin + part.start as u32, begin + part.end as u32)
+        };
+        let parts = Texts {
+            data: texts.data.clone(),
+            places: (0..rows.len()).map(place).collect(),
+        };
+        Some(Column::with_nulls(Values::Text(parts), column.nulls().to_vec()))
+    }
+}
