@@ -49,9 +49,9 @@ impl Maker {
             let query = self.query(1, Some(table.columns.len()));
             let order = (1..=table.columns.len()).map(|at| format!("{at}"));
             let order = order.collect::<Vec<_>>().join(", ");
-            // Which of two rows with one key comes first decides which stays.
+            // Which of two rows with one key comes first decides which stays. Joins of tables that grew by joins would never end.
             Tree::fixed(
-                &format!("SELECT * FROM ({{}}) AS s ORDER BY {order}"),
+                &format!("SELECT * FROM ({{}}) AS s ORDER BY {order} LIMIT 12"),
                 vec![query.tree],
             )
         } else {
