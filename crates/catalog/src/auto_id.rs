@@ -224,7 +224,11 @@ impl AutoIds<'_> {
                     let end = match bounds.in_store {
                         true => {
                             let first = align(last.checked_add(1)?, increment, offset)?;
-                            first.saturating_add(size - increment).saturating_add(others)
+                            // What is too little is not kept: it is left to those who need less.
+                            let own = first
+                                .checked_add(size - increment)
+                                .filter(|own| *own <= bounds.limit)?;
+                            own.saturating_add(others)
                         }
                         false => last.saturating_add(size.max(bounds.batch_after(last))),
                     };
@@ -258,7 +262,14 @@ impl AutoIds<'_> {
             return Ok(());
         }
         let _turn = self.ids.turn.lock().await;
-        if self.rebase_in_batch(at_least) {
+        // Of a table whose rows all bring their ids no batch is ever taken.
+        let holds_none = || {
+            let batch = self.ids.batch.lock();
+            batch.next > batch.end
+        };
+        if self.rebase_in_batch(at_least)
+            || (holds_none() && at_least <= self.ids.reached.load(Ordering::Relaxed))
+        {
             return Ok(());
         }
         let bounds = self.bounds();

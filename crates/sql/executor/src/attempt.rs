@@ -14,7 +14,9 @@ use ilmenite_types::FieldType;
 
 use crate::cte::KeptRows;
 use crate::env::StatementEnv;
-use crate::insert::{Collision, Inserted, OnDuplicate, WRITE_ROWS, query_rows, value_rows, write_rows};
+use crate::insert::{
+    Collision, Inserted, OnDuplicate, WRITE_ROWS, literal_rows, query_rows, value_rows, write_rows,
+};
 use crate::query;
 use crate::result::{ResultSink, Row, StatementOutcome};
 use crate::runtime::{
@@ -237,17 +239,27 @@ impl Work<'_> {
         let table = self.write.env.tables.writable(&plan.table.info)?;
         let mut inserted = Inserted::default();
         match &plan.source {
-            InsertSource::Values(rows) => {
-                inserted.several = rows.len() > 1;
+            InsertSource::Values(rows, literals) => {
+                let (literals, width) = (literals.as_deref(), plan.columns.len().max(1));
+                let values = literals.map_or(&[][..], |literals| &literals.values);
+                inserted.to_come = (rows.len() + values.len() / width) as u64;
+                inserted.several = inserted.to_come > 1;
                 // A subquery sees the rows before its own.
                 let at_once = if plan.subqueries.is_empty() { WRITE_ROWS } else { 1 };
-                for chunk in rows.chunks(at_once) {
-                    self.write.env.statement.turn().await?;
+                let (mut rows, mut values) = (rows.chunks(at_once), values.chunks(at_once * width));
+                loop {
                     let first = inserted.records;
-                    let single = !inserted.several;
-                    let rt = self.reading(transaction);
-                    let rows = value_rows(plan, &table, chunk, first, single, &rt).await?;
-                    drop(rt);
+                    let rows = if let Some(chunk) = rows.next() {
+                        let rt = self.reading(transaction);
+                        value_rows(plan, &table, chunk, first, !inserted.several, &rt).await?
+                    } else if let Some((literals, chunk)) = literals.zip(values.next()) {
+                        let (text_type, eval) = (&literals.text_type, self.write.eval);
+                        literal_rows(plan, &table, chunk, text_type, first, eval).await?
+                    } else {
+                        break;
+                    };
+                    self.write.env.statement.turn().await?;
+                    inserted.to_come -= rows.len() as u64;
                     self.write_rows(plan, &table, rows, Vec::new(), transaction, &mut inserted)
                         .await?;
                     self.wrote(inserted.records, transaction).await?;

@@ -1,11 +1,12 @@
 //! INSERT and REPLACE.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use ilmenite_codec::Handle;
 use ilmenite_store::Transaction;
 use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowId, RowOutcome};
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::attempt::Work;
 use super::runtime::Runtime;
@@ -36,6 +37,10 @@ pub struct Inserted {
     pub first_generated: Option<u64>,
     /// An automatic id was made, whatever became of its row.
     pub(crate) numbered: bool,
+    /// Rows of VALUES behind those that are being written.
+    pub(crate) to_come: u64,
+    /// Automatic ids that were taken for them: clients count on from the first id of a statement.
+    pub(crate) reserved: Range<u64>,
     /// The id of the last row, whoever gave it.
     last_id: Option<u64>,
     /// The greatest id that an inserted row brought along, until the counter has followed it.
@@ -136,6 +141,34 @@ pub(crate) async fn value_rows(
                     }
                 }
             };
+        }
+        made.push(row);
+    }
+    Ok(made)
+}
+
+/// The same for rows of literals, one after another.
+pub(crate) async fn literal_rows(
+    plan: &InsertPlan,
+    table: &WritableTable,
+    values: &[Datum],
+    text_type: &FieldType,
+    first: u64,
+    eval: &EvalContext,
+) -> Result<Vec<Row>> {
+    let (waits, number_type) = (waits(&plan.defaults), FieldType::new(TypeCode::LongLong));
+    let given = values.chunks(plan.columns.len());
+    let mut made = Vec::with_capacity(given.len());
+    for (number, values) in (first + 1..).zip(given) {
+        eval.row_number.store(number, Ordering::Relaxed);
+        let mut row = defaults(plan, table, eval, waits).await?;
+        for (column, value) in plan.columns.iter().zip(values) {
+            let ty = if matches!(value, Datum::Bytes(_)) {
+                text_type
+            } else {
+                &number_type
+            };
+            row[*column] = column_value(table, *column, value.clone(), ty, eval, false)?;
         }
         made.push(row);
     }

@@ -6,6 +6,7 @@ use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_table::{Partitioner, RowId, RowOutcome, WriteOptions};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
+use std::ops::Range;
 
 use super::insert::Inserted;
 use super::tables::WritableTable;
@@ -309,22 +310,23 @@ pub(crate) async fn number_rows(
                 // A number of the client's own choice moves the counter for the rows behind it.
                 let greatest = rows[run].iter().filter_map(|row| positive(&row[at])).max();
                 follow(table, greatest.filter(|_| place < rows.len()), write).await?;
+                if let Some(passed) = greatest.and_then(|id| id.checked_sub(inserted.reserved.start)) {
+                    let steps = (passed / increment).saturating_add(1).saturating_mul(increment);
+                    inserted.reserved.start = inserted.reserved.start.saturating_add(steps);
+                }
                 continue;
             }
-            let offset = settings.auto_increment_offset;
-            let mut next = match settings.insert_id.filter(|_| !inserted.numbered) {
-                Some(fixed) => {
-                    catalog
-                        .rebase_auto_id(id, fixed.saturating_add(increment * (run.len() as u64 - 1)))
-                        .await?;
-                    fixed
-                }
-                None => {
-                    catalog
-                        .alloc_auto_ids(id, run.len() as u64, increment, offset)
-                        .await?
-                }
-            };
+            let (count, reserved) = (run.len() as u64, &mut inserted.reserved);
+            let more = if place < rows.len() { 0 } else { inserted.to_come };
+            if let Some(fixed) = settings.insert_id.filter(|_| !inserted.numbered) {
+                *reserved = fixed..fixed.saturating_add(increment * (count + more));
+                let last = fixed.saturating_add(increment * (count + more - 1));
+                catalog.rebase_auto_id(id, last).await?;
+            } else if reserved.end.saturating_sub(reserved.start) < count * increment {
+                *reserved = reserve_ids(table, count, more, write).await?;
+            }
+            let mut next = reserved.start;
+            reserved.start = next.saturating_add(count * increment);
             inserted.numbered = true;
             for (row, numbers) in rows[run.clone()].iter_mut().zip(&mut numbers[run]) {
                 numbers.auto_id = Some(next);
@@ -340,6 +342,32 @@ pub(crate) async fn number_rows(
         }
     }
     Ok(numbers)
+}
+
+/// Automatic ids for so many rows, and for `more` if the column has room: those may bring their own.
+async fn reserve_ids(
+    table: &WritableTable,
+    count: u64,
+    more: u64,
+    write: &WriteContext<'_>,
+) -> Result<Range<u64>> {
+    let (id, settings) = (table.info().id, &write.env.settings);
+    let (increment, offset) = (
+        settings.auto_increment_increment.max(1),
+        settings.auto_increment_offset,
+    );
+    let take = async |count: u64| {
+        let first = write
+            .env
+            .catalog
+            .alloc_auto_ids(id, count, increment, offset)
+            .await;
+        first.map(|first| first..first.saturating_add(count * increment))
+    };
+    match take(count + more).await {
+        Err(ilmenite_catalog::Error::Exhausted) if more > 0 => Ok(take(count).await?),
+        taken => Ok(taken?),
+    }
 }
 
 /// The handle of a row that has other values now, with TIMESTAMPs in UTC. `place`: the partition it was in, or the table.

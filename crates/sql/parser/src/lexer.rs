@@ -240,10 +240,7 @@ impl Lexer<'_> {
         let mut out = Vec::new();
         loop {
             let rest = &self.text[self.at..];
-            let stop = rest
-                .iter()
-                .position(|b| *b == quote || *b == b'\\' || *b == b'\n')
-                .ok_or(LexError { offset: start })?;
+            let stop = memchr::memchr3(quote, b'\\', b'\n', rest).ok_or(LexError { offset: start })?;
             out.extend_from_slice(&rest[..stop]);
             self.at += stop + 1;
             match rest[stop] {

@@ -96,6 +96,7 @@ pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use secrets::{has_secrets, masked};
 pub use template::Template;
+pub use values::{Literal, packed_rows};
 
 /// Texts quoted in syntax errors are cut to this many characters, as MySQL does.
 const MAX_QUOTED_CHARS: usize = 80;

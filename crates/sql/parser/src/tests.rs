@@ -117,6 +117,34 @@ fn rows_of_literals_are_read_like_others() {
     assert!(parse_single(b"INSERT INTO t VALUES (1), (2) (3)", LexMode::default()).is_err());
 }
 
+#[test]
+fn many_rows_of_literals_are_packed() {
+    let many = "(1, -2.5, 'a''b', NULL), ".repeat(40);
+    let packed = |last: &str| {
+        let Statement::Query(query) = one(&format!("INSERT INTO t VALUES {many}{last}")) else {
+            panic!("no query")
+        };
+        let sql::Statement::Insert(insert) = *query else {
+            panic!("no INSERT")
+        };
+        let Some(sql::SetExpr::Values(values)) = insert.source.map(|query| *query.body) else {
+            panic!("no VALUES")
+        };
+        let packed = Vec::from_iter(crate::packed_rows(&values.rows[1])?);
+        Some(format!("{} {:?}", packed.len(), &packed[packed.len() - 5..]))
+    };
+    let last = r#"160 [Null, Integer(-3), Decimal { digits: "4.", negative: true }, Text("1T"), Text("")]"#;
+    assert_eq!(packed("(-3, -4., '1T', '')").as_deref(), Some(last));
+    for other in [
+        "(1, 2, 3)",
+        "(1, 2, 3, 1e0)",
+        "(1, 2, 3, TRUE)",
+        "(1, 2, 3, 9223372036854775808)",
+    ] {
+        assert_eq!(packed(other), None, "{other}");
+    }
+}
+
 /// A tree's text without where its parts stood in the statement.
 fn without_places(tree: String) -> String {
     let mut parts = tree.split("Location(");

@@ -1,14 +1,111 @@
 //! Lists of VALUES. sqlparser tries every kind of expression at each value; rows of nothing but literals are read here
-//! instead, and given back to its tree.
+//! instead, and given back to its tree. Many of them, as dumps have, are not given back one by one but *packed* into one value: a
+//! node of the tree is some hundred bytes, and so is one of a plan.
 
+use std::fmt::Write;
 use std::mem::take;
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{Expr, Parens, SetExpr, Statement, UnaryOperator, Value};
+use sqlparser::ast::{DollarQuotedString, Expr, Parens, SetExpr, Statement, UnaryOperator, Value};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use ilmenite_error::{Error, Result};
+
+/// Rows of fewer tokens in all are not packed.
+const MIN_PACKED_TOKENS: usize = 256;
+
+/// A value of packed rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Literal<'t> {
+    Null,
+    Integer(i64),
+    /// Digits, and a point.
+    Decimal {
+        digits: &'t str,
+        negative: bool,
+    },
+    Text(&'t str),
+}
+
+/// The values of the rows that this last row of an INSERT stands for, if it does: one row after another, each as wide as the row before it.
+pub fn packed_rows(row: &[Expr]) -> Option<impl Iterator<Item = Literal<'_>>> {
+    let [Expr::Value(value)] = row else { return None };
+    let Value::DollarQuotedString(packed) = &value.value else {
+        return None;
+    };
+    let mut rest = packed.value.as_str();
+    Some(std::iter::from_fn(move || {
+        let digits = rest.bytes().position(|byte| !byte.is_ascii_digit())?;
+        let (len, kind) = (rest[..digits].parse().ok()?, rest.as_bytes()[digits]);
+        let text;
+        (text, rest) = rest[digits + 1..].split_at(len);
+        let negative = kind == b'-';
+        Some(match kind {
+            b'N' => Literal::Null,
+            b'T' => Literal::Text(text),
+            _ => match text.parse::<i64>() {
+                Ok(number) => Literal::Integer(if negative { -number } else { number }),
+                Err(_) => Literal::Decimal {
+                    digits: text,
+                    negative,
+                },
+            },
+        })
+    }))
+}
+
+/// Rows of literals as one text: of each value its length, a letter or its sign, and itself. `None`: one has not `width` values, or one of
+/// another kind.
+fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
+    let text_bytes = tokens.last()?.span.end.column - tokens.first()?.span.start.column;
+    let mut packed = String::with_capacity(text_bytes as usize + tokens.len());
+    let (mut values, mut sign) = (0, '+');
+    let is_plain =
+        |number: &str| number.parse::<i64>().is_ok() || number.contains('.') && !number.contains(['e', 'E']);
+    for token in tokens {
+        let (kind, text) = match &token.token {
+            Token::LParen | Token::Comma => continue,
+            Token::RParen if take(&mut values) == width => continue,
+            Token::Minus => {
+                sign = '-';
+                continue;
+            }
+            Token::Number(digits, _) if is_plain(digits) => {
+                (std::mem::replace(&mut sign, '+'), digits.as_str())
+            }
+            Token::SingleQuotedString(text) => ('T', text.as_str()),
+            Token::Word(word) if word.keyword == Keyword::NULL => ('N', ""),
+            _ => return None,
+        };
+        write!(packed, "{}{kind}", text.len()).ok()?;
+        packed.push_str(text);
+        values += 1;
+    }
+    let packed = Value::DollarQuotedString(DollarQuotedString {
+        value: packed,
+        tag: None,
+    });
+    Some(Parens::with_empty_span(vec![Expr::Value(
+        packed.with_empty_span(),
+    )]))
+}
+
+/// Packs all but the first of the rows in these tokens, where that is worth it. With where that one ends.
+fn pack_rest(tokens: &[TokenWithSpan], start: usize, end: usize) -> Option<(usize, Parens<Vec<Expr>>)> {
+    let is_with =
+        |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.keyword == Keyword::WITH);
+    // Behind WITH they are a query.
+    if end - start < MIN_PACKED_TOKENS || tokens[..start].iter().any(is_with) {
+        return None;
+    }
+    let first = start + usize::from(tokens[start].token == Token::Comma);
+    let behind = literal_row(tokens, first)?;
+    let commas = tokens[first..behind]
+        .iter()
+        .filter(|token| token.token == Token::Comma);
+    Some((behind, pack(&tokens[behind..end], commas.count() + 1)?))
+}
 
 #[derive(Default)]
 pub(crate) struct Rows {
@@ -34,7 +131,11 @@ pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> Rows {
     let mut rows: Vec<Parens<Vec<Expr>>> = Vec::new();
     let mut row = Vec::new();
     let mut negative = false;
-    for mut token in tokens.splice(start..end, stays) {
+    let (unpacked, packed) = pack_rest(tokens, start, end).unzip();
+    for mut token in tokens
+        .splice(start..end, stays)
+        .take(unpacked.unwrap_or(end) - start)
+    {
         let value = match &mut token.token {
             Token::LParen => {
                 row = Vec::with_capacity(rows.first().map_or(8, |first| first.content.len()));
@@ -66,6 +167,7 @@ pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> Rows {
             false => value,
         });
     }
+    rows.extend(packed);
     let behind = usize::from(!has_first);
     Rows {
         rows,
@@ -169,7 +271,7 @@ pub(crate) fn add_rows(statement: &mut Statement, rows: Rows) -> Result<()> {
     Err(Error::bug("rows of VALUES without an INSERT"))
 }
 
-/// Is it an INSERT whose rows were all taken out and given back?
+/// Is it an INSERT whose rows were all taken out?
 pub(crate) fn are_literal(statement: &Statement) -> bool {
     let Statement::Insert(insert) = statement else {
         return false;

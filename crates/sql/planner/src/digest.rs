@@ -36,7 +36,7 @@ impl Planned {
                 });
                 match &plan.source {
                     InsertSource::Query(query) => Some(&query.root),
-                    InsertSource::Values(_) => None,
+                    InsertSource::Values(..) => None,
                 }
             }
         };

@@ -81,8 +81,8 @@ pub use context::{
 };
 pub use digest::PlanStep;
 pub use dml::plan::{
-    AssignmentPlan, DeletePlan, InsertPlan, InsertSource, LoadItem, LoadPlan, OnDuplicatePlan, RowCheck,
-    TargetTable, UpdatePlan,
+    AssignmentPlan, DeletePlan, InsertPlan, InsertSource, LiteralRows, LoadItem, LoadPlan, OnDuplicatePlan,
+    RowCheck, TargetTable, UpdatePlan,
 };
 pub use explain::{ExplainRow, explain};
 pub use from::split_name;

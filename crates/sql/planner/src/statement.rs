@@ -71,7 +71,7 @@ impl Planned {
             }
             PlannedKind::Insert(plan) => {
                 let alone = plan.table.info.foreign_keys.is_empty();
-                (alone && matches!(plan.source, InsertSource::Values(_)), &[][..])
+                (alone && matches!(plan.source, InsertSource::Values(..)), &[][..])
             }
             PlannedKind::Update(plan) => (plan.rows.only_row().is_some(), &plan.targets[..]),
             PlannedKind::Delete(plan) => (plan.rows.only_row().is_some(), &plan.targets[..]),
@@ -85,7 +85,7 @@ impl Planned {
     pub fn suits_any_values(&self) -> bool {
         let rows = match &self.kind {
             _ if !self.subqueries().is_empty() => return false,
-            PlannedKind::Insert(plan) => return matches!(plan.source, InsertSource::Values(_)),
+            PlannedKind::Insert(plan) => return matches!(plan.source, InsertSource::Values(..)),
             PlannedKind::Query { plan, .. } => &plan.root,
             PlannedKind::Update(plan) => &plan.rows,
             PlannedKind::Delete(plan) => &plan.rows,

@@ -8,7 +8,7 @@ use sqlparser::ast::{
     Values,
 };
 
-use super::plan::{AssignmentPlan, InsertPlan, InsertSource, OnDuplicatePlan, RowCheck};
+use super::plan::{AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, RowCheck};
 use super::row::{
     add_on_update, assignment_column, own_column, own_source, refuse_generated, row_block, target, value,
     value_or_default,
@@ -23,6 +23,8 @@ use crate::partitions::{ids_of, named_partitions};
 use crate::{Extent, Privilege};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
+use ilmenite_parser::{Literal, packed_rows};
+use ilmenite_types::{Collation, Datum, Decimal, FieldType, TypeCode};
 
 pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPlan> {
     let TableObject::TableName(name) = &insert.table else {
@@ -168,7 +170,7 @@ impl NewRow<'_> {
             assignments.iter().map(|assignment| &assignment.value),
         )?;
         binder.close_block()?;
-        Ok(InsertSource::Values(vec![row]))
+        Ok(InsertSource::Values(vec![row], None))
     }
 
     fn source(
@@ -200,7 +202,12 @@ impl NewRow<'_> {
     fn rows(&self, binder: &mut Binder<'_>, values: &Values) -> Result<InsertSource> {
         let level = row_block(binder, self.table, self.alias)?;
         let mut rows = Vec::with_capacity(values.rows.len());
+        let mut literals = None;
         for (at, row) in values.rows.iter().enumerate() {
+            if let Some(packed) = packed_rows(row) {
+                literals = Some(Box::new(literal_rows(packed, binder.env.options.collation)));
+                break;
+            }
             // `()`: all defaults.
             if row.is_empty() && !self.explicit {
                 rows.push(vec![None; self.columns.len()]);
@@ -212,7 +219,7 @@ impl NewRow<'_> {
             rows.push(self.values(binder, level, row.iter())?);
         }
         binder.close_block()?;
-        Ok(InsertSource::Values(rows))
+        Ok(InsertSource::Values(rows, literals))
     }
 
     fn values<'v>(
@@ -225,6 +232,28 @@ impl NewRow<'_> {
             .zip(self.columns)
             .map(|(ast, column)| value(binder, level, self.table, *column, ast))
             .collect()
+    }
+}
+
+/// With the values that they have as expressions.
+fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collation) -> LiteralRows {
+    let charset = collation.charset();
+    let value = |literal| match literal {
+        Literal::Null => Datum::Null,
+        Literal::Integer(number) => Datum::Int(number),
+        Literal::Decimal { digits, negative } => {
+            let number = Decimal::parse_prefix(digits.as_bytes()).value;
+            Datum::Decimal(if negative { number.negated() } else { number })
+        }
+        Literal::Text(text) if charset.is_kept() => Datum::text(text),
+        Literal::Text(text) => Datum::Bytes(charset.narrow(text.as_bytes()).into_owned().into()),
+    };
+    LiteralRows {
+        values: packed.map(value).collect(),
+        text_type: FieldType {
+            collation,
+            ..FieldType::new(TypeCode::VarString)
+        },
     }
 }
 

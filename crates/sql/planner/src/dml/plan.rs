@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ilmenite_catalog::TableId;
 use ilmenite_expr::Expr;
 use ilmenite_types::{Charset, Collation};
+use ilmenite_types::{Datum, FieldType};
 
 use crate::context::TableUse;
 use crate::{Node, QueryPlan, Slot, SubqueryPlan};
@@ -47,9 +48,18 @@ pub struct RowCheck {
 
 #[derive(Debug)]
 pub enum InsertSource {
-    /// Over the row being made; `None` for DEFAULT.
-    Values(Vec<Vec<Option<Expr>>>),
+    /// Over the row being made; `None` for DEFAULT. And the rows behind them.
+    Values(Vec<Vec<Option<Expr>>>, Option<Box<LiteralRows>>),
     Query(Box<QueryPlan>),
+}
+
+/// Rows of nothing but literals.
+#[derive(Debug)]
+pub struct LiteralRows {
+    /// One row after another.
+    pub values: Vec<Datum>,
+    /// Of the texts among them.
+    pub text_type: FieldType,
 }
 
 /// ON DUPLICATE KEY UPDATE: expressions over the existing row's columns, then those of the row that was to be inserted, and

@@ -34,7 +34,7 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
         PlannedKind::Query { plan, .. } => (None, Some(&plan.root)),
         PlannedKind::Insert(plan) => match &plan.source {
             InsertSource::Query(query) => (Some("Insert"), Some(&query.root)),
-            InsertSource::Values(_) => (Some("Insert"), None),
+            InsertSource::Values(..) => (Some("Insert"), None),
         },
         PlannedKind::Update(plan) => (Some("Update"), Some(&plan.rows)),
         PlannedKind::Delete(plan) => (Some("Delete"), Some(&plan.rows)),
@@ -56,7 +56,7 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
     }
     match &planned.kind {
         PlannedKind::Insert(plan) => {
-            if let InsertSource::Values(rows) = &plan.source {
+            if let InsertSource::Values(rows, _) = &plan.source {
                 writer.meet(rows.iter().flatten().flatten());
             }
             let assignments = plan.on_duplicate.iter().flat_map(|plan| &plan.assignments);

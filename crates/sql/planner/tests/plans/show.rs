@@ -29,7 +29,7 @@ pub(crate) fn planned(planned: &Planned, eval: &EvalContext) -> String {
                 plan.table.info.name,
                 names.join(", ")
             );
-            if let InsertSource::Values(values) = &plan.source {
+            if let InsertSource::Values(values, _) = &plan.source {
                 for row in values {
                     let row: Vec<String> = row.iter().map(given).collect();
                     let _ = writeln!(text, "values ({})", row.join(", "));

@@ -13,6 +13,7 @@ mod import_sources;
 mod imports;
 mod large;
 mod locking_reads;
+mod long_inserts;
 mod methods;
 mod nesting;
 mod objects;
