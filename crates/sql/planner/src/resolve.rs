@@ -37,29 +37,6 @@ fn is_name(ast: &Ast) -> bool {
     }
 }
 
-/// The column that an expression names, if it does nothing else.
-pub(crate) fn named_column(ast: &Ast) -> Option<ColumnName<'_>> {
-    let parts: Vec<&str> = match ast {
-        Ast::Nested(inner) => return named_column(inner),
-        Ast::Identifier(name) if name.quote_style.is_some() || !name.value.starts_with('@') => {
-            vec![name.value.as_str()]
-        }
-        Ast::CompoundIdentifier(names) => names.iter().map(|name| name.value.as_str()).collect(),
-        _ => return None,
-    };
-    let (schema, table, column) = match parts[..] {
-        [column] => (None, None, column),
-        [table, column] => (None, Some(table), column),
-        [schema, table, column] => (Some(schema), Some(table), column),
-        _ => return None,
-    };
-    Some(ColumnName {
-        schema,
-        table,
-        column,
-    })
-}
-
 impl Binder<'_> {
     /// Compiles an expression of block `level`.
     pub(crate) fn expr(&mut self, level: usize, clause: Clause, ast: &Ast) -> Result<Expr> {

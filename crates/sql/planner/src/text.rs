@@ -2,7 +2,7 @@
 
 use sqlparser::ast::Expr as Ast;
 
-use ilmenite_expr::Expr;
+use ilmenite_expr::{ColumnName, Expr};
 
 /// As EXPLAIN shows it.
 pub(crate) fn expr_text(expr: &Expr) -> String {
@@ -24,4 +24,27 @@ pub(crate) fn written(ast: &Ast) -> String {
         Ast::Identifier(name) => name.value.clone(),
         _ => ast.to_string(),
     }
+}
+
+/// The column that an expression names, if it does nothing else.
+pub(crate) fn named_column(ast: &Ast) -> Option<ColumnName<'_>> {
+    let parts: Vec<&str> = match ast {
+        Ast::Nested(inner) => return named_column(inner),
+        Ast::Identifier(name) if name.quote_style.is_some() || !name.value.starts_with('@') => {
+            vec![name.value.as_str()]
+        }
+        Ast::CompoundIdentifier(names) => names.iter().map(|name| name.value.as_str()).collect(),
+        _ => return None,
+    };
+    let (schema, table, column) = match parts[..] {
+        [column] => (None, None, column),
+        [table, column] => (None, Some(table), column),
+        [schema, table, column] => (Some(schema), Some(table), column),
+        _ => return None,
+    };
+    Some(ColumnName {
+        schema,
+        table,
+        column,
+    })
 }

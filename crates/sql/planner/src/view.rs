@@ -20,8 +20,7 @@ use crate::condition::split_and;
 use crate::context::TableUse;
 use crate::from::{FromTree, derived};
 use crate::query::{descending, ordinal};
-use crate::resolve::named_column;
-use crate::text::written;
+use crate::text::{named_column, written};
 use crate::{Extent, JoinKind, Privilege};
 
 impl Binder<'_> {

@@ -6,8 +6,7 @@ use sqlparser::ast::{Expr as Ast, ObjectName, SelectItem, SelectItemQualifiedWil
 use crate::binder::{Binder, Block, Clause, Selected, SourceKind};
 use crate::context::Star;
 use crate::from::split_name;
-use crate::resolve::named_column;
-use crate::text::written;
+use crate::text::{named_column, written};
 use crate::{Extent, Privilege, ResultColumn};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};

@@ -109,7 +109,8 @@ impl Binder<'_> {
             Op::Window { index, name } => {
                 let (window, call) = places[*index];
                 let ty = node.field_type().clone();
-                Ok(Some(Expr::column(results[window] + call, ty, name)))
+                let result = Expr::column(results[window] + call, ty, name);
+                Ok(Some(result.with_coercibility(node.coercibility())))
             }
             _ => Ok(None),
         };
