@@ -4,7 +4,7 @@ use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum};
 
 use crate::context::EvalContext;
-use crate::kernel::compare::Comparer;
+use crate::kernel::compare::{Comparer, is_number};
 use crate::value::{self, json};
 
 /// Appends bytes that are equal for values that compare as equal under `comparer`: for grouping, DISTINCT and hash joins.
@@ -43,16 +43,20 @@ pub fn append_group_key(
         Comparer::Bytes(collation) => {
             append_text(&value::to_text(value), *collation, out);
         }
-        Comparer::Time => {
-            out.push(1);
-            let packed = value::to_time(value, ctx)?.map_or(0, |t| t.to_packed());
-            out.extend_from_slice(&packed.to_be_bytes());
-        }
-        Comparer::Duration => {
-            out.push(1);
-            let micros = value::to_duration(value, ctx)?.map_or(0, |d| d.micros());
-            out.extend_from_slice(&micros.to_be_bytes());
-        }
+        Comparer::Time => match value::to_time(value, ctx)? {
+            None if is_number(value) => append_no_time(value, ctx, out)?,
+            time => {
+                out.push(1);
+                out.extend_from_slice(&time.map_or(0, |t| t.to_packed()).to_be_bytes());
+            }
+        },
+        Comparer::Duration => match value::to_duration(value, ctx)? {
+            None if is_number(value) => append_no_time(value, ctx, out)?,
+            time => {
+                out.push(1);
+                out.extend_from_slice(&time.map_or(0, |d| d.micros()).to_be_bytes());
+            }
+        },
         Comparer::Json => {
             out.push(1);
             let start = out.len();
@@ -63,6 +67,12 @@ pub fn append_group_key(
         }
     }
     Ok(())
+}
+
+/// A number that is no time equals none: only a text that is none counts as the time of zeros.
+fn append_no_time(number: &Datum, ctx: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+    out.push(2);
+    append_group_key(number, &Comparer::Real, ctx, out)
 }
 
 /// `append_group_key` of an integer.

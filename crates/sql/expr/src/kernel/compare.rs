@@ -166,7 +166,7 @@ impl Comparer {
     }
 }
 
-fn is_number(value: &Datum) -> bool {
+pub(crate) fn is_number(value: &Datum) -> bool {
     matches!(
         value,
         Datum::Int(_) | Datum::UInt(_) | Datum::Decimal(_) | Datum::Float(_) | Datum::Double(_)
