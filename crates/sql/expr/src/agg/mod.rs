@@ -1,5 +1,6 @@
 //! Aggregates: what is called, and the state machines that compute it.
 
 pub(crate) mod call;
+mod concat;
 pub(crate) mod key;
 pub(crate) mod state;

@@ -8,6 +8,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Json, JsonRef};
 
 use super::call::{AggregateCall, AggregateKind};
+use super::concat;
 use super::key::append_group_key;
 use crate::context::EvalContext;
 use crate::kernel::arith::divide;
@@ -304,11 +305,13 @@ impl Plain {
                 for (value, arg) in input.args.iter().zip(&call.args) {
                     text.extend_from_slice(&value::text_of(value, arg.field_type()));
                 }
-                // In order of coming, what lies past the limit is never shown.
-                if call.order_by.is_empty() && *bytes as u64 > ctx.group_concat_max_len {
+                // In order of coming, what lies past the limit is never shown. The last separator is not there yet.
+                let separator = concat::length(call.separator.as_bytes(), call);
+                let shown = bytes.saturating_sub(separator) as u64;
+                if call.order_by.is_empty() && shown > ctx.group_concat_max_len {
                     return Ok(());
                 }
-                *bytes += text.len() + call.separator.len() + 64 * input.keys.len();
+                *bytes += concat::length(&text, call) + separator + 64 * input.keys.len();
                 pieces.push((input.keys.clone(), text.into()));
                 Ok(())
             }
@@ -517,7 +520,7 @@ impl Plain {
                 let root = matches!(call.kind, AggregateKind::StdPop | AggregateKind::StdSamp);
                 Datum::Double(if root { variance.sqrt() } else { variance })
             }
-            Plain::Concat { pieces, .. } => return concat(pieces, call, ctx),
+            Plain::Concat { pieces, .. } => return concat::finish(pieces, call, ctx),
             Plain::JsonArray { values, .. } if values.is_empty() => Datum::Null,
             Plain::JsonArray { values, .. } => {
                 let refs: Vec<JsonRef<'_>> = values.iter().map(Json::root).collect();
@@ -551,50 +554,4 @@ pub(crate) fn total(sum: Decimal, count: u64, call: &AggregateCall) -> Result<Da
     Ok(average.map_or(Datum::Null, |average| {
         Datum::Decimal(value::round_decimal(&average, scale))
     }))
-}
-
-fn concat(mut pieces: Vec<(Vec<Datum>, Bytes)>, call: &AggregateCall, ctx: &EvalContext) -> Result<Datum> {
-    if pieces.is_empty() {
-        return Ok(Datum::Null);
-    }
-    if !call.order_by.is_empty() {
-        let comparers: Vec<(Comparer, bool)> = call
-            .order_by
-            .iter()
-            .map(|(key, descending)| (Comparer::for_type(key.field_type()), *descending))
-            .collect();
-        let mut failed = None;
-        pieces.sort_by(|(l, _), (r, _)| {
-            for ((comparer, descending), (l, r)) in comparers.iter().zip(l.iter().zip(r)) {
-                match comparer.sort_order(l, r, ctx) {
-                    Ok(Ordering::Equal) => {}
-                    Ok(order) => return if *descending { order.reverse() } else { order },
-                    Err(e) => failed = Some(e),
-                }
-            }
-            Ordering::Equal
-        });
-        if let Some(e) = failed {
-            return Err(e);
-        }
-    }
-    let limit = usize::try_from(ctx.group_concat_max_len).unwrap_or(usize::MAX);
-    let mut out: Vec<u8> = Vec::new();
-    for (at, (_, text)) in pieces.iter().enumerate() {
-        if at > 0 {
-            out.extend_from_slice(call.separator.as_bytes());
-        }
-        out.extend_from_slice(text);
-        if out.len() > limit {
-            // Cut where a character begins.
-            let mut end = limit;
-            while !call.field_type().collation.is_binary() && end > 0 && out[end] & 0xC0 == 0x80 {
-                end -= 1;
-            }
-            out.truncate(end);
-            ctx.lossy(Error::cut_value_group_concat(at + 1))?;
-            break;
-        }
-    }
-    Ok(Datum::Bytes(out.into()))
 }
