@@ -68,9 +68,10 @@ impl Round {
     pub(crate) fn greeting(&self, to: Dialect) -> Vec<String> {
         let mut statements = self.settings.clone();
         match to {
-            // MySQL rounds fractions of seconds; MariaDB does when asked.
+            // MySQL rounds fractions of seconds; MariaDB does when asked. It also cuts GROUP_CONCAT later.
             Dialect::MariaDb => {
-                statements.push("SET sql_mode = CONCAT(@@sql_mode, ',TIME_ROUND_FRACTIONAL')".into())
+                statements.push("SET sql_mode = CONCAT(@@sql_mode, ',TIME_ROUND_FRACTIONAL')".into());
+                statements.push("SET group_concat_max_len = 1024".into());
             }
             Dialect::MySql => {}
             Dialect::Ilmenite => {

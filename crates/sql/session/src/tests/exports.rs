@@ -330,7 +330,7 @@ async fn settings_come_along_where_they_are_asked_for() {
         .await,
         8125
     );
-    for (with, expected) in [("FALSE", "1048576"), ("TRUE", "4321")] {
+    for (with, expected) in [("FALSE", "1024"), ("TRUE", "4321")] {
         ok(
             other,
             &format!("RESTORE DATABASE * FROM {whole} WITH_SYS_TABLE = {with}"),

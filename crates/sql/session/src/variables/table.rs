@@ -123,7 +123,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     global("general_log", Bool, "OFF").only_default(),
     global("general_log_file", Text, "").no_effect(),
     both("generated_random_password_length", uint(5, 255), "20").no_effect(),
-    both("group_concat_max_len", uint(4, u64::MAX), "1048576"),
+    both("group_concat_max_len", uint(4, u64::MAX), "1024"),
     global("gtid_executed", Text, "").read_only(),
     both("gtid_mode", Text, "OFF").no_effect(),
     session("gtid_next", Text, "AUTOMATIC").no_effect(),
