@@ -13,6 +13,7 @@ use crate::types::{self, EvalType};
 fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
     let coercibility = x.coercibility;
     let text = types::eval_type(&ty) == EvalType::String;
+    let is_json = ty.tp == TypeCode::Json;
     let cast = Expr::new(
         Op::Cast {
             target: Arc::new(target),
@@ -24,7 +25,7 @@ fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
     match (implicit, text) {
         // Not asked for, so as strong as it was.
         (true, true) => cast.with_coercibility(coercibility),
-        (false, true) => cast.with_coercibility(Coercibility::Implicit),
+        (false, _) if text || is_json => cast.with_coercibility(Coercibility::Implicit),
         _ => cast,
     }
 }

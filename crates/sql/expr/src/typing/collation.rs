@@ -152,9 +152,7 @@ pub fn common_type(args: &[&Expr], operation: &str) -> Result<(FieldType, Coerci
                 .copied()
                 .filter(|a| !types::is_null_type(&a.ty))
                 .collect();
-            let has_number = known.iter().any(|arg| types::eval_type(&arg.ty).is_number());
-            let are_compared = operation == "UNION" || operation == "greatest" && !has_number;
-            let derived = derive(&known, operation, are_compared)?;
+            let derived = derive(&known, operation, operation == "UNION")?;
             ty.collation = derived.collation;
             Ok((ty, derived.coercibility))
         }

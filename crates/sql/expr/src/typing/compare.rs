@@ -23,15 +23,20 @@ pub(crate) fn settle(l: &mut Expr, r: &mut Expr, operation: &str) -> Result<Comp
 }
 
 /// The collation of texts that are compared with one another in one construct: IN, BETWEEN and CASE have one for all of theirs.
-/// `None`: two sides at most are texts, and settle it by themselves.
+/// JSON has a say in it. `None`: the first side, which the others meet, is a number; or two sides at most are texts, and settle it by
+/// themselves.
 pub(crate) fn collation_among<'e>(
     sides: impl IntoIterator<Item = &'e Expr>,
     operation: &str,
 ) -> Result<Option<Collation>> {
-    let texts = sides
-        .into_iter()
-        .filter(|side| types::eval_type(&side.ty) == EvalType::String && !types::is_null_type(&side.ty));
-    let texts: Vec<&Expr> = texts.collect();
+    let mut texts: Vec<&Expr> = sides.into_iter().collect();
+    if texts.first().copied().is_some_and(is_number) {
+        return Ok(None);
+    }
+    texts.retain(|side| {
+        matches!(types::eval_type(&side.ty), EvalType::String | EvalType::Json)
+            && !types::is_null_type(&side.ty)
+    });
     match texts.len() {
         0..3 => Ok(None),
         _ => collation::of_operands(&texts, operation).map(Some),
