@@ -312,8 +312,8 @@ pub(crate) fn without_json(side: Expr, beside_number: bool) -> Expr {
 /// becomes what a text or a TIME is that is looked for.
 pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Result<Expr> {
     let (x_is_number, y_is_number) = (is_number(&x), is_number(&y));
-    let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
+    let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     // Nor is 1 the year 2001.
     let has_time = [kinds.0, kinds.1]
         .iter()
@@ -324,7 +324,7 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     };
     let (x, y) = (as_number(x), as_number(y));
     let y = match kinds {
-        (EvalType::String, EvalType::Time) => cast::to_text(y),
+        (EvalType::String, EvalType::Time | EvalType::Duration) => cast::to_text(y),
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),
         _ => y,
     };
