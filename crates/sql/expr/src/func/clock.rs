@@ -66,7 +66,7 @@ fn t_from_unix(args: &mut [Expr], options: &BuildOptions) -> Typed {
     if args.len() == 2 {
         return t_formatted(args, options);
     }
-    Ok((types::datetime(fsp_of(&args[0].ty)), Coercibility::Numeric))
+    Ok((types::datetime(fsp_of(&args[0])), Coercibility::Numeric))
 }
 
 fn t_convert_tz(args: &mut [Expr], _: &BuildOptions) -> Typed {

@@ -1,16 +1,19 @@
 //! Fractional digits of times.
 
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_types::Datum;
 
 use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
+use crate::typing::time::fsp_of_decimal;
 
-/// Fractional digits of a time given as this type: a text may have six.
-pub(super) fn fsp_of(ty: &FieldType) -> i32 {
+/// Fractional digits of a time given as this: a text may have six.
+pub(super) fn fsp_of(arg: &Expr) -> i32 {
+    let ty = &arg.ty;
     match types::eval_type(ty) {
         EvalType::Int => 0,
         EvalType::String if types::is_null_type(ty) => 0,
         EvalType::String | EvalType::Real | EvalType::Json => 6,
+        EvalType::Decimal => fsp_of_decimal(arg),
         _ => ty.decimal.clamp(0, 6),
     }
 }
@@ -29,6 +32,6 @@ pub(super) fn fsp_of_arg(arg: &Expr) -> i32 {
                 .min(6) as i32,
             None => 0,
         },
-        _ => fsp_of(&arg.ty),
+        _ => fsp_of(arg),
     }
 }

@@ -54,11 +54,11 @@ fn t_addtime(args: &mut [Expr], _: &BuildOptions) -> Typed {
 }
 
 fn t_maketime(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    Ok((types::time(fsp_of(&args[2].ty)), Coercibility::Numeric))
+    Ok((types::time(fsp_of(&args[2])), Coercibility::Numeric))
 }
 
 fn t_sec_to_time(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    Ok((types::time(fsp_of(&args[0].ty)), Coercibility::Numeric))
+    Ok((types::time(fsp_of(&args[0])), Coercibility::Numeric))
 }
 
 fn time(a: &Args<'_>) -> Result<Datum> {

@@ -6,11 +6,28 @@ use crate::kernel::time_unit::Unit;
 use crate::node::{Coercibility, Expr, Op};
 use crate::types::{self, EvalType};
 
+/// Fractional digits of a time that is made of a decimal. A user variable has no scale of its own: it may have all there are.
+pub(crate) fn fsp_of_decimal(number: &Expr) -> i32 {
+    match is_of_variable(number) {
+        true => 6,
+        false => number.ty.decimal.clamp(0, 6),
+    }
+}
+
+fn is_of_variable(number: &Expr) -> bool {
+    match number.op {
+        _ if number.ty.tp != TypeCode::NewDecimal => false,
+        Op::UserVariable { .. } => true,
+        Op::Arith(..) | Op::Negate(_) => number.args.iter().any(is_of_variable),
+        _ => false,
+    }
+}
+
 /// `date + INTERVAL amount unit`.
 pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -> Expr {
     let fsp_of_unit = match unit {
         Unit::Second => match types::eval_type(&amount.ty) {
-            EvalType::Decimal => amount.ty.decimal.clamp(0, 6),
+            EvalType::Decimal => fsp_of_decimal(&amount),
             EvalType::Int => 0,
             _ => 6,
         },
