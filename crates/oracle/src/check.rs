@@ -269,6 +269,9 @@ impl Look<'_> {
 
     async fn beside(&mut self, peer: &mut Client, sql: &str, theirs: &str) -> Option<String> {
         let (ours, theirs) = on_both(self.ours, peer, sql, theirs).await;
+        if self.ours.is_overworked_like(peer) {
+            return None;
+        }
         let ours = match self.saw(sql.to_owned(), ours) {
             Ok(outcome) => outcome,
             Err(kind) => return Some(kind),

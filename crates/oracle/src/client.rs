@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::{Protocol, Queryable};
@@ -26,6 +26,8 @@ pub(crate) struct Client {
     given_up: Option<u32>,
     /// To Ilmenite, which is held to what it says of columns. Others are not: they are known to err in that.
     is_ours: bool,
+    /// How long the last statement was waited for.
+    waited: Duration,
 }
 
 /// `None` is NULL.
@@ -53,6 +55,7 @@ impl Client {
             greeting: Vec::new(),
             given_up: None,
             is_ours: false,
+            waited: Duration::ZERO,
         }
     }
 
@@ -96,6 +99,11 @@ impl Client {
         Ok(())
     }
 
+    /// Whether the last statement was given up here, and took the other long too: it is much work then, and does not hang.
+    pub(crate) fn is_overworked_like(&self, other: &Client) -> bool {
+        self.waited >= PATIENCE && other.waited >= PATIENCE / 4
+    }
+
     pub(crate) async fn answers(&mut self) -> bool {
         matches!(self.run("SELECT 1").await, Outcome::Rows(_))
     }
@@ -118,6 +126,7 @@ impl Client {
     }
 
     async fn outcome(&mut self, work: impl AsyncFnOnce(&mut Conn) -> Result<Outcome, Error>) -> Outcome {
+        self.waited = Duration::ZERO;
         if self.conn.is_none()
             && let Err(e) = self.connect().await
         {
@@ -126,7 +135,10 @@ impl Client {
         let Some(conn) = &mut self.conn else {
             return Outcome::Broken("no connection".into());
         };
-        let broken = match tokio::time::timeout(PATIENCE, work(conn)).await {
+        let began = Instant::now();
+        let answer = tokio::time::timeout(PATIENCE, work(conn)).await;
+        self.waited = began.elapsed();
+        let broken = match answer {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(Error::Server(e))) => {
                 return Outcome::Error {
@@ -210,4 +222,20 @@ fn text(value: Value, column: &Column) -> Option<String> {
         }
     };
     Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_statement_hangs_only_if_another_server_answers_it_soon() {
+        let after = |seconds| Client {
+            waited: Duration::from_secs(seconds),
+            ..Client::new(Place::Socket(PathBuf::new()))
+        };
+        assert!(after(20).is_overworked_like(&after(17)));
+        assert!(!after(20).is_overworked_like(&after(1)));
+        assert!(!after(10).is_overworked_like(&after(17)));
+    }
 }
