@@ -211,8 +211,8 @@ impl DdlStatement {
         }
     }
 
-    /// May a step of it need tables for itself? Names that stand for other tables afterwards, or for none, do, and counters that
-    /// are set.
+    /// May a step of it need tables for itself? Names that stand for other tables afterwards, or for none, do, counters that
+    /// are set, and new members of an ENUM or a SET.
     pub(crate) fn needs_locks(&self) -> bool {
         match self {
             DdlStatement::DropDatabase { .. }
@@ -226,7 +226,8 @@ impl DdlStatement {
             DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| match action {
                 AlterAction::AutoIncrement(_) => true,
                 AlterAction::ModifyColumn { column, .. } => {
-                    column.field_type.flags.has(FieldFlags::AUTO_INCREMENT)
+                    let ty = &column.field_type;
+                    ty.flags.has(FieldFlags::AUTO_INCREMENT) || ty.elems.is_some()
                 }
                 _ => action.new_name().is_some(),
             }),

@@ -70,6 +70,13 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
     Ok(Comparison { changes, differing })
 }
 
+/// Has an ENUM or a SET more members than it had? Who goes by the old definition reads values without them, and writes those back.
+pub(crate) fn gains_members(before: &TableInfo, after: &TableInfo) -> bool {
+    let members = |column: &ColumnInfo| column.field_type.elems.as_ref().map_or(0, |all| all.len());
+    let gains = |new: &ColumnInfo| known(before, new).is_some_and(|old| members(old) < members(new));
+    after.columns.iter().any(gains)
+}
+
 fn known<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> {
     let old = before.column_by_id(new.id);
     old.filter(|old| old.state == SchemaState::Public)

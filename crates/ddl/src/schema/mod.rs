@@ -22,6 +22,7 @@ mod undo;
 
 pub use alter::{begin_alter, drop_step, rollback_alter, rollback_step};
 pub use build::{build_table, copy_table};
+pub(crate) use compare::gains_members;
 pub(crate) use exchange::check_exchange;
 pub(crate) use foreign_key::check_tied_values;
 pub use foreign_key::{needed_key, own_path, rename_constraints, tie};

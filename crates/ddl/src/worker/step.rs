@@ -10,7 +10,7 @@ use crate::error::{DdlError, Result};
 use crate::job::{Job, JobState, Stage};
 use crate::schema::{
     SubJob, begin_alter, check_database_name, check_table_name, check_tied_values, copy_table, drop_step,
-    goes_through_rows, leaves_clustered_key, publish_alter, rollback_alter, rollback_step,
+    gains_members, goes_through_rows, leaves_clustered_key, publish_alter, rollback_alter, rollback_step,
 };
 use crate::statement::{AlterAction, DdlStatement, JobWarning, NewDatabase, TableName};
 
@@ -376,6 +376,9 @@ impl<'a> Step<'a> {
         let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
         if self.job.subjobs.iter().any(writes_rows) {
             table.rows_since = self.txn.start_ts().0;
+        }
+        if gains_members(&before, &table) {
+            self.names.locks.need(table.id, LockMode::Write);
         }
         let alone = self.job.replaces();
         if alone {
