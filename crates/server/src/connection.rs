@@ -312,7 +312,7 @@ impl Connection {
             .capabilities
             .contains(CapabilityFlags::CLIENT_MULTI_STATEMENTS);
         loop {
-            let text = self.session.client_charset().decode(sent);
+            let text = self.session.decode_statement(sent);
             let mut sink = Sink::new(&mut self.io, self.capabilities, &self.session, false);
             let result = {
                 let _busy = self.client.busy();
@@ -339,7 +339,7 @@ impl Connection {
     }
 
     async fn prepare(&mut self, payload: Bytes) {
-        let text = self.session.client_charset().decode(&payload);
+        let text = self.session.decode_statement(&payload);
         let info = match self.session.prepare(&text).await {
             Ok(info) => info,
             Err(e) => {

@@ -23,6 +23,13 @@ async fn clients_write_and_read_in_their_character_sets() {
         run(&mut conn, "SET NAMES gbk").await;
         // The second byte of the first character is a backslash, and the last byte is none.
         conn.query_drop(&b"INSERT INTO s VALUES (4, '\x95\x5c', 'a', '\xff')"[..]).await.expect("in gbk");
+        // Bytes that are no text, as literals and as parameters.
+        run(&mut conn, "CREATE TABLE raw (id INT PRIMARY KEY, b VARBINARY(10))").await;
+        conn.query_drop(&b"INSERT INTO raw VALUES (1, '\xa1\x5c'), (2, '\\\xbf\\'')"[..]).await.expect("in gbk");
+        let params = (&b"\xa3\xa0"[..], &b"\xe4\x80\x80"[..]);
+        conn.exec_drop("INSERT INTO raw VALUES (3, ?), (4, ?)", params).await.expect("in gbk");
+        let stored: Vec<String> = conn.query("SELECT HEX(b) FROM raw ORDER BY id").await.expect("rows");
+        assert_eq!(stored, ["A15C", "BF27", "A3A0", "E48080"]);
 
         let bytes = |parts: [&[u8]; 3]| parts.map(Value::from).to_vec();
         let expected: [(&str, [[&[u8]; 3]; 4]); 4] = [

@@ -18,8 +18,9 @@ pub struct LexMode {
     pub no_backslash_escapes: bool,
     pub pipes_as_concat: bool,
     pub real_as_float: bool,
-    /// The client's character set where it is none in which text is kept. The text itself has been converted already, but a
-    /// literal that is no text, or behind an introducer as in `_binary'…'`, is the bytes that the client sent.
+    /// The client's character set where it is none in which text is kept. The text itself has been converted already
+    /// ([`Charset::decode_statement`]), but a literal that is no text, or behind an introducer as in `_binary'…'`, is the
+    /// bytes that the client sent.
     pub charset: Option<&'static Charset>,
 }
 
@@ -280,10 +281,18 @@ impl Lexer<'_> {
     fn string(&mut self) -> Result<(), LexError> {
         let (start, line) = (self.at, self.line);
         let mut bytes = self.string_bytes()?;
-        if let Some(charset) = self.mode.charset
-            && (self.is_introduced() || std::str::from_utf8(&bytes).is_err())
-        {
-            bytes = charset.encode(&bytes).into_owned();
+        if let Some(charset) = self.mode.charset {
+            if self.is_introduced() {
+                bytes = charset.sent_bytes(&bytes);
+            } else if std::str::from_utf8(&bytes).is_err() {
+                let sent = charset.sent_bytes(&bytes);
+                // It is a text after all where a backslash stood before a character.
+                let Some(text) = charset.exact_text(&sent) else {
+                    self.push(Token::HexStringLiteral(hex::encode(&sent)), start, line);
+                    return Ok(());
+                };
+                bytes = text.into_owned();
+            }
         }
         // Adjacent literals are one.
         if let Some(TokenWithSpan {

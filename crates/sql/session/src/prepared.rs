@@ -140,7 +140,7 @@ impl Session {
 
     /// For the next `execute_prepared`: parameters that were sent as texts of the client's character set become texts as they are
     /// kept. That they were is remembered: a BLOB gets the bytes that were sent. What was sent as a BLOB is bytes, unless it
-    /// reads as a text: drivers send long texts so.
+    /// reads as a text: drivers send long texts so. What was sent as a text and is none stays bytes.
     pub fn decode_params(&mut self, params: &mut [Datum], is_text: impl Fn(usize) -> bool) {
         let charset = self.client_charset();
         self.ctx.param_collations.clear();
@@ -150,8 +150,13 @@ impl Session {
                 Datum::Bytes(bytes)
                     if !is_text(at) && charset.is_kept() && std::str::from_utf8(bytes).is_ok() => {}
                 Datum::Bytes(_) if !is_text(at) => self.ctx.param_collations.push((at, Collation::BINARY)),
-                Datum::Bytes(text) if !charset.is_kept() => {
-                    *text = charset.decode(text).into_owned().into();
+                Datum::Bytes(bytes) if !charset.is_kept() => {
+                    let text = charset.exact_text(&bytes[..]).map(|text| text.into_owned());
+                    let Some(text) = text else {
+                        self.ctx.param_collations.push((at, Collation::BINARY));
+                        continue;
+                    };
+                    *bytes = text.into();
                     if charset == collation.charset() {
                         self.ctx.param_collations.push((at, collation));
                     }

@@ -1,5 +1,6 @@
 //! One connection's session: from a statement's text to its results.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -225,6 +226,12 @@ impl Session {
     /// What the client's texts are written in.
     pub fn client_charset(&self) -> &'static Charset {
         self.ctx.vars.client_charset
+    }
+
+    /// Statements as the client sent them, made ready to be run or prepared.
+    pub fn decode_statement<'t>(&self, sent: &'t [u8]) -> Cow<'t, [u8]> {
+        let has_escapes = !self.ctx.lex_mode().no_backslash_escapes;
+        self.client_charset().decode_statement(sent, has_escapes)
     }
 
     /// What results are converted to, and labelled with; `None`: each column's own.

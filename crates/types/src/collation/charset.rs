@@ -57,6 +57,10 @@ static ALL: [&Charset; 8] = [
 /// The greatest extent.
 const ALL_OF_UNICODE: u8 = 4;
 
+/// In a statement a byte that is no part of a character is two: this with its two highest bits, and 0x80 with the others. No UTF-8
+/// has the first, so that the byte makes no character with what stands around it.
+const STRAY: u8 = 0xf8;
+
 pub(super) const fn charset(
     name: &'static str,
     description: &'static str,
@@ -188,6 +192,53 @@ impl Charset {
             Form::Table(encoding) if !text.is_ascii() => Cow::Owned(self.decode_by(encoding, text)),
             _ => Cow::Borrowed(text),
         }
+    }
+
+    /// The same where all bytes are characters, which `encode` makes the same bytes of again.
+    pub fn exact_text<'t>(&self, bytes: &'t [u8]) -> Option<Cow<'t, [u8]>> {
+        let text = self.decode(bytes);
+        let is_exact = std::str::from_utf8(&text).is_ok() && self.encode(&text)[..] == bytes[..];
+        is_exact.then_some(text)
+    }
+
+    /// A client's statement as it is read: of its literals [`Charset::sent_bytes`] gives what was sent, be that a text or not.
+    /// `has_escapes`: a backslash takes one byte, and the next begins a character. Clients rely on it: they put one before a byte that
+    /// would make a character with the backslash that they put before a quote.
+    pub fn decode_statement<'t>(&self, sent: &'t [u8], has_escapes: bool) -> Cow<'t, [u8]> {
+        if self.is_kept() || self.max_len == 1 || sent.is_ascii() {
+            return self.decode(sent);
+        }
+        let is_divided = has_escapes && sent.windows(2).any(|pair| pair[0] == b'\\' && pair[1] >= 0x80);
+        if !is_divided && let Some(text) = self.exact_text(sent) {
+            return text;
+        }
+        let mut out = Vec::with_capacity(2 * sent.len());
+        let (mut rest, mut is_escaped) = (sent, false);
+        while let Some(len) = self.character_len(rest) {
+            let (part, others) = rest.split_at(len.filter(|_| !is_escaped).unwrap_or(1));
+            match self.exact_text(part) {
+                Some(character) => out.extend_from_slice(&character),
+                None => out.extend(
+                    part.iter()
+                        .flat_map(|&byte| [STRAY | (byte >> 6), 0x80 | (byte & 0x3f)]),
+                ),
+            }
+            is_escaped = has_escapes && !is_escaped && part[0] == b'\\';
+            rest = others;
+        }
+        Cow::Owned(out)
+    }
+
+    /// What the client sent for a part of what [`Charset::decode_statement`] gave.
+    pub fn sent_bytes(&self, mut text: &[u8]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(text.len());
+        while let Some(at) = text.windows(2).position(|pair| (pair[0] & !3) == STRAY) {
+            out.extend_from_slice(&self.encode(&text[..at]));
+            out.push((text[at] << 6) | (text[at + 1] & 0x3f));
+            text = &text[at + 2..];
+        }
+        out.extend_from_slice(&self.encode(text));
+        out
     }
 
     /// Kept text in the bytes of this set: a question mark for each character that it has not. Bytes that are no UTF-8 stay

@@ -108,3 +108,34 @@ fn places_are_byte_offsets() {
         .collect();
     assert_eq!(places, [(1, 1), (2, 4), (2, 9)]);
 }
+
+#[test]
+fn literals_in_gbk_are_texts_or_the_bytes_that_were_sent() {
+    let gbk = Charset::by_name("gbk").unwrap();
+    let read = |sent: &[u8], no_backslash_escapes: bool| {
+        let mode = LexMode {
+            charset: Some(gbk),
+            no_backslash_escapes,
+            ..LexMode::default()
+        };
+        with(&gbk.decode_statement(sent, !no_backslash_escapes), mode).join(" ")
+    };
+    let cases: [(&[u8], &str); 9] = [
+        (b"'\xd6\xd0\x95\x5c'", "'中昞'"),
+        (b"'\\\xd6\xd0\xd6\xd0'", "'中中'"),
+        // As clients escape 0xbf and a quote: 0xbf5c is a character, but not here.
+        (b"'\\\xbf\\' OR 1'", "X'bf27204f522031'"),
+        // Codes that gbk leaves open.
+        (b"'\xa1\x5c'", "X'a15c'"),
+        (b"'\xa2\xe3'", "X'a2e3'"),
+        (b"'\xa3\xa0'", "X'a3a0'"),
+        (b"_binary'\xa1\x40'", "_binary X'a140'"),
+        // A character of UTF-8.
+        (b"'\xe4\x80\x80'", "X'e48080'"),
+        (b"'\xff\xd6\xd0\xf8'", "X'ffd6d0f8'"),
+    ];
+    for (sent, expected) in cases {
+        assert_eq!(read(sent, false), expected);
+    }
+    assert_eq!(read(b"'\\\xbf\x5c'", true), read(b"'\\\\\xbf\x5c'", false));
+}
