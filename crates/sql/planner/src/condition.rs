@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::binder::{Binder, Block};
+use super::binder::{Binder, Block, SourceKind};
 use crate::PlanMode;
 use ilmenite_error::Result;
-use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
-use ilmenite_types::TypeCode;
+use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse, comparison};
+use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// Splits at AND, also what all branches of an OR ask for.
 pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
@@ -15,6 +15,46 @@ pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
         Op::Or => factor_out(expr, into),
         _ => into.push(expr),
     }
+}
+
+/// The same of a WHERE. Among its conditions, and nowhere else, `IS NULL` of a date that is NOT NULL finds the date of zeros: as in
+/// MySQL, for the drivers that show that date as NULL.
+pub(crate) fn split_where(block: &Block, expr: Expr, into: &mut Vec<Expr>) -> Result<()> {
+    if matches!(expr.op, Op::And) {
+        for arg in expr.args {
+            split_where(block, arg, into)?;
+        }
+        return Ok(());
+    }
+    let Some(source) = source_of_missing_date(block, &expr) else {
+        split_and(expr, into);
+        return Ok(());
+    };
+    let zero = Expr::constant(Datum::Int(0), FieldType::new(TypeCode::LongLong));
+    let is_zero = comparison(CmpOp::Eq, expr.args[0].clone(), zero)?;
+    let may_lack = (block.optional >> source) & 1 == 1;
+    into.push(match may_lack {
+        true => either(&expr, [expr.clone(), is_zero].into_iter()),
+        false => is_zero,
+    });
+    Ok(())
+}
+
+/// Of `d IS NULL`, where that is a DATE or DATETIME of a table, and NOT NULL: the table. A view's column is none.
+fn source_of_missing_date(block: &Block, condition: &Expr) -> Option<usize> {
+    let (Op::IsNull { negated: false }, [date]) = (&condition.op, &condition.args[..]) else {
+        return None;
+    };
+    let Op::Column { slot, .. } = &date.op else {
+        return None;
+    };
+    let (at, column) = block.owner(*slot)?;
+    let source = &block.sources[at];
+    if !matches!(source.kind, SourceKind::Table(_)) || source.read_for.is_some() {
+        return None;
+    }
+    let ty = source.column(column).1;
+    (matches!(ty.tp, TypeCode::Date | TypeCode::DateTime) && ty.is_not_null()).then_some(at)
 }
 
 /// Conditions of a branch that are looked for in the others, at most: texts may be long.

@@ -16,7 +16,7 @@ use crate::binder::{
     Binder, Block, Clause, IndexHints, OpenView, Origin, Selected, Source, SourceKind, ViewColumn,
     VisibleColumn,
 };
-use crate::condition::split_and;
+use crate::condition::split_where;
 use crate::context::TableUse;
 use crate::from::{FromTree, derived};
 use crate::query::{descending, ordinal};
@@ -184,7 +184,8 @@ impl Binder<'_> {
             .ok_or_else(|| Error::bug("a view without tables among tables"))?;
         let mut conditions = Vec::new();
         if let Some(selection) = &select.selection {
-            split_and(self.expr(level, Clause::Where, selection)?, &mut conditions);
+            let condition = self.expr(level, Clause::Where, selection)?;
+            split_where(&self.blocks[level], condition, &mut conditions)?;
         }
         let block = &mut self.blocks[level];
         if checked {

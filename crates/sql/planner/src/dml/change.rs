@@ -8,7 +8,7 @@ use sqlparser::ast::{
 use super::plan::{AssignmentPlan, DeletePlan, RowCheck, TargetTable, UpdatePlan};
 use super::row::{add_on_update, assignment_column, value_or_default};
 use crate::binder::{Binder, Clause};
-use crate::condition::split_and;
+use crate::condition::split_where;
 use crate::context::PlanEnv;
 use crate::from::{FromTree, split_name};
 use crate::ops::{limited, project, sort, sort_key, whole_row};
@@ -66,7 +66,7 @@ fn target_rows(
     let mut conditions = std::mem::take(&mut binder.blocks[level].view_conditions);
     if let Some(selection) = selection {
         let condition = binder.expr(level, Clause::Where, selection)?;
-        split_and(condition, &mut conditions);
+        split_where(&binder.blocks[level], condition, &mut conditions)?;
     }
     for item in order_by {
         // There is no list of columns that it could count in.

@@ -4,7 +4,7 @@ use sqlparser::ast::{Distinct, GroupByExpr, GroupByWithModifier, Select, TableFa
 
 use super::items::Item;
 use crate::binder::{Binder, Clause};
-use crate::condition::split_and;
+use crate::condition::{split_and, split_where};
 use crate::from::FromTree;
 use crate::query::{Tail, ordinal};
 use ilmenite_error::{Error, Result};
@@ -66,7 +66,7 @@ impl Binder<'_> {
         let mut conditions = std::mem::take(&mut self.blocks[level].view_conditions);
         if let Some(selection) = &select.selection {
             let condition = self.expr(level, Clause::Where, selection)?;
-            split_and(condition, &mut conditions);
+            split_where(&self.blocks[level], condition, &mut conditions)?;
         }
         self.blocks[level].rollup = matches!(&select.group_by,
             GroupByExpr::Expressions(_, modifiers) if modifiers.contains(&GroupByWithModifier::Rollup));
