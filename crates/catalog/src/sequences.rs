@@ -2,7 +2,7 @@
 
 use crate::auto_id::Counter;
 use crate::error::{Error, Result};
-use crate::{Catalog, SequenceInfo, TableId};
+use crate::{Catalog, MetaReader, SequenceInfo, TableId};
 
 /// Times a request starts anew because the sequence was altered.
 const MAX_ATTEMPTS: u32 = 16;
@@ -30,6 +30,13 @@ impl Catalog {
             }
         }
         Err(Error::NotFound(format!("sequence {id}")))
+    }
+
+    /// How many values all nodes together have taken, given out or not.
+    pub async fn values_taken(&self, sequence: &SequenceInfo) -> Result<u64> {
+        let ts = self.store().timestamp().await?;
+        let reader = MetaReader::at(self.store(), ts);
+        reader.sequence_taken(sequence.counter).await
     }
 
     /// Values that follow are behind this one; `false`: they are so already, and nothing changes. What other nodes have taken they go

@@ -34,8 +34,17 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
     }
     let (info, next) = match &found {
         TableLike::View(schema, table) => return view(ctx, &schema.name.original, table),
-        TableLike::Stored(_, info) if info.sequence.is_some() => return sequence(ctx, name),
-        TableLike::Stored(_, info) => (info.clone(), auto_increment(ctx, info).await?),
+        TableLike::Stored(_, info) => {
+            if let Some(of) = info.sequence.as_deref() {
+                // Dump programs know no sequences of MySQL's, and write down what they are told here.
+                let taken = ctx.engine.catalog.values_taken(of).await?;
+                return Ok(sequence_row(
+                    found.name(),
+                    create_text(info, found.schema(), taken),
+                ));
+            }
+            (info.clone(), auto_increment(ctx, info).await?)
+        }
         TableLike::Virtual(_) => (found.info(ctx)?, None),
     };
     let mut rows = RowSet::new(columns(&[
@@ -90,13 +99,16 @@ pub(super) fn sequence(ctx: &SessionContext, name: &TableName) -> Result<RowSet>
         let name = format!("{}.{}", found.schema(), found.name());
         return Err(Error::wrong_object(name, "SEQUENCE"));
     };
-    let text = create_sequence_text(found.name(), of);
+    Ok(sequence_row(found.name(), create_sequence_text(found.name(), of)))
+}
+
+fn sequence_row(name: &str, text: String) -> RowSet {
     let mut rows = RowSet::new(columns(&[
         ("Sequence", "varchar(64) not null"),
         ("Create Sequence", "longtext not null"),
     ]));
-    rows.rows.push(vec![Datum::text(found.name()), Datum::text(text)]);
-    Ok(rows)
+    rows.rows.push(vec![Datum::text(name), Datum::text(text)]);
+    rows
 }
 
 pub(super) fn database(ctx: &SessionContext, name: &str, if_not_exists: bool) -> Result<RowSet> {
