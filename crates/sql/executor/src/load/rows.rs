@@ -324,6 +324,22 @@ fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Re
     convert_for_column(Datum::Time(now), ty, ty, &info.name.original, eval)
 }
 
+/// What a column holds when the line is too short for it. As in MySQL that is not its default but its type's zero, or NULL where it
+/// may be that and has no other constant for a default.
+fn value_without_field(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
+    let info = &table.info().columns[column];
+    if info.is_generated() || table.auto_increment == Some(column) {
+        return Ok(Datum::Null);
+    }
+    if info.field_type.is_not_null() {
+        return missing_value(table, column, eval);
+    }
+    Ok(match info.default.is_some() && !info.default_is_expr {
+        true => Datum::instead_of_null(&info.field_type),
+        false => Datum::Null,
+    })
+}
+
 impl TextRows<'_> {
     fn make_row(&self, record: Record) -> Result<Row> {
         let (plan, table, eval, text) = (self.plan, &*self.table, self.eval, &self.text_type);
@@ -344,12 +360,8 @@ impl TextRows<'_> {
             match item {
                 LoadItem::Column(column) => {
                     let Some(field) = field else {
-                        // Too few fields: the column's default, as far as the mode allows that.
                         eval.lossy(Error::too_few_records(eval.row_number()))?;
-                        row[*column] = match &plan.defaults[*column] {
-                            None => missing_value(table, *column, eval)?,
-                            default => default_value(table, *column, default, &row, eval)?,
-                        };
+                        row[*column] = value_without_field(table, *column, eval)?;
                         continue;
                     };
                     let info = &table.info().columns[*column];

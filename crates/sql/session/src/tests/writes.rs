@@ -213,6 +213,16 @@ async fn load_data_from_the_client() {
     let load = "LOAD DATA LOCAL INFILE 'x' INTO TABLE u (@more) SET n = n + @more";
     run_with_file(s, load, Bytes::from("5\n")).await.unwrap();
     assert_eq!(rows(s, "SELECT n FROM u").await, ["12"]);
+    // A line that is too short gives zeros, not defaults.
+    let short = "CREATE TABLE short (n INT, a INT DEFAULT 5, b INT, c VARCHAR(5) NOT NULL DEFAULT 'x', \
+                 d INT DEFAULT (1 + 1), e DATE DEFAULT '2020-01-01', id INT AUTO_INCREMENT PRIMARY KEY)";
+    ok(s, short).await;
+    let load = "LOAD DATA LOCAL INFILE 'x' INTO TABLE short";
+    run_with_file(s, load, Bytes::from("7\n")).await.unwrap();
+    assert_eq!(
+        rows(s, "SELECT * FROM short").await,
+        ["7|0|NULL||NULL|0000-00-00|1"]
+    );
     node.stop().await;
 }
 
