@@ -164,12 +164,21 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
 fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> {
     let name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
     let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
+    let moved = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
     // The date of zeros is the same in all zones.
-    let moved = |from: &str, to: &str| format!("COALESCE(CONVERT_TZ({name}, '{from}', '{to}'), {name})");
+    let or_as_it_is = |value: String| format!("COALESCE({value}, {name})");
     // Expressions of tables have TIMESTAMPs in UTC.
     match (is_instant(&column.field_type), is_instant(ty)) {
-        (true, false) => Ok(moved("+00:00", zone)),
-        (false, true) if column.field_type.is_time() => Ok(moved(zone, "+00:00")),
+        (true, false) => Ok(or_as_it_is(moved(&name, "+00:00", zone))),
+        (false, true) if column.field_type.is_time() => {
+            // CONVERT_TZ leaves what is before the first TIMESTAMP as it is, which east of Greenwich may look like one.
+            let first = "'1970-01-01 00:00:01'";
+            let (first_here, in_utc) = (moved(first, "+00:00", zone), moved(&name, zone, "+00:00"));
+            let early = format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_here}, {first}), {name})");
+            Ok(or_as_it_is(format!(
+                "IF({name} < {first_here}, {early}, {in_utc})"
+            )))
+        }
         (false, true) => Err(DdlError::unsupported(format!(
             "modify column '{}': make it a DATETIME first, then a TIMESTAMP",
             column.name
