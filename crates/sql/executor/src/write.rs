@@ -1,12 +1,13 @@
 //! From values to rows that a table can hold: conversion, NULL and default rules, automatic inserted.
 
+use std::ops::Range;
+
 use ilmenite_catalog::{SchemaState, TableId, TableInfo};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_table::{Partitioner, RowId, RowOutcome, WriteOptions};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
-use std::ops::Range;
 
 use super::insert::Inserted;
 use super::tables::WritableTable;
@@ -316,22 +317,22 @@ pub(crate) async fn number_rows(
                 }
                 continue;
             }
-            let (count, reserved) = (run.len() as u64, &mut inserted.reserved);
             let more = if place < rows.len() { 0 } else { inserted.to_come };
             if let Some(fixed) = settings.insert_id.filter(|_| !inserted.numbered) {
-                *reserved = fixed..fixed.saturating_add(increment * (count + more));
-                let last = fixed.saturating_add(increment * (count + more - 1));
+                let count = run.len() as u64 + more;
+                inserted.reserved = fixed..fixed.saturating_add(increment * count);
+                let last = fixed.saturating_add(increment * (count - 1));
                 catalog.rebase_auto_id(id, last).await?;
-            } else if reserved.end.saturating_sub(reserved.start) < count * increment {
-                *reserved = reserve_ids(table, count, more, write).await?;
             }
-            let mut next = reserved.start;
-            reserved.start = next.saturating_add(count * increment);
             inserted.numbered = true;
-            for (row, numbers) in rows[run.clone()].iter_mut().zip(&mut numbers[run]) {
-                numbers.auto_id = Some(next);
-                row[at] = convert_for_column(Datum::UInt(next), &from, ty, name, write.eval)?;
-                next = next.saturating_add(increment);
+            for nth in run {
+                if inserted.reserved.is_empty() {
+                    inserted.reserved = reserve_ids(table, (place - nth) as u64, more, write).await?;
+                }
+                let next = inserted.reserved.start;
+                inserted.reserved.start = next.saturating_add(increment);
+                numbers[nth].auto_id = Some(next);
+                rows[nth][at] = convert_for_column(Datum::UInt(next), &from, ty, name, write.eval)?;
             }
         }
     }

@@ -121,6 +121,17 @@ async fn the_ids_of_one_statement_follow_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ids_go_on_right_behind_one_that_a_row_brings() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let nulls = ["(NULL)"; 1500].join(",");
+    ok(s, "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY)").await;
+    ok(s, &format!("INSERT INTO t VALUES {nulls}, (2000), {nulls}")).await;
+    assert_eq!(rows(s, "SELECT COUNT(*), MAX(id) FROM t").await, ["3001|3500"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_bring_their_ids_need_none_to_be_left() {
     let node = Node::open().await;
     let s = &mut node.session();
