@@ -262,7 +262,7 @@ impl AutoIds<'_> {
             return Ok(());
         }
         let _turn = self.ids.turn.lock().await;
-        // Of a table whose rows all bring their ids no batch is ever taken.
+        // Rows that all bring ids below the store's counter take no batch, and would each ask the store.
         let holds_none = || {
             let batch = self.ids.batch.lock();
             batch.next > batch.end

@@ -272,6 +272,41 @@ async fn an_increment_of_the_counter_by_a_statement_is_seen() {
     assert_eq!(nodes[0].alloc_auto_ids(id, 1, 1, 1).await.unwrap(), 500_001);
 }
 
+#[tokio::test]
+async fn the_store_is_not_asked_about_ids_that_its_counter_is_known_to_have_passed() {
+    let t = TestStore::new();
+    let node = t.only_node("passed").await;
+    let (id, _) = create_table(&node, "t").await;
+    let schema = node.view().schema_of(id).unwrap().id;
+    let set_counter = async |last: u64, is_told: bool| {
+        let mut txn = begin(&t.store).await;
+        let mut meta = Meta::new(&mut txn);
+        meta.set_auto_id(schema, id, last).await.unwrap();
+        if is_told {
+            meta.bump_schema_version(of_table(13, schema, id)).await.unwrap();
+        }
+        txn.commit(CommitOptions::default()).await.unwrap();
+        node.refresh().await.unwrap();
+    };
+    let next_behind = async |chosen: u64| {
+        node.rebase_auto_id(id, chosen).await.unwrap();
+        node.next_auto_id(id).await.unwrap()
+    };
+    // As after a restart.
+    set_counter(1000, false).await;
+    assert_eq!(next_behind(5).await, 1001);
+    // Lowered behind the node's back, the counter shows whether it is asked.
+    set_counter(10, false).await;
+    assert_eq!(next_behind(1000).await, 11);
+    assert_eq!(next_behind(1001).await, 1002);
+    // The counter has passed the last id of a batch, too, but the node must not give it out.
+    let last = 1001 + AUTO_ID_BATCH;
+    assert_eq!(next_behind(last).await, last + 1);
+    // ALTER TABLE … AUTO_INCREMENT = 11: what was known holds no more.
+    set_counter(10, true).await;
+    assert_eq!(next_behind(500).await, 501);
+}
+
 /// A table whose ids are of this type.
 async fn create_table_of(node: &Catalog, name: &str, tp: TypeCode, unsigned: bool) -> TableId {
     let schema = node.view().schema("test").unwrap().id;
