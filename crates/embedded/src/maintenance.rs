@@ -25,7 +25,7 @@ pub(crate) fn run(core: &Core) {
         for keyspace in core.keyspaces.all() {
             keyspace.cache.tick();
         }
-        if let Err(e) = backlog::forestall(&core.keyspaces) {
+        if let Err(e) = backlog::forestall(&core.keyspaces, backlog::MANY_MEMTABLES) {
             tracing::warn!(error = %e, "sealing memtables failed");
         }
         let room = || core.check_space(Purpose::System);
