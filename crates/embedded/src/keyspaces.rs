@@ -268,7 +268,7 @@ impl Keyspaces {
 
     /// And what the transaction has staged, for itself.
     pub(crate) fn view_of(&self, reader: Timestamp) -> View {
-        self.staged.view(reader, || (self.db.snapshot(), ())).0
+        self.staged.view(reader, || self.db.snapshot())
     }
 
     /// Reads a row of eight bytes of the meta keyspace.

@@ -169,13 +169,13 @@ pub(crate) struct Staged {
 
 impl Staged {
     /// The view of transaction `reader` (zero: of nobody's) on the snapshot that `snapshot` takes.
-    pub(crate) fn view<T>(&self, reader: Timestamp, snapshot: impl Fn() -> (Snapshot, T)) -> (View, T) {
+    pub(crate) fn view(&self, reader: Timestamp, snapshot: impl Fn() -> Snapshot) -> View {
         loop {
             let (state, known) = self.current();
-            let (engine, more) = snapshot();
+            let engine = snapshot();
             if self.state.load(Ordering::SeqCst) == state {
                 let times = CommitTimes { known, reader };
-                return (View { engine, times }, more);
+                return View { engine, times };
             }
         }
     }

@@ -276,11 +276,7 @@ impl TwoPhase {
                 Some(_) => VersionKind::Put,
                 None => VersionKind::Delete,
             };
-            (
-                v.ts,
-                kind,
-                Bytes::copy_from_slice(v.value.as_deref().unwrap_or_default()),
-            )
+            (v.ts, kind, v.value.unwrap_or_default())
         };
         Ok((lock, writes.into_iter().map(version).collect()))
     }
