@@ -129,6 +129,9 @@ pub struct Remarks {
     pub skipped: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_auto_id: Option<u64>,
+    /// The greatest AUTO_INCREMENT value that a row has brought along.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub greatest_own_id: Option<u64>,
 }
 
 impl Remarks {
@@ -141,6 +144,7 @@ impl Remarks {
         self.warnings.extend(later.warnings.iter().take(room).cloned());
         self.skipped += later.skipped;
         self.first_auto_id = self.first_auto_id.or(later.first_auto_id);
+        self.greatest_own_id = self.greatest_own_id.max(later.greatest_own_id);
     }
 }
 

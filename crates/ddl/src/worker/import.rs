@@ -17,6 +17,7 @@ use crate::statement::{JobWarning, Verify};
 /// All is read and ingested: the job keeps what was made, and says first of all how many rows were left out. An error where these
 /// are too many.
 pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
+    let is_in_turn = job.reorg.concurrency == 1;
     let Some(import) = job.statement.import_mut() else {
         return Ok(());
     };
@@ -35,6 +36,10 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
         import.found.made.merge(&index.entries);
     }
     let conflicting: u64 = reads.iter().map(|read| read.conflicting).sum();
+    if conflicting > 0 && !is_in_turn && numbers_may_meet(reads) {
+        let reason = "some rows have AUTO_INCREMENT values, which others may have been given meanwhile; with thread = 1 they are numbered in their order";
+        return Err(Error::import_cannot_read(reason).into());
+    }
     let fate = match import.on_duplicate {
         OnDuplicate::Replace => "replaced by later",
         _ => "left out for earlier",
@@ -47,6 +52,16 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     let counts = counts.map(|Error { code, message, .. }| JobWarning { code, message });
     job.warnings = counts.chain(remarks.warnings).collect();
     Ok(())
+}
+
+/// Parts are numbered side by side: may a row have been given the number that one of another part has brought along? It would be
+/// left out for that, or put it out, though no file says so.
+fn numbers_may_meet(reads: &[ReadOutput]) -> bool {
+    let parts = || reads.iter().map(|read| &read.remarks);
+    let given = parts().filter_map(|part| part.first_auto_id).min();
+    let own = parts().filter_map(|part| part.greatest_own_id).max();
+    let numbered = parts().filter(|part| part.first_auto_id.or(part.greatest_own_id).is_some());
+    numbered.count() > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
 }
 
 /// The store has not what was made. Rows that went past the sort would explain that: two with one key, or numbered twice. Then the

@@ -178,6 +178,8 @@ pub struct StoredRows<'a> {
     tolerated: u64,
     pub skipped: u64,
     numbered: Inserted,
+    /// The greatest AUTO_INCREMENT value that a row has brought along.
+    pub greatest_own_id: Option<u64>,
     encoder: RowWriter,
     key: Vec<u8>,
     value: Vec<u8>,
@@ -208,6 +210,7 @@ impl<'a> StoredRows<'a> {
             tolerated,
             skipped: 0,
             numbered: Inserted::default(),
+            greatest_own_id: None,
             encoder: RowWriter::new(),
             key: Vec::new(),
             value: Vec::new(),
@@ -284,6 +287,9 @@ impl<'a> StoredRows<'a> {
             for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {
                 self.text.eval.row_number.store(*record, Ordering::Relaxed);
                 self.numbered.first_generated = self.numbered.first_generated.or(numbers.auto_id);
+                if numbers.auto_id.is_none() {
+                    self.greatest_own_id = self.greatest_own_id.max(id_of(&self.text.table, row));
+                }
                 match self.encode_row(row, numbers.handle) {
                     Ok(()) => out.push(&self.key, &self.value),
                     Err(error) => self.tolerate(error)?,

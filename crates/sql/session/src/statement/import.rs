@@ -263,5 +263,6 @@ async fn make(
         warnings: warnings.map(warning).collect(),
         skipped: stored.skipped,
         first_auto_id: stored.first_auto_id(),
+        greatest_own_id: stored.greatest_own_id,
     })
 }

@@ -202,3 +202,31 @@ async fn a_key_is_not_there_twice_unnoticed_where_rows_go_past_the_sort() {
     assert_eq!(ok(s, "SHOW STATS_META").await.column("Row_count"), ["6000"]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_row_is_lost_for_a_number_that_it_was_given_out_of_turn() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(
+        s,
+        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, b INT, UNIQUE KEY (b))",
+    )
+    .await;
+    // One with a number of its own, and one with the key of another.
+    let mut text = String::from("\\N,1\n1000000,2\n");
+    for b in 2..=600 {
+        writeln!(text, "\\N,{b}").unwrap();
+    }
+    write(files.path(), "f.csv", &text);
+    let from = uri(files.path(), "f.csv");
+    let import = format!("IMPORT INTO t FROM {from} WITH on_duplicate_key = 'replace', split_file = '1KiB'");
+    assert_eq!(fails(s, &format!("{import}, thread = 2")).await, 8160);
+    assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["0"]);
+    ok(s, &format!("{import}, thread = 1")).await;
+    assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["600"]);
+    // Numbers that the table has given out before are given to no other row.
+    write(files.path(), "f.csv", &text.replace("1000000", "1"));
+    ok(s, &format!("{import}, thread = 2")).await;
+    assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["600"]);
+    node.stop().await;
+}
