@@ -110,6 +110,9 @@ impl Step<'_> {
     /// From now on nobody writes to the table.
     pub(super) async fn begin_import(&mut self, import: &ImportInto) -> Result<()> {
         let (schema, table) = self.known_base_table(&import.table).await?;
+        if table.ends_with_transaction {
+            return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
+        }
         self.names.locks.need(table.id, LockMode::Read);
         let checks = !self.job.loose_foreign_keys;
         for key in &table.foreign_keys.own {

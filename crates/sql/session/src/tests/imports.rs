@@ -303,3 +303,15 @@ async fn imported_and_loaded_files_are_the_same_tables() {
     assert!(same_rows > 3 && same_errors > 0, "{same_rows} and {same_errors}");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_whose_rows_end_with_their_transaction_gets_none() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    write(files.path(), "f.csv", "1\n");
+    ok(s, "CREATE GLOBAL TEMPORARY TABLE t (a INT) ON COMMIT DELETE ROWS").await;
+    let import = format!("IMPORT INTO t FROM {}", uri(files.path(), "f.csv"));
+    assert_eq!(fails(s, &import).await, 8200);
+    assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["0"]);
+    node.stop().await;
+}
