@@ -136,6 +136,10 @@ impl Source {
         if self.directory.scheme == Scheme::File && !self.directory.is_encrypted() {
             let found = std::fs::metadata(Path::new(&self.directory.prefix).join(&name));
             let found = found.map_err(|error| cannot_read(format!("{name}: {error}")))?;
+            // A pipe has no length, and would pass for empty.
+            if !found.is_file() {
+                return Err(cannot_read(format!("{name} is no regular file")));
+            }
             let modified = found
                 .modified()
                 .ok()
@@ -307,6 +311,7 @@ mod tests {
         assert_eq!(found("b%201.csv").await.unwrap(), [("b 1.csv".into(), 7)]);
         assert_eq!(found("*.x").await.unwrap(), []);
         assert_eq!(found("none.csv").await.unwrap_err().code(), 8160);
+        assert_eq!(found("below").await.unwrap_err().code(), 8160);
         assert_eq!(found("").await.unwrap_err().code(), 8158);
         assert_eq!(found("none/a.csv").await.unwrap_err().code(), 8160);
         assert!(!root.join("none").exists());
