@@ -11,7 +11,9 @@ use ilmenite_codec::key::{
     prefix_next, table_prefix, table_range,
 };
 use ilmenite_codec::memcomparable::read_i64;
-use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, after_key};
+use ilmenite_sort::{
+    DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, after_key, least_merge_bytes,
+};
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch, Timestamp};
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
 use serde::{Deserialize, Serialize};
@@ -62,18 +64,14 @@ impl<'a> RunEntries<'a> {
         budget_bytes: u64,
         cancel: &CancellationToken,
     ) -> Result<Self> {
+        let runs = std::slice::from_ref(run);
         let options = MergeOptions {
-            budget_bytes: budget_bytes as usize / 2,
+            // A row is read whole, however long it is: what was copied has to come back.
+            budget_bytes: (budget_bytes as usize / 2).max(least_merge_bytes(runs)),
             batch_bytes: BATCH_BYTES,
             duplicates: DuplicatePolicy::Allow,
         };
-        let merge = Merge::new(
-            storage,
-            std::slice::from_ref(run),
-            KeyRange::default(),
-            &options,
-            cancel,
-        )?;
+        let merge = Merge::new(storage, runs, KeyRange::default(), &options, cancel)?;
         Ok(RunEntries { run, merge })
     }
 

@@ -35,8 +35,8 @@ pub const MAGIC: [u8; 8] = *b"ILMRUN\r\n";
 pub const VERSION: u32 = 3;
 pub const TRAILER_BYTES: usize = 32;
 
-/// Longest key plus value that a run can hold.
-pub const MAX_ENTRY_BYTES: usize = 64 << 20;
+/// Longest key plus value that a run can hold: whole rows are among them, which a store takes up to 256 MiB.
+pub const MAX_ENTRY_BYTES: usize = 257 << 20;
 
 /// A block is closed once it has so many raw bytes, so it can be longer by one entry.
 pub const BLOCK_RAW_BYTES: usize = 128 << 10;

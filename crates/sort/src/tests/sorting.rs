@@ -584,9 +584,9 @@ async fn limits_are_errors() {
     let budget = RunSorter::min_budget_bytes(&storage);
     let mut sorter = RunSorter::new(&storage, options(budget, DETECT, true), &token()).unwrap();
     let huge = vec![0; crate::format::MAX_ENTRY_BYTES + 1];
-    let pushed = push_all(&mut sorter, &[(Vec::new(), huge.clone())]).await;
+    let pushed = push_all(&mut sorter, &[(Vec::new(), huge)]).await;
     assert!(matches!(pushed, Err(Error::TooLarge { .. })));
-    let pushed = push_all(&mut sorter, &[(Vec::new(), huge[..budget].to_vec())]).await;
+    let pushed = push_all(&mut sorter, &[(Vec::new(), vec![0; budget])]).await;
     assert!(matches!(pushed, Err(Error::BudgetTooSmall { .. })));
     assert!(sorter.push(b"k", b"v").unwrap());
     assert!(sorter.buffer_memory_bytes() <= budget);

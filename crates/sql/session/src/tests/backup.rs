@@ -266,3 +266,26 @@ async fn a_copy_does_not_lean_on_its_original() {
     );
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_longer_than_a_packet_and_than_the_budget_comes_back() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let directory = tempfile::tempdir().unwrap();
+    let uri = place(&directory, "long");
+    for statement in [
+        "SET GLOBAL ilmenite_ddl_memory_budget = 67108864",
+        "CREATE TABLE t (id INT PRIMARY KEY, a LONGBLOB, b LONGBLOB)",
+        "INSERT INTO t VALUES (1, REPEAT(REPEAT(_binary'x', 1000), 34000), NULL)",
+        "UPDATE t SET b = a",
+        &format!("BACKUP TABLE t TO '{uri}'"),
+        &format!("RESTORE TABLE t TO again FROM '{uri}'"),
+    ] {
+        ok(a, statement).await;
+    }
+    assert_eq!(
+        rows(a, "SELECT LENGTH(a) + LENGTH(b) FROM again").await,
+        ["68000000"]
+    );
+    node.stop().await;
+}
