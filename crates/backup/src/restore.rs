@@ -312,6 +312,11 @@ impl TaskKind for RestoreKind {
         &["restore"]
     }
 
+    /// Its session was on that node, too.
+    fn ends_with_its_node(&self) -> bool {
+        true
+    }
+
     /// Runs with keys of tables that are wanted.
     async fn gather(&self, task: &Task, _: usize) -> Result<Value, TaskError> {
         let meta: RestoreMeta = parse(&task.meta)?;

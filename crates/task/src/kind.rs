@@ -35,6 +35,11 @@ pub trait TaskKind: Send + Sync + 'static {
     /// The steps in order, by their names: the words people see.
     fn steps(&self) -> &'static [&'static str];
 
+    /// Does a task fail when the one node that can work on it (`Task::only_at`) is gone? If not, whoever submitted it has to look.
+    fn ends_with_its_node(&self) -> bool {
+        false
+    }
+
     /// Reads from the durable state what `plan` needs for the step. Must not depend on anything this node remembers.
     async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError>;
 

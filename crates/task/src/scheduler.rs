@@ -168,6 +168,10 @@ impl Scheduler {
             .map_err(|e| Error::Store(to_store(e)))?;
         let live: HashSet<String> = nodes.iter().map(|n| n.id.clone()).collect();
         match task.value.state {
+            TaskState::Pending | TaskState::Running if self.has_lost_its_node(&task.value, &nodes) => {
+                let gone = TaskError::new(ErrorClass::Permanent, "the node that has its files is gone");
+                self.fail_planning(&task, gone).await
+            }
             TaskState::Pending => self.plan(&task, &subtasks, 0, &nodes).await,
             TaskState::Running => self.advance_running(&task, &subtasks, &live, &nodes).await,
             TaskState::Resuming => {
@@ -207,6 +211,12 @@ impl Scheduler {
             TaskState::Reverting => self.advance_reverting(&task, &subtasks, &live).await,
             TaskState::Succeed | TaskState::Reverted | TaskState::Failed | TaskState::Paused => Ok(false),
         }
+    }
+
+    fn has_lost_its_node(&self, task: &Task, nodes: &[NodeInfo]) -> bool {
+        let is_gone = |at: &String| !nodes.iter().any(|node| node.local_id == *at);
+        let kind = self.kinds.get(task.kind.as_str());
+        task.only_at.as_ref().is_some_and(is_gone) && kind.is_some_and(|kind| kind.ends_with_its_node())
     }
 
     async fn advance_running(

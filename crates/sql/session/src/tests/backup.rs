@@ -2,6 +2,10 @@
 
 use std::path::Path;
 
+use futures::FutureExt;
+use ilmenite_store::{CommitOptions, run_txn};
+use ilmenite_task::{TaskSpec, TaskState};
+
 use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
@@ -287,5 +291,30 @@ async fn a_row_longer_than_a_packet_and_than_the_budget_comes_back() {
         rows(a, "SELECT LENGTH(a) + LENGTH(b) FROM again").await,
         ["68000000"]
     );
+    node.stop().await;
+}
+
+/// As that of a log does, after a start of the machine or on a standby.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_ends_with_the_node_that_has_its_files() {
+    let node = Node::open().await;
+    let tasks = &node.engine.node.tasks;
+    let spec = TaskSpec {
+        key: "backup/elsewhere".into(),
+        kind: "restore".into(),
+        meta: serde_json::json!({"ids": {"old": [], "first": 1}, "global": []}),
+        only_at: Some("elsewhere".into()),
+        ..TaskSpec::default()
+    };
+    let submitted = run_txn(&node.engine.store, CommitOptions::default(), |txn| {
+        let (tasks, spec) = (tasks.clone(), spec.clone());
+        async move { Ok::<_, ilmenite_backup::Error>(tasks.put(txn, spec).await?) }.boxed()
+    });
+    let id = submitted.await.unwrap();
+    tasks.wake();
+    let never = tokio_util::sync::CancellationToken::new();
+    let task = tasks.watch(id, &never, |_| {}).await.unwrap();
+    assert_eq!(task.state, TaskState::Reverted);
+    assert_eq!(task.error.unwrap().message, "the node that has its files is gone");
     node.stop().await;
 }
