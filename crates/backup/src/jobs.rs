@@ -81,6 +81,9 @@ struct Job {
     cancelled: bool,
     /// Of a node.
     bytes_per_second: u64,
+    /// One of the tables of a restore, until its session has said that a schema has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    awaited: Option<TableId>,
 }
 
 /// One that is under way, or was.
@@ -163,7 +166,7 @@ impl Backups {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
         let place = ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned();
-        let mut only_at = None;
+        let (mut only_at, mut awaited) = (None, None);
         let (kind, meta) = match request.work {
             Work::Backup(spec) => {
                 let directory = format!("data-{name}");
@@ -176,6 +179,7 @@ impl Backups {
                 checksum,
             } => {
                 only_at = is_local.then(|| self.config.catalog.local_id().to_owned());
+                awaited = manifest.tables().find_map(|table| ids.of(table.info.id));
                 (
                     RestoreKind::NAME,
                     json!(RestoreMeta::new(&manifest, ids, is_local, checksum)),
@@ -198,6 +202,7 @@ impl Backups {
             connection: request.connection,
             cancelled: false,
             bytes_per_second: request.bytes_per_second,
+            awaited,
         };
         let options = self.config.catalog.commit_options()?;
         let submitted = run_txn(self.store(), options, |txn| {
@@ -249,7 +254,10 @@ impl Backups {
     pub async fn list(&self, tasks: &Tasks) -> Result<Vec<JobStatus>> {
         let mut found = Vec::new();
         for (id, job) in self.jobs().await? {
-            if let Some(status) = tasks.get(id).await? {
+            if let Some(mut status) = tasks.get(id).await? {
+                if let (Some(table), TaskState::Succeed) = (job.value.awaited, status.task.state) {
+                    self.show_adoption(table, &mut status.task).await?;
+                }
                 let planned: u32 = status.steps.iter().map(|step| step.subtasks).sum();
                 let done: f64 = status.steps.iter().map(|step| step.done).sum();
                 found.push(JobStatus {
@@ -266,6 +274,27 @@ impl Backups {
         }
         found.reverse();
         Ok(found)
+    }
+
+    /// A restore is not over with its task: its session has yet to give the tables to a schema, and may be gone or fail.
+    async fn show_adoption(&self, table: TableId, task: &mut Task) -> Result<()> {
+        let catalog = &self.config.catalog;
+        if catalog.is_private(table).await? {
+            (task.state, task.end_time_ms) = (TaskState::Running, None);
+            return Ok(());
+        }
+        catalog.refresh().await?;
+        if catalog.view().table_by_id(table).is_none() {
+            let why = "nothing was restored: its statement had ended before the tables got their names";
+            task.state = TaskState::Failed;
+            task.error = Some(TaskError::new(ErrorClass::Permanent, why));
+        }
+        Ok(())
+    }
+
+    /// The tables of that restore are a schema's now, whatever becomes of them.
+    pub async fn note_adopted(&self, task: TaskId) -> Result<()> {
+        self.change(task, |job| job.awaited = None).await
     }
 
     async fn jobs(&self) -> Result<Vec<(TaskId, Stored<Job>)>> {

@@ -299,6 +299,11 @@ async fn restore(
         }
         Err(error) => Err(error),
     };
+    if let Ok(task) = &task
+        && let Err(error) = ctx.engine.node.backups.note_adopted(task.id).await
+    {
+        tracing::warn!(%error, "the restore is shown as finished only as long as its tables are there");
+    }
     if task.is_ok()
         && let Err(error) = count_rows(ctx, &manifest, &ids).await
     {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use futures::FutureExt;
+use ilmenite_backup::{Ids, Manifest, Request, Work};
 use ilmenite_store::{CommitOptions, run_txn};
 use ilmenite_task::{TaskSpec, TaskState};
 
@@ -316,5 +317,51 @@ async fn a_restore_ends_with_the_node_that_has_its_files() {
     let task = tasks.watch(id, &never, |_| {}).await.unwrap();
     assert_eq!(task.state, TaskState::Reverted);
     assert_eq!(task.error.unwrap().message, "the node that has its files is gone");
+    node.stop().await;
+}
+
+/// F412.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_is_finished_only_once_its_tables_are_there() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let directory = tempfile::tempdir().unwrap();
+    let uri = place(&directory, "one");
+    for statement in [
+        "CREATE TABLE t (a INT)",
+        "INSERT INTO t VALUES (1)",
+        &format!("BACKUP TABLE t TO '{uri}'"),
+        &format!("RESTORE TABLE t TO again FROM '{uri}'"),
+        "DROP TABLE again",
+    ] {
+        ok(a, statement).await;
+    }
+    // The task alone, as where the server is killed meanwhile.
+    let storage = ilmenite_sort::ObjectStorage::from_uri(&uri).unwrap();
+    let manifest = Manifest::read(&storage, None, &a.statement.cancel).await.unwrap();
+    let old = Ids::in_keys_of(manifest.tables().map(|table| &table.info));
+    let claimed = a.claim_tables(old.len()).await.unwrap();
+    let request = Request {
+        work: Work::Restore {
+            manifest,
+            ids: Ids::new(old, claimed.ids.start),
+            is_local: false,
+            checksum: false,
+        },
+        uri,
+        bytes_per_second: 0,
+        concurrency: 0,
+        connection: 0,
+    };
+    crate::backup::wait_for(a, request).await.unwrap();
+    assert_eq!(
+        ok(a, "SHOW RESTORES").await.column("State"),
+        ["Running", "Finished"]
+    );
+    claimed.give_up(&node.engine.catalog).await;
+    assert_eq!(
+        ok(a, "SHOW RESTORES").await.column("State"),
+        ["Failed", "Finished"]
+    );
     node.stop().await;
 }
