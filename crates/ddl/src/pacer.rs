@@ -67,6 +67,16 @@ impl Pacer {
         *self.load.lock()
     }
 
+    /// See `BuildCost::share`.
+    pub(crate) fn share(&self) -> f64 {
+        let pace = *self.pace.lock();
+        let borne = match (pace.target_p99, self.catalog.node_info().pace.share) {
+            (None, _) | (_, 0) => ALL,
+            (_, shown) => shown,
+        };
+        f64::from((pace.max_percent * ALL / 100).clamp(1, borne)) / f64::from(ALL)
+    }
+
     /// Statements are measured with or without a target: a build's history shows how they fared beside it.
     pub(crate) async fn run(&self, stop: CancellationToken) {
         let (mut meter, mut governor, mut busy) = (Meter::default(), Governor::default(), Busy::from_now());

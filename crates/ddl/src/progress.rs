@@ -25,8 +25,11 @@ pub struct JobProgress {
     pub subtasks_done: u32,
 }
 
-/// What the steps of a build have of the whole, in percent, where no build has told yet.
+/// What the steps of a build have of the whole, in percent, where nothing was reckoned of it.
 const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
+
+/// Of the whole, what a step has that was thought to have nothing to do: should it have, the percentage does not stand still.
+const LEAST_SHARE: f64 = 0.01;
 
 /// The half of it in which an import finds the rows that it leaves out.
 const RESOLVING_SHARES: [f64; RESOLVING_STEPS.len()] = [40.0, 4.0, 6.0];
@@ -45,10 +48,15 @@ fn phases(job: &Job, step: &'static str) -> Vec<(&'static str, f64)> {
         // It only looks at the rows there are.
         return vec![(step, 100.0)];
     }
-    let expected = job.estimated.map(|cost| cost.step_seconds);
-    let shares = expected
-        .filter(|steps| steps.iter().sum::<f64>() > 0.0)
+    // Of an import only the rows that were there are reckoned with.
+    let reckoned = job.estimated.filter(|_| !job.statement.imports());
+    let shares = reckoned
+        .into_iter()
+        .flat_map(|cost| [cost.step_seconds, cost.supposed_seconds])
+        .find(|steps| steps.iter().sum::<f64>() > 0.0)
         .unwrap_or(SHARES);
+    let least = LEAST_SHARE * shares.iter().sum::<f64>();
+    let shares = shares.map(|share| share.max(least));
     let all: f64 = shares.iter().sum();
     BUILD_STEPS
         .into_iter()

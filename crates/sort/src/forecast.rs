@@ -39,6 +39,8 @@ pub struct Forecast {
     pub objects: u64,
     pub stored_bytes: u64,
     pub requests: u64,
+    /// Groups of runs that are merged before they can be read at once.
+    pub merges: u64,
 }
 
 impl std::ops::AddAssign for Forecast {
@@ -46,6 +48,7 @@ impl std::ops::AddAssign for Forecast {
         self.objects += other.objects;
         self.stored_bytes += other.stored_bytes;
         self.requests += other.requests;
+        self.merges += other.merges;
     }
 }
 
@@ -130,7 +133,7 @@ impl Unsorted {
             return Forecast::default();
         }
         let mut runs = Runs::new(sorters * spills, self, &writer);
-        let (mut objects, mut gets) = (runs.objects(), 0);
+        let (mut objects, mut gets, mut merges) = (runs.objects(), 0, 0);
         if runs.number > fan_in_for(self.reader_bytes, runs.needs) as u64 {
             // Merged in groups first.
             let budget = merge_read_budget(self.sorter_bytes);
@@ -138,11 +141,13 @@ impl Unsorted {
             gets += runs.read(1, budget * groups as usize);
             runs = Runs::new(groups, self, &writer);
             objects += runs.objects();
+            merges = groups;
         }
         Forecast {
             objects,
             stored_bytes: self.stored_bytes(),
             requests: objects + gets + runs.read(self.ranges.max(1), self.reader_bytes),
+            merges,
         }
     }
 }

@@ -20,10 +20,13 @@ pub struct BuildCost {
     pub requests: u64,
     /// To it and from it.
     pub object_bytes: u64,
-    /// How much there is to do, in seconds of a thread on some machine: with it builds of different size are compared.
-    pub work_seconds: f64,
+    /// What each step would take on some machine, with the threads that it can keep busy and at this load and share: by it builds
+    /// of different kind and size are compared. 0: the step will have nothing to do.
+    pub supposed_seconds: [f64; BUILD_STEPS.len()],
     /// What statements and their clients took of the processors before it began, from 0 to 1.
     pub load: f64,
+    /// What its threads were to have of the time as it began, above 0 and up to 1.
+    pub share: f64,
     /// During which subtasks of each step were at work. All of them 0: not known.
     pub step_seconds: [f64; BUILD_STEPS.len()],
     /// Of the whole change, without waiting for its turn; 0: not known.

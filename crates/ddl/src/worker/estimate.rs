@@ -10,9 +10,10 @@ use ilmenite_store::{KeyRange, Region};
 use ilmenite_table::{Piece, cut_range};
 
 use super::Worker;
-use super::rates::Rates;
+use super::rates::{Rates, Steps, free_share};
 use super::sample::{RowsKnown, Sample};
 use crate::backfill::StorageAt;
+use crate::backfill::meta::{INGEST_STEP, READ_STEP};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
 use crate::error::Result;
 use crate::job::{BuildCost, Job};
@@ -24,12 +25,17 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const COUNTED_FOR_BUILDS: u64 = 20_000;
 pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 
-/// What work costs a thread, in nanoseconds: only how these compare matters. Rows are read for the build and for its verification.
+/// What work costs a thread, in nanoseconds: only how these compare matters. Rows are read for the build and for its verification;
+/// entries are written to runs, and again to the store.
 const ROW_NANOS: f64 = 500.0;
 const ROW_BYTE_NANOS: f64 = 1.0;
 const ENTRY_NANOS: f64 = 700.0;
 const ENTRY_BYTE_NANOS: f64 = 4.0;
 const VERIFIED_SHARE: f64 = 0.3;
+/// Of a unique index's entries, while statements take all of the machine.
+const RECONCILED_SHARE: f64 = 0.1;
+/// What a step takes however little there is to do: subtasks are claimed, files are made and synced.
+const STEP_NANOS: f64 = 10e6;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq)]
@@ -76,6 +82,16 @@ struct Part {
     stored: u64,
     /// Of read-index.
     subtasks: u64,
+}
+
+/// How a build will go.
+struct Way {
+    /// Subtasks of read-index, and of write&ingest.
+    reads: u64,
+    ranges: u64,
+    sorted: Forecast,
+    is_unique: bool,
+    verify: Verify,
 }
 
 impl Worker {
@@ -172,6 +188,7 @@ impl Worker {
                 rows,
                 row_bytes: of_all(sample.row_bytes),
                 load: self.pacer.load(),
+                share: self.pacer.share(),
                 ..BuildCost::default()
             },
             through_storage: job.reorg.use_cloud_storage,
@@ -180,20 +197,19 @@ impl Worker {
             threads: 0,
             builds: 0,
         };
-        let whole = |at: usize| indexes.get(at).is_none_or(|index| index.is_global());
-        self.reckon(job, &parts, &workers, uri, whole, &mut estimate)
+        self.reckon(job, &parts, &workers, uri, &indexes, &mut estimate)
             .await?;
         Ok(estimate)
     }
 
-    /// From how much there is to what it takes. `whole`: of an index, whether it is one over all partitions.
+    /// From how much there is to what it takes.
     async fn reckon(
         &self,
         job: &Job,
         parts: &[Part],
         workers: &Workers,
         uri: Option<&str>,
-        whole: impl Fn(usize) -> bool,
+        indexes: &[&IndexInfo],
         estimate: &mut BuildEstimate,
     ) -> Result<()> {
         let storage = match uri {
@@ -211,8 +227,9 @@ impl Worker {
         for (at, index) in estimate.indexes.iter().enumerate() {
             estimate.cost.entries += index.entries;
             estimate.cost.bytes += index.bytes;
+            let is_of_all_parts = indexes.get(at).is_none_or(|index| index.is_global());
             // What is sorted by itself: its part of all, and who reads that.
-            let alone: Vec<(f64, u64)> = match whole(at) || parts.len() == 1 {
+            let alone: Vec<(f64, u64)> = match is_of_all_parts || parts.len() == 1 {
                 true => vec![(1.0, subtasks)],
                 false => parts
                     .iter()
@@ -249,16 +266,27 @@ impl Worker {
             // There and back.
             cost.object_bytes = 2 * sorted.stored_bytes;
         }
-        cost.work_seconds = work_seconds(cost, job.reorg.verify) / f64::from(estimate.threads);
-        if let Some((steps, seconds)) = rates.predict(through_storage, cost.work_seconds, cost.load) {
+        let way = Way {
+            reads: subtasks,
+            ranges,
+            sorted,
+            is_unique: indexes.iter().any(|index| index.unique),
+            verify: job.reorg.verify,
+        };
+        cost.supposed_seconds = way.supposed_seconds(cost, workers);
+        if let Some((mut steps, beside)) = rates.predict(through_storage, cost) {
             let speed = job.reorg.max_write_speed;
-            let limited = match speed {
-                0 => 0.0,
-                speed => cost.bytes as f64 / speed as f64,
-            };
+            if speed > 0 {
+                let writing = if sorted.objects == 0 {
+                    READ_STEP
+                } else {
+                    INGEST_STEP
+                };
+                steps[writing] = steps[writing].max(cost.bytes as f64 / speed as f64);
+            }
             cost.step_seconds = steps;
-            cost.seconds = seconds.max(limited);
-            estimate.builds = rates.known(through_storage);
+            cost.seconds = steps.iter().sum::<f64>() + beside;
+            estimate.builds = rates.known(through_storage, cost);
         }
         let buffered = cost.bytes + cost.entries * 40 + (u64::from(workers.threads_of_one) * least);
         estimate.memory_bytes = (slot_bytes * u64::from(workers.threads_of_one)).min(buffered);
@@ -291,12 +319,77 @@ impl Worker {
     }
 }
 
-fn work_seconds(cost: &BuildCost, verify: Verify) -> f64 {
-    let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
-    let written = cost.entries as f64 * ENTRY_NANOS + cost.bytes as f64 * ENTRY_BYTE_NANOS;
-    let verified = match verify {
-        Verify::Full => read + VERIFIED_SHARE * written,
-        Verify::Sort | Verify::Off => 0.0,
+impl Way {
+    /// See `BuildCost::supposed_seconds`.
+    fn supposed_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
+        let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
+        let written = cost.entries as f64 * ENTRY_NANOS + cost.bytes as f64 * ENTRY_BYTE_NANOS;
+        // The last round of subtasks takes as long as the others, however few they are.
+        let at_once = |subtasks: u64| {
+            let subtasks = subtasks.max(1);
+            subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
+        };
+        // The store writes on a thread of its own, beside each.
+        let ingested = |subtasks: u64| written / (2.0 * at_once(subtasks)).min(f64::from(workers.slots));
+        let sorting = (read + written) / at_once(self.reads);
+        let (reading, ingesting) = match self.sorted.objects {
+            // Who has sorted it in memory ingests it, too.
+            0 => (sorting + ingested(self.reads), 0.0),
+            _ => (sorting, ingested(self.ranges)),
+        };
+        let merging = match self.sorted.merges {
+            0 => 0.0,
+            merges => written / at_once(merges),
+        };
+        let reconciling = match self.is_unique {
+            true => RECONCILED_SHARE * cost.load * written,
+            false => 0.0,
+        };
+        let verifying = match self.verify {
+            Verify::Full => (read + VERIFIED_SHARE * written) / at_once(self.reads),
+            Verify::Sort | Verify::Off => 0.0,
+        };
+        let share = free_share(cost.load).min(cost.share);
+        [reading, merging, ingesting, reconciling, verifying].map(|nanos| match nanos > 0.0 {
+            true => (STEP_NANOS + nanos) / share / 1e9,
+            false => 0.0,
+        })
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_step_has_the_threads_that_it_can_keep_busy() {
+    let workers = Workers {
+        slots: 8,
+        threads: 8,
+        threads_of_one: 8,
     };
-    (read + written + verified) / 1e9
+    // In milliseconds: 500 to read the rows, and 700 for each time that entries are written.
+    let supposed = |reads: u64, objects: u64, load: f64, share: f64| {
+        let cost = BuildCost {
+            rows: 1_000_000,
+            entries: 1_000_000,
+            load,
+            share,
+            ..BuildCost::default()
+        };
+        let way = Way {
+            reads,
+            ranges: 1,
+            sorted: Forecast {
+                objects,
+                ..Forecast::default()
+            },
+            is_unique: true,
+            verify: Verify::Full,
+        };
+        let seconds = way.supposed_seconds(&cost, &workers);
+        seconds.map(|seconds| (seconds * 1000.0).round() as u64)
+    };
+    assert_eq!(supposed(1, 0, 0.0, 1.0), [1560, 0, 0, 0, 720], "in memory");
+    assert_eq!(supposed(5, 5, 0.0, 1.0), [250, 0, 360, 0, 152]);
+    assert_eq!(supposed(10, 10, 0.0, 1.0), [250, 0, 360, 0, 152], "two rounds");
+    assert_eq!(supposed(5, 5, 0.5, 1.0), [500, 0, 720, 90, 304]);
+    assert_eq!(supposed(5, 5, 0.5, 0.25), [1000, 0, 1440, 180, 608]);
 }

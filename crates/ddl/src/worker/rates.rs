@@ -5,8 +5,9 @@ use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use serde::{Deserialize, Serialize};
 
+use crate::backfill::meta::INGEST_STEP;
 use crate::error::{DdlError, Result};
-use crate::job::{BUILD_STEPS, Job, JobState};
+use crate::job::{BUILD_STEPS, BuildCost, Job, JobState};
 
 const KEY: &[u8] = b"i/ddl/rates";
 /// Builds that are remembered.
@@ -17,14 +18,14 @@ const WEIGHT_BY_AGE: f64 = 0.95;
 const MAX_BESIDE_SECONDS: f64 = 0.5;
 /// Times are known to the millisecond.
 const LEAST_BESIDE_SECONDS: f64 = 0.001;
-/// What a build takes however little there is to do: subtasks are claimed, files are made and synced.
-const FIXED_SECONDS: f64 = 0.02;
 /// However busy statements keep the machine, a build has this share of it.
 const LEAST_SHARE: f64 = 0.15;
 /// A difference in load by so much counts as one in size by the factor e.
 const LOAD_STEP: f64 = 0.1;
+/// And sorting in another way, as one by so many such factors.
+const OTHER_WAY: f64 = 2.0;
 
-type Steps = [f64; BUILD_STEPS.len()];
+pub(super) type Steps = [f64; BUILD_STEPS.len()];
 
 /// The last builds, the newest at the end.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -35,16 +36,26 @@ pub(super) struct Rates {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Build {
     through_storage: bool,
+    /// All that it was supposed to take: its size.
     work_seconds: f64,
     step_seconds: Steps,
     beside_seconds: f64,
+    /// Before it began; what it was supposed to take, for the rows that it turned out to have.
     #[serde(default)]
-    load: f64,
+    reckoned: BuildCost,
 }
 
-/// What so much work would take beside so much load, if builds here were as fast as those that `work_seconds` is reckoned by.
-fn supposed_seconds(work_seconds: f64, load: f64) -> f64 {
-    (FIXED_SECONDS + work_seconds) / (1.0 - load).max(LEAST_SHARE)
+/// What so much load leaves of the machine.
+pub(super) fn free_share(load: f64) -> f64 {
+    (1.0 - load).max(LEAST_SHARE)
+}
+
+fn work_seconds(cost: &BuildCost) -> f64 {
+    cost.supposed_seconds.iter().sum()
+}
+
+fn is_sorted_in_memory(cost: &BuildCost) -> bool {
+    cost.supposed_seconds[INGEST_STEP] <= 0.0
 }
 
 impl Rates {
@@ -78,65 +89,91 @@ impl Rates {
         self.builds.drain(..too_many);
     }
 
-    /// How many builds of the kind are known.
-    pub(super) fn known(&self, through_storage: bool) -> usize {
-        self.of_kind(through_storage).count()
+    /// How many builds tell of this one.
+    pub(super) fn known(&self, through_storage: bool, cost: &BuildCost) -> usize {
+        self.of_kind(through_storage, is_sorted_in_memory(cost)).count()
     }
 
-    /// The newest first.
-    fn of_kind(&self, through_storage: bool) -> impl Iterator<Item = &Build> {
+    /// The newest first. To what is sorted in memory it is all the same where runs would go.
+    fn of_kind(&self, through_storage: bool, in_memory: bool) -> impl Iterator<Item = &Build> {
         let builds = self.builds.iter().rev();
-        builds.filter(move |build| build.through_storage == through_storage)
+        let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
+        builds.filter(move |build| {
+            build.through_storage == through_storage || (in_memory && is_sorted_in_memory(&build.reckoned))
+        })
     }
 
-    /// What so much work will take: of each step, and of all. `None`: no build has told yet.
-    pub(super) fn predict(
-        &self,
-        through_storage: bool,
-        work_seconds: f64,
-        load: f64,
-    ) -> Option<(Steps, f64)> {
-        if work_seconds <= 0.0 {
-            let beside = self.of_kind(through_storage).map(|build| build.beside_seconds);
+    /// What each step of such a build will take, and the change beside them. `None`: no build has told yet.
+    pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(Steps, f64)> {
+        let builds = self.of_kind(through_storage, is_sorted_in_memory(cost));
+        if work_seconds(cost) <= 0.0 {
+            let beside = builds.map(|build| build.beside_seconds);
             return Some((Steps::default(), beside.min_by(f64::total_cmp)?));
         }
-        let (mut weights, mut log_rate, mut log_beside, mut shares) = (0.0, 0.0, 0.0, Steps::default());
-        for (age, build) in self.of_kind(through_storage).enumerate() {
-            let seconds: f64 = build.step_seconds.iter().sum();
-            // Builds of about the same size, beside about the same load, tell most.
-            let distance = (build.work_seconds / work_seconds)
-                .ln()
-                .hypot((build.load - load) / LOAD_STEP);
-            let weight = WEIGHT_BY_AGE.powi(age as i32) / (1.0 + distance * distance).powi(2);
+        let (mut weights, mut log_beside, mut log_rates) = (0.0_f64, 0.0_f64, Steps::default());
+        for (age, build) in builds.enumerate() {
+            let weight = WEIGHT_BY_AGE.powi(age as i32) * build.likeness(cost);
             weights += weight;
-            log_rate += weight * (seconds / supposed_seconds(build.work_seconds, build.load)).ln();
-            log_beside += weight * build.beside_seconds.max(LEAST_BESIDE_SECONDS).ln();
-            for (share, step) in shares.iter_mut().zip(build.step_seconds) {
-                *share += weight * step / seconds;
+            let beside = build.beside_seconds.max(LEAST_BESIDE_SECONDS) * free_share(build.reckoned.load);
+            log_beside += weight * beside.ln();
+            for (log_rate, rate) in log_rates.iter_mut().zip(build.rates()) {
+                *log_rate += weight * rate.ln();
             }
         }
-        let seconds = supposed_seconds(work_seconds, load) * (log_rate / weights).exp();
-        let all = seconds + (log_beside / weights).exp();
-        (weights > 0.0).then(|| (shares.map(|share| seconds * share / weights), all))
+        let mean = |logs: f64| (logs / weights).exp();
+        let steps: Steps = std::array::from_fn(|at| cost.supposed_seconds[at] * mean(log_rates[at]));
+        (weights > 0.0).then_some((steps, mean(log_beside) / free_share(cost.load)))
     }
 }
 
 impl Build {
     /// `None`: there is nothing to learn from it.
     fn of(job: &Job) -> Option<Build> {
-        let (estimated, taken) = job.estimated.as_ref().zip(job.taken.as_ref())?;
+        let (mut reckoned, taken) = job.estimated.zip(job.taken)?;
         let seconds: f64 = taken.step_seconds.iter().sum();
-        if job.state != JobState::Synced || seconds <= 0.0 || estimated.work_seconds <= 0.0 {
+        // One with a limit tells only of that.
+        let went_freely = job.state == JobState::Synced && job.reorg.max_write_speed == 0;
+        if !went_freely || seconds <= 0.0 || work_seconds(&reckoned) <= 0.0 {
             return None;
         }
         // As it turned out, not as it was thought to be.
-        let grown = taken.rows.max(1) as f64 / estimated.rows.max(1) as f64;
+        let grown = taken.rows.max(1) as f64 / reckoned.rows.max(1) as f64;
+        reckoned.supposed_seconds = reckoned.supposed_seconds.map(|supposed| supposed * grown);
         Some(Build {
             through_storage: job.reorg.use_cloud_storage,
-            work_seconds: estimated.work_seconds * grown,
+            work_seconds: work_seconds(&reckoned),
             step_seconds: taken.step_seconds,
             beside_seconds: (taken.seconds - seconds).clamp(0.0, MAX_BESIDE_SECONDS),
-            load: estimated.load,
+            reckoned,
+        })
+    }
+
+    /// Up to 1. Builds tell most that were of about the same size, with entries as long, beside about the same load, held back as
+    /// much and sorted in the same way.
+    fn likeness(&self, cost: &BuildCost) -> f64 {
+        let entry_bytes = |of: &BuildCost| of.bytes.max(1) as f64 / of.entries.max(1) as f64;
+        let is_other_way = is_sorted_in_memory(&self.reckoned) != is_sorted_in_memory(cost);
+        let distances = [
+            (self.work_seconds / work_seconds(cost)).ln(),
+            (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln(),
+            (self.reckoned.load - cost.load) / LOAD_STEP,
+            (self.reckoned.share / cost.share).ln(),
+            if is_other_way { OTHER_WAY } else { 0.0 },
+        ];
+        let squares: f64 = distances.iter().map(|distance| distance * distance).sum();
+        (1.0 + squares).powi(-2)
+    }
+
+    /// What each step took, in times of what was supposed: one waits for the disk, another for the processor. The rate of all
+    /// stands for a step that it did not have, and for each where it had other steps than were foreseen.
+    fn rates(&self) -> Steps {
+        let (taken, supposed) = (self.step_seconds, self.reckoned.supposed_seconds);
+        let were_there = |steps: Steps| steps.map(|seconds| seconds > 0.0);
+        let was_foreseen = were_there(taken) == were_there(supposed);
+        let of_all = taken.iter().sum::<f64>() / self.work_seconds;
+        std::array::from_fn(|at| match was_foreseen && supposed[at] > 0.0 {
+            true => taken[at] / supposed[at],
+            false => of_all,
         })
     }
 }
@@ -145,40 +182,90 @@ impl Build {
 mod tests {
     use super::*;
 
-    fn build(work_seconds: f64, seconds: f64) -> Build {
+    const BY_RUNS: Steps = [2.0, 0.0, 1.0, 0.0, 1.0];
+    const IN_MEMORY: Steps = [3.0, 0.0, 0.0, 0.0, 1.0];
+
+    fn cost(steps: Steps, size: f64) -> BuildCost {
+        BuildCost {
+            entries: 1,
+            bytes: 40,
+            share: 1.0,
+            supposed_seconds: steps.map(|seconds| seconds * size),
+            ..BuildCost::default()
+        }
+    }
+
+    /// Which took so many times what was supposed.
+    fn build(reckoned: BuildCost, rate: f64) -> Build {
         Build {
             through_storage: false,
-            work_seconds,
-            step_seconds: [seconds / 2.0, 0.0, seconds / 4.0, 0.0, seconds / 4.0],
+            work_seconds: work_seconds(&reckoned),
+            step_seconds: reckoned.supposed_seconds.map(|seconds| seconds * rate),
             beside_seconds: 0.05,
-            load: 0.0,
+            reckoned,
+        }
+    }
+
+    fn millis(rates: &Rates, through_storage: bool, cost: BuildCost) -> Option<[u64; 5]> {
+        let (steps, _) = rates.predict(through_storage, &cost)?;
+        Some(steps.map(|seconds| (seconds * 1000.0).round() as u64))
+    }
+
+    #[test]
+    fn each_step_follows_from_that_step_of_the_last_builds_of_the_kind() {
+        let mut rates = Rates::default();
+        assert_eq!(
+            millis(&rates, false, cost(BY_RUNS, 1.0)),
+            None,
+            "nothing is made up"
+        );
+        let step_seconds = [2.0, 0.0, 5.0, 0.0, 1.0];
+        rates.add(Build {
+            step_seconds,
+            ..build(cost(BY_RUNS, 1.0), 1.0)
+        });
+        let tenfold = millis(&rates, false, cost(BY_RUNS, 10.0));
+        assert_eq!(tenfold, Some([20_000, 0, 50_000, 0, 10_000]));
+        assert_eq!(rates.predict(false, &cost(BY_RUNS, 0.0)).unwrap().1, 0.05);
+        assert_eq!(
+            millis(&rates, true, cost(BY_RUNS, 1.0)),
+            None,
+            "another kind tells nothing"
+        );
+        // It was thought to fit in memory.
+        rates.builds[0].reckoned = cost(IN_MEMORY, 1.0);
+        let by_all = millis(&rates, false, cost(BY_RUNS, 1.0));
+        assert_eq!(by_all, Some([4000, 0, 2000, 0, 2000]));
+        let with_storage = millis(&rates, true, cost(IN_MEMORY, 1.0));
+        assert_eq!(with_storage, Some([6000, 0, 0, 0, 2000]), "which it does not use");
+        for _ in 0..100 {
+            rates.add(build(cost(BY_RUNS, 1.0), 1.0));
+        }
+        assert_eq!(rates.builds.len(), MAX_BUILDS);
+    }
+
+    #[test]
+    fn what_is_alike_counts_more() {
+        let usual = cost(BY_RUNS, 1.0);
+        for other in [
+            cost(BY_RUNS, 1000.0),
+            cost(IN_MEMORY, 1.0),
+            BuildCost { bytes: 200, ..usual },
+            BuildCost { load: 0.5, ..usual },
+            BuildCost { share: 0.25, ..usual },
+        ] {
+            let builds = vec![build(usual, 1.0), build(other, 2.0)];
+            let rates = Rates { builds };
+            let rate = |of: BuildCost| rates.predict(false, &of).unwrap().0[0] / of.supposed_seconds[0];
+            assert!(rate(usual) < 1.1 && rate(other) > 1.8, "{other:?}");
         }
     }
 
     #[test]
-    fn time_follows_from_the_last_builds_of_the_kind_and_of_the_size() {
-        let mut rates = Rates::default();
-        assert_eq!(rates.predict(false, 1.0, 0.0), None, "nothing is made up");
-        rates.add(build(1.0 - FIXED_SECONDS, 2.0));
-        let (steps, seconds) = rates.predict(false, 10.0 - FIXED_SECONDS, 0.0).unwrap();
-        assert!((seconds - 20.05).abs() < 1e-9, "{seconds}");
-        assert!((steps[0] - 10.0).abs() < 1e-9 && steps[1] == 0.0, "{steps:?}");
-        assert_eq!(rates.predict(true, 1.0, 0.0), None, "another kind tells nothing");
-        assert_eq!(rates.predict(false, 0.0, 0.0).unwrap().1, 0.05);
-        let (_, beside_load) = rates.predict(false, 10.0 - FIXED_SECONDS, 0.5).unwrap();
-        assert!(
-            (beside_load - 40.05).abs() < 1e-9,
-            "half of the machine is left: {beside_load}"
-        );
-        // Large ones are slower here: what is near counts more.
-        for _ in 0..3 {
-            rates.add(build(1000.0, 4000.0));
-        }
-        let of = |work: f64| rates.predict(false, work, 0.0).unwrap().1 / work;
-        assert!(of(1000.0) > 3.7 && of(1.0) < 2.7, "{}, {}", of(1000.0), of(1.0));
-        for _ in 0..100 {
-            rates.add(build(1.0, 1.0));
-        }
-        assert_eq!(rates.builds.len(), MAX_BUILDS);
+    fn builds_of_which_no_steps_were_supposed_tell_nothing() {
+        let row = r#"{"builds": [{"through_storage": false, "work_seconds": 1.0,
+            "step_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "beside_seconds": 0.1, "load": 0.0}]}"#;
+        let rates: Rates = serde_json::from_str(row).unwrap();
+        assert_eq!(rates.predict(false, &cost(IN_MEMORY, 1.0)), None);
     }
 }

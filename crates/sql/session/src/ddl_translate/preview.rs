@@ -172,7 +172,13 @@ fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
             } else {
                 format!("{threads} threads")
             };
-            format!("about {span} with {threads} at a load of {load:.0} %, by the last builds here ({n})")
+            let held = match cost.share < 1.0 {
+                true => format!(", held to {:.0} %", cost.share * 100.0),
+                false => String::new(),
+            };
+            format!(
+                "about {span} with {threads} at a load of {load:.0} %{held}, by the last builds here ({n})"
+            )
         }
     };
     let mut rows = vec![
