@@ -168,6 +168,17 @@ pub fn at(piece: usize) {
     }
 }
 
+/// This thread has waited for another background thread, or for something to do: that was no work, and a turn begins now. Otherwise
+/// two that are held back and hand each other work rest for each other's rests, and longer each time.
+pub fn has_waited() {
+    if let Some(turn) = TURNS.get() {
+        TURNS.set(Some(Turn {
+            since: Instant::now(),
+            ..turn
+        }));
+    }
+}
+
 /// After a turn, for work that has this share of the time.
 fn held_for(worked: Duration, share: u32) -> Duration {
     (worked.min(MAX_HELD_TURN) * (ALL - share) / share).min(MAX_HELD)
@@ -230,6 +241,17 @@ mod tests {
         })
         .join()
         .unwrap();
+    }
+
+    #[test]
+    fn a_wait_is_no_part_of_a_turn() {
+        has_waited();
+        assert!(!entered());
+        enter();
+        std::thread::sleep(TURN);
+        let woke = Instant::now();
+        has_waited();
+        assert!(TURNS.take().unwrap().since >= woke);
     }
 
     #[test]

@@ -218,9 +218,12 @@ impl Ingest for EmbeddedIngest {
         self.summary.bytes += batch.bytes() as u64;
         let mut copy = writer.pool.lock().pop().unwrap_or_default();
         copy.copy_from(batch);
+        // What was done so far counts as work; the wait for room does not.
+        background::let_others_run();
         if writer.messages.send(Message::Batch(copy)).await.is_err() {
             return Err(writer.failure());
         }
+        background::has_waited();
         self.writer = Some(writer);
         self.broken = false;
         Ok(())
@@ -241,6 +244,7 @@ impl Ingest for EmbeddedIngest {
             Ok(outcome) => outcome?,
             Err(_) => return Err(writer.failure()),
         }
+        background::has_waited();
         METRICS.ingest_entries.inc_by(self.summary.entries);
         METRICS.ingest_bytes.inc_by(self.summary.bytes);
         drop(self.gc_hold);
@@ -265,6 +269,7 @@ fn write_all(
     let mut raw = Vec::new();
     let logged = core.log.as_ref().map(|log| log.ingest());
     while let Some(message) = messages.blocking_recv() {
+        background::has_waited();
         match message {
             Message::Batch(batch) => {
                 let mut record = logged.as_ref().map(|logged| logged.record(&keyspace.inner));

@@ -46,7 +46,10 @@ impl Background {
             None => tokio::runtime::Handle::current(),
         };
         let of_body = handle.clone();
-        handle.spawn_blocking(move || of_body.block_on(body))
+        handle.spawn_blocking(move || {
+            background::has_waited();
+            of_body.block_on(body)
+        })
     }
 }
 
