@@ -34,6 +34,20 @@ const LEAST_SHARE: f64 = 0.01;
 /// The half of it in which an import finds the rows that it leaves out.
 const RESOLVING_SHARES: [f64; RESOLVING_STEPS.len()] = [40.0, 4.0, 6.0];
 
+/// The speed of a while between these is taken for that to come. A shorter one tells more of the ends of subtasks than of the build.
+const MIN_LATELY_SECONDS: f64 = 20.0;
+const MAX_LATELY_SECONDS: f64 = 600.0;
+
+/// At the speed of the latter half of the `seconds` that it has worked: its share of the time, its threads and the load may have been
+/// others at first. `earlier`: seconds of work ago, the most first, with its percentage then.
+fn seconds_to_go(percent: f64, seconds: f64, earlier: &[(f64, f64)]) -> f64 {
+    // What is older is from before it began anew.
+    let lately = (seconds / 2.0).clamp(MIN_LATELY_SECONDS, MAX_LATELY_SECONDS)..seconds;
+    let tells = |&(ago, then): &(f64, f64)| lately.contains(&ago) && 0.0 < then && then < percent;
+    let (ago, then) = earlier.iter().copied().rfind(tells).unwrap_or((seconds, 0.0));
+    ago * (100.0 - percent) / (percent - then)
+}
+
 /// A job's phases in order, with their share of its time, in percent. `step`: one of them.
 fn phases(job: &Job, step: &'static str) -> Vec<(&'static str, f64)> {
     if job.statement.import().is_some_and(ImportInto::resolves) {
@@ -65,8 +79,14 @@ fn phases(job: &Job, step: &'static str) -> Vec<(&'static str, f64)> {
 }
 
 impl JobProgress {
-    /// By the job's tasks, in their order. `None`: it has none.
-    pub(crate) fn of(job: &Job, tasks: &[TaskStatus], now: Timestamp) -> Option<JobProgress> {
+    /// By the job's tasks, in their order. `None`: it has none. `earlier`: times, in milliseconds since 1970 and ascending, with its
+    /// percentage then.
+    pub(crate) fn of(
+        job: &Job,
+        tasks: &[TaskStatus],
+        earlier: &[(u64, f64)],
+        now: Timestamp,
+    ) -> Option<JobProgress> {
         let (first, last) = tasks.first().zip(tasks.last())?;
         // Between two tasks it is at the end of the one before.
         let step = last.steps.get(last.task.step.unwrap_or(0))?;
@@ -95,6 +115,7 @@ impl JobProgress {
             .map(since)
             .filter(|seconds| is_at_work && *seconds > 0.0);
         let seconds = since(first.task.create_time_ms);
+        let before_now: Vec<(f64, f64)> = earlier.iter().map(|&(ms, then)| (since(ms), then)).collect();
         Some(JobProgress {
             phase,
             percent,
@@ -104,9 +125,28 @@ impl JobProgress {
             bytes: sum.bytes + sum.bytes_written,
             object_requests: sum.object_requests,
             eta_seconds: (is_at_work && (1.0..100.0).contains(&percent))
-                .then(|| seconds * (100.0 - percent) / percent),
+                .then(|| seconds_to_go(percent, seconds, &before_now)),
             subtasks: steps().map(|step| step.subtasks).sum(),
             subtasks_done: steps().map(|step| step.succeeded).sum(),
         })
     }
+}
+
+#[cfg(test)]
+#[test]
+fn the_time_to_go_follows_the_speed_of_late() {
+    assert_eq!(seconds_to_go(50.0, 100.0, &[]), 100.0);
+    assert_eq!(
+        seconds_to_go(50.0, 10.0, &[(6.0, 40.0)]),
+        10.0,
+        "too short a while"
+    );
+    let held_back_since = [(90.0, 20.0), (50.0, 40.0), (10.0, 48.0)];
+    assert_eq!(seconds_to_go(50.0, 100.0, &held_back_since), 250.0);
+    let standing_still = [(80.0, 30.0), (50.0, 50.0)];
+    assert_eq!(seconds_to_go(50.0, 100.0, &standing_still), 200.0);
+    let before_it_began_anew = [(120.0, 10.0)];
+    assert_eq!(seconds_to_go(50.0, 100.0, &before_it_began_anew), 100.0);
+    let of_hours = [(5000.0, 10.0), (600.0, 40.0), (300.0, 41.0)];
+    assert_eq!(seconds_to_go(50.0, 10_000.0, &of_hours), 3000.0);
 }

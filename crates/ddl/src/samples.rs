@@ -27,6 +27,9 @@ pub struct JobSample {
     pub end_ms: u64,
     /// At its end.
     pub phase: String,
+    /// At its end, too.
+    #[serde(default)]
+    pub percent: f64,
     pub rows: u64,
     pub bytes: u64,
     /// The worst of any node; 0: hardly a statement came.
@@ -130,6 +133,7 @@ impl Ddl {
                     start_ms: *start_ms,
                     end_ms,
                     phase: now.phase.into(),
+                    percent: now.percent,
                     rows: now.rows_handled.saturating_sub(before.rows_handled),
                     bytes: now.bytes.saturating_sub(before.bytes),
                     p99_micros: paces.iter().map(|pace| pace.p99_micros).max().unwrap_or(0),

@@ -214,6 +214,20 @@ impl Ddl {
         Ok(tasks)
     }
 
+    async fn progress_of(
+        &self,
+        job: &Job,
+        tasks: &[TaskStatus],
+        now: Timestamp,
+    ) -> Result<Option<JobProgress>> {
+        if tasks.is_empty() {
+            return Ok(None);
+        }
+        let kept = self.samples_of(job.id).await?.unwrap_or_default();
+        let earlier: Vec<(u64, f64)> = kept.samples.iter().map(|s| (s.end_ms, s.percent)).collect();
+        Ok(JobProgress::of(job, tasks, &earlier, now))
+    }
+
     async fn push_rows(
         &self,
         job: &Job,
@@ -228,7 +242,7 @@ impl Ddl {
             Vec::new()
         };
         let now = self.worker.store.timestamp().await?;
-        let progress = JobProgress::of(job, &tasks, now);
+        let progress = self.progress_of(job, &tasks, now).await?;
         let retry = job.retry.clone().or_else(|| {
             let active = tasks.iter().filter(|t| !t.task.state.is_final());
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
