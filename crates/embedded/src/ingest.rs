@@ -3,6 +3,8 @@
 //! The engine's writer borrows its keyspace, so each ingest has a thread that owns both; the caller's side checks order
 //! and range (the engine only asserts them) and hands over copies of the batches, a few at a time.
 
+mod write_out;
+
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -13,12 +15,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::compaction::IngestFirst;
 use crate::core::Core;
+use crate::error::map_io;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::metrics::METRICS;
 use crate::space::Purpose;
 use ilmenite_base::background;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
+use write_out::WriteOut;
 
 /// Batches on their way to the writer, besides the one it works on.
 const QUEUED_BATCHES: usize = 2;
@@ -264,6 +268,8 @@ fn write_all(
 ) -> Result<()> {
     let map_err = |e| core.keyspaces.map_error(e);
     let suffix = format::suffix(ts);
+    let not_written = |e: std::io::Error| map_io(&core.keyspaces.path, &e);
+    let mut out = WriteOut::new(&keyspace.inner);
     let mut ingestion = keyspace.inner.start_ingestion().map_err(map_err)?;
     let mut entry = Vec::new();
     let mut raw = Vec::new();
@@ -290,12 +296,14 @@ fn write_all(
                         .write(UserKey::from(&entry[..]), UserValue::from(&raw[..]))
                         .map_err(map_err)?;
                 }
+                out.wrote(batch.bytes()).map_err(not_written)?;
                 pool.lock().push(batch);
                 if let Some((logged, record)) = logged.as_ref().zip(record) {
                     logged.append(record, !encoded);
                 }
             }
             Message::Finish(done) => {
+                out.rest().map_err(not_written)?;
                 let outcome = finish(core, keyspace, || ingestion.finish());
                 // The caller may have given up waiting; what is done is done.
                 let _ = done.send(outcome);

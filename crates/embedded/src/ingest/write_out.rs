@@ -1,0 +1,95 @@
+//! The tables of an ingest go to the disk while they are written.
+//!
+//! The engine syncs a table when it is complete, and the last one while it holds the journal: commits would wait until up to 64 MiB
+//! are written, for the lock, or else behind them at the disk. Nothing rests on this: the engine's own syncs follow.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+
+use fjall::{AbstractTree, Keyspace};
+
+/// Of keys and values between two syncs. A commit waits behind no more.
+const AT_ONCE_BYTES: usize = 8 << 20;
+/// Less is left to the engine in the end: it takes no longer than a sync does anyway.
+const LEAST_BYTES: usize = 512 << 10;
+
+pub(super) struct WriteOut<'a> {
+    keyspace: &'a Keyspace,
+    /// The engine does not tell which tables are the ingest's; none before this one is.
+    first_table: u64,
+    /// How long each table was when it was synced last.
+    synced_bytes: BTreeMap<u64, u64>,
+    pending_bytes: usize,
+}
+
+impl<'a> WriteOut<'a> {
+    /// Before the ingestion is started.
+    pub(super) fn new(keyspace: &'a Keyspace) -> Self {
+        WriteOut {
+            keyspace,
+            first_table: keyspace.tree.next_table_id(),
+            synced_bytes: BTreeMap::new(),
+            pending_bytes: 0,
+        }
+    }
+
+    /// The ingestion has taken so much more.
+    pub(super) fn wrote(&mut self, bytes: usize) -> io::Result<()> {
+        self.pending_bytes += bytes;
+        self.sync_from(AT_ONCE_BYTES)
+    }
+
+    /// Before the ingestion is finished.
+    pub(super) fn rest(&mut self) -> io::Result<()> {
+        self.sync_from(LEAST_BYTES)
+    }
+
+    /// Syncs the tables that have grown, if so much is pending.
+    fn sync_from(&mut self, bytes: usize) -> io::Result<()> {
+        if self.pending_bytes < bytes {
+            return Ok(());
+        }
+        self.pending_bytes = 0;
+        let folder = self.keyspace.path().join("tables");
+        for table in self.first_table..self.keyspace.tree.next_table_id() {
+            let path = folder.join(table.to_string());
+            let synced = fs::metadata(&path).and_then(|file| {
+                match self.synced_bytes.insert(table, file.len()).unwrap_or(0) < file.len() {
+                    true => File::open(&path)?.sync_data(),
+                    false => Ok(()),
+                }
+            });
+            // A compaction may have removed it, or be about to make it.
+            if let Err(error) = synced
+                && error.kind() != ErrorKind::NotFound
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn the_table_that_is_being_written_is_found_and_synced() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = fjall::Database::builder(dir.path()).open().unwrap();
+    let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
+    let mut out = WriteOut::new(&keyspace);
+    let mut ingestion = keyspace.start_ingestion().unwrap();
+    for number in 0..100_000u64 {
+        let value = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        ingestion
+            .write(number.to_be_bytes(), value.to_be_bytes())
+            .unwrap();
+        out.wrote(16).unwrap();
+    }
+    assert!(out.synced_bytes.is_empty(), "it is too early");
+    out.rest().unwrap();
+    let synced: u64 = out.synced_bytes.values().sum();
+    assert!(synced > 500_000, "{synced}");
+    ingestion.finish().unwrap();
+    assert_eq!(keyspace.len().unwrap(), 100_000);
+}
