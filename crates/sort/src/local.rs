@@ -12,13 +12,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_base::rng;
+use ilmenite_base::{background, rng};
 
 use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
 use crate::error::StorageErrorKind;
 
 /// What the names of unfinished uploads end in.
 const UNFINISHED: &str = ".unfinished";
+/// Written or read between two offers of the processor to others: a whole object takes milliseconds.
+const PIECE_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone)]
 pub(crate) struct LocalBackend {
@@ -129,6 +131,12 @@ fn create(path: &Path) -> io::Result<File> {
     }
 }
 
+/// Who waits for the file is held back for that, so this thread need not be.
+fn let_others_run() {
+    let _urgent = background::urgent();
+    background::let_others_run();
+}
+
 fn sync_name(file: &Path, sync: bool) -> io::Result<()> {
     match file.parent() {
         Some(parent) if sync => File::open(parent)?.sync_all(),
@@ -190,9 +198,14 @@ fn read_at(path: &Path, range: impl FnOnce(u64) -> Range<u64>) -> BackendResult<
     // A range past the end gives what there is; how much that is, the caller checks.
     let len = range.end.min(total).saturating_sub(range.start);
     let mut data = Vec::with_capacity(len as usize);
-    let read = || {
+    let mut read = || -> io::Result<usize> {
         file.seek(SeekFrom::Start(range.start))?;
-        file.take(len).read_to_end(&mut data)
+        for at in (0..len).step_by(PIECE_BYTES) {
+            let piece = (len - at).min(PIECE_BYTES as u64);
+            (&file).take(piece).read_to_end(&mut data)?;
+            let_others_run();
+        }
+        Ok(data.len())
     };
     match read() {
         Ok(n) if n as u64 == len => Ok((data.into(), total)),
@@ -212,7 +225,10 @@ impl LocalBackend {
         blocking(move || {
             let write = || {
                 let file = create(&staged)?;
-                file.write_all_at(&data, 0)?;
+                for (at, piece) in data.chunks(PIECE_BYTES).enumerate() {
+                    file.write_all_at(piece, (at * PIECE_BYTES) as u64)?;
+                    let_others_run();
+                }
                 if sync {
                     file.sync_all()?;
                 }
