@@ -136,7 +136,13 @@ impl SortBuffer {
         let held = self.arena_bytes + capacity * SLOT_BYTES;
         for wanted in [(capacity * 2).max(FIRST_SLOTS), capacity + capacity / 4 + 16] {
             if capacity == 0 || held + wanted * SLOT_BYTES <= self.limit_bytes {
-                self.slots.reserve_exact(wanted - self.slots.len());
+                // Megabytes, into memory that nobody has touched yet.
+                let mut grown = Vec::with_capacity(wanted);
+                for piece in self.slots.chunks(PIECE) {
+                    background::let_others_run();
+                    grown.extend_from_slice(piece);
+                }
+                self.slots = grown;
                 return true;
             }
         }
