@@ -141,6 +141,8 @@ impl Worker {
                 .len()
                 .checked_sub(1)
                 .map(|at| Bytes::copy_from_slice(batch.key(at)));
+            // This is a thread of statements, and an engine within the process never waits.
+            tokio::task::yield_now().await;
         }
         Ok((rows, last))
     }
