@@ -57,13 +57,41 @@ pub(crate) struct SortBuffer {
     common: usize,
 }
 
+fn chunk_bytes_for(limit_bytes: usize) -> usize {
+    (limit_bytes / 16).clamp(4 << 10, 1 << 20)
+}
+
+/// To what so many slots grow: the first that there is room for.
+fn more_slots(slots: usize) -> [usize; 2] {
+    [(slots * 2).max(FIRST_SLOTS), slots + slots / 4 + 16]
+}
+
+/// How many entries of so many bytes a buffer with that limit takes, until its chunks are full or its slots cannot grow. At least 1.
+pub(crate) fn entries_held(limit_bytes: usize, entry_bytes: usize) -> usize {
+    let record = RECORD_HEADER + entry_bytes;
+    let chunk = chunk_bytes_for(limit_bytes).max(record);
+    let (of_chunk, mut slots) = (chunk / record, FIRST_SLOTS);
+    loop {
+        let room = limit_bytes.saturating_sub(slots * SLOT_BYTES) / chunk * of_chunk;
+        if room <= slots {
+            return room.max(1);
+        }
+        let held = slots.div_ceil(of_chunk) * chunk + slots * SLOT_BYTES;
+        let fits = |wanted: &usize| held + wanted * SLOT_BYTES <= limit_bytes;
+        match more_slots(slots).into_iter().find(fits) {
+            Some(more) => slots = more,
+            None => return slots,
+        }
+    }
+}
+
 impl SortBuffer {
     /// Never holds more than `limit_bytes` of capacity.
     pub(crate) fn new(limit_bytes: usize) -> SortBuffer {
         SortBuffer {
             chunks: Vec::new(),
             filling: 0,
-            chunk_bytes: (limit_bytes / 16).clamp(4 << 10, 1 << 20),
+            chunk_bytes: chunk_bytes_for(limit_bytes),
             slots: Vec::new(),
             arena_bytes: 0,
             used_bytes: 0,
@@ -134,7 +162,7 @@ impl SortBuffer {
             return true;
         }
         let held = self.arena_bytes + capacity * SLOT_BYTES;
-        for wanted in [(capacity * 2).max(FIRST_SLOTS), capacity + capacity / 4 + 16] {
+        for wanted in more_slots(capacity) {
             if capacity == 0 || held + wanted * SLOT_BYTES <= self.limit_bytes {
                 // Megabytes, into memory that nobody has touched yet.
                 let mut grown = Vec::with_capacity(wanted);

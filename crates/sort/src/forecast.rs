@@ -1,6 +1,7 @@
 //! What sorting will put on the storage, and in how many requests, before there is anything to sort: by the sizes that writers
 //! and readers choose, for keys that come in any order.
 
+use crate::buffer::entries_held;
 use crate::error::Result;
 use crate::format::BLOCK_RAW_BYTES;
 use crate::merge::{fan_in_for, merge_read_budget};
@@ -8,9 +9,7 @@ use crate::reader::{ReadOptions, ReaderNeeds};
 use crate::storage::ObjectStorage;
 use crate::writer::{RunEncoder, WriterOptions, ZSTD_LEVEL};
 
-/// What an entry takes in a sorter's buffer beside its bytes: its slot and its lengths, and room for the slots to grow.
-const BUFFERED_BYTES: u64 = 40;
-/// And in a block: its lengths.
+/// What an entry takes in a block beside its bytes: its lengths.
 const LENGTH_BYTES: u64 = 2;
 /// What a block takes in a run's footer beside its first key.
 const BLOCK_INFO_BYTES: u64 = 30;
@@ -26,6 +25,8 @@ pub struct Unsorted {
     pub sorter_bytes: usize,
     /// What is sorted in memory by a single one need not be written.
     pub in_memory_allowed: bool,
+    /// Of each who merges runs, where they are too many.
+    pub merger_bytes: usize,
     /// Ranges in which runs are read in the end, each with so much memory.
     pub ranges: u64,
     pub reader_bytes: usize,
@@ -79,7 +80,8 @@ impl Runs {
             needs: ReaderNeeds {
                 max_block_bytes: BLOCK_RAW_BYTES + key_bytes as usize,
                 footer_bytes: footer as usize,
-                stored_bytes: (stored_bytes / files) as usize,
+                // At most: blocks are compressed only while the storage is slower than who writes.
+                stored_bytes: file_bytes as usize,
             },
         }
     }
@@ -125,10 +127,10 @@ impl Unsorted {
         }
         let writer = WriterOptions::for_budget(self.sorter_bytes, storage);
         let sorters = self.sorters.max(1);
-        let buffer = self.sorter_bytes.saturating_sub(writer.memory_bytes()).max(1) as u64;
-        let buffered = self.bytes + self.entries * BUFFERED_BYTES;
+        let buffer = self.sorter_bytes.saturating_sub(writer.memory_bytes());
+        let held = entries_held(buffer, self.bytes.div_ceil(self.entries) as usize);
         // Each full buffer is a run.
-        let spills = buffered.div_ceil(sorters).div_ceil(buffer);
+        let spills = self.entries.div_ceil(sorters).div_ceil(held as u64);
         if spills == 1 && sorters == 1 && self.in_memory_allowed {
             return Forecast::default();
         }
@@ -136,10 +138,14 @@ impl Unsorted {
         let (mut objects, mut gets, mut merges) = (runs.objects(), 0, 0);
         if runs.number > fan_in_for(self.reader_bytes, runs.needs) as u64 {
             // Merged in groups first.
-            let budget = merge_read_budget(self.sorter_bytes);
+            let budget = merge_read_budget(self.merger_bytes);
             let groups = runs.number.div_ceil(fan_in_for(budget, runs.needs).max(2) as u64);
             gets += runs.read(1, budget * groups as usize);
-            runs = Runs::new(groups, self, &writer);
+            runs = Runs::new(
+                groups,
+                self,
+                &WriterOptions::for_budget(self.merger_bytes, storage),
+            );
             objects += runs.objects();
             merges = groups;
         }

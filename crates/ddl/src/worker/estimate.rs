@@ -251,6 +251,7 @@ impl Worker {
                     sorters,
                     sorter_bytes: sorter_bytes as usize,
                     in_memory_allowed: true,
+                    merger_bytes: slot_bytes as usize,
                     ranges: bytes.div_ceil(target).max(1),
                     reader_bytes: merge_budget_bytes(slot_bytes),
                     stored_share: index.stored_share,

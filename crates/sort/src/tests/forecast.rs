@@ -1,6 +1,7 @@
 //! What is reckoned beforehand against what comes of it.
 
 use super::*;
+use crate::buffer::{SortBuffer, entries_held};
 use crate::forecast::Unsorted;
 
 const RANGES: u64 = 2;
@@ -26,6 +27,7 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
         sorters,
         sorter_bytes,
         in_memory_allowed: false,
+        merger_bytes: sorter_bytes,
         ranges: RANGES,
         reader_bytes,
         stored_share: stored as f64 / bytes as f64,
@@ -79,6 +81,17 @@ async fn objects_and_requests_are_known_before_to_a_fifth() {
 }
 
 #[test]
+fn what_a_buffer_takes_is_known_before() {
+    for limit in [300_000, 1 << 20, 6_000_000] {
+        for bytes in [19, 28, 146, 5000] {
+            let (mut buffer, key) = (SortBuffer::new(limit), vec![7; bytes]);
+            while buffer.push(&key, b"").unwrap() {}
+            assert_eq!(entries_held(limit, bytes), buffer.len(), "of {bytes} in {limit}");
+        }
+    }
+}
+
+#[test]
 fn what_fits_in_memory_is_not_written() {
     let (_dir, storage) = directory();
     let unsorted = Unsorted {
@@ -87,6 +100,7 @@ fn what_fits_in_memory_is_not_written() {
         sorters: 1,
         sorter_bytes: 64 << 20,
         in_memory_allowed: true,
+        merger_bytes: 64 << 20,
         ranges: 1,
         reader_bytes: 64 << 20,
         stored_share: 1.0,
