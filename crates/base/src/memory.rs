@@ -24,6 +24,8 @@ const LOOK_BYTES: u64 = 4 << 20;
 pub const SMALL_HOLDER_BYTES: u64 = 16 << 20;
 /// The part of a quota that is left by who can put elsewhere what it holds.
 const LEFT_SHARE: u64 = 4;
+/// Once so much of the limit is resident, who can put elsewhere what it holds does: well before somebody has to end.
+const CROWDED_PERCENT: u64 = 70;
 /// What one client may hold of the limit at most, as a part of it.
 const CLIENT_SHARE: u64 = 2;
 /// What all clients may hold, in quarters of the limit.
@@ -223,6 +225,11 @@ fn is_full(bytes: u64) -> bool {
     })
 }
 
+#[cold]
+fn is_crowded() -> bool {
+    limit().is_some_and(|limit| resident_over(limit / 100 * CROWDED_PERCENT).is_some())
+}
+
 /// Memory taken of a client's quota, given back when dropped.
 #[derive(Debug)]
 pub struct Held {
@@ -238,13 +245,14 @@ impl Held {
         Ok(())
     }
 
-    /// `grow`, or `false`: for who can put elsewhere what it holds. Some of the quota is left to who cannot.
+    /// `grow`, or `false`: for who can put elsewhere what it holds. Some of the quota, and of the process's limit, is left to who cannot.
     pub fn try_grow(&mut self, bytes: u64) -> bool {
-        let left = self
-            .tracker
-            .quota_bytes()
-            .saturating_sub(self.tracker.used_bytes());
-        left.saturating_sub(bytes) >= self.tracker.quota_bytes() / LEFT_SHARE && self.grow(bytes).is_ok()
+        let (quota, before) = (self.tracker.quota_bytes(), self.tracker.used_bytes());
+        let used = before.saturating_add(bytes);
+        let looks = used > SMALL_HOLDER_BYTES && used / LOOK_BYTES > before / LOOK_BYTES;
+        quota.saturating_sub(used) >= quota / LEFT_SHARE
+            && !(looks && is_crowded())
+            && self.grow(bytes).is_ok()
     }
 
     pub fn bytes(&self) -> u64 {

@@ -160,13 +160,21 @@ async fn spread(pipeline: Pipeline, rows: f64, rt: &Runtime<'_>) -> Result<Pipel
     Ok(Pipeline::of_kept(pieces, Some(memory)))
 }
 
+/// Gives up where the operators of rows would go on on disk: they take over then, and nobody has to end for it.
+fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Result<()> {
+    match bytes == 0 || memory.take(bytes) {
+        true => Ok(()),
+        false => Err(Error::query_memory_exceeded(rt.env.settings.connection_id)),
+    }
+}
+
 async fn all_of(pipeline: Pipeline, rt: &Runtime<'_>) -> Result<(Vec<Batch>, MemoryGuard)> {
     let mut memory = MemoryGuard::new(rt);
     let mut pieces = Vec::new();
     let mut stream = Stream::start(pipeline, None, rt).await?;
     while let Some(mut batch) = stream.next_batch(rt).await? {
         batch.compact();
-        memory.grow(batch.memory_bytes() as u64)?;
+        keep(&mut memory, batch.memory_bytes() as u64, rt)?;
         pieces.push(batch);
     }
     Ok((pieces, memory))
@@ -190,7 +198,7 @@ async fn rows_of(
         rt.env.statement.turn().await?;
         let mut piece = Batch::of_rows(std::mem::take(&mut batch));
         piece.compact();
-        memory.grow(piece.memory_bytes() as u64)?;
+        keep(&mut memory, piece.memory_bytes() as u64, rt)?;
         pieces.push(piece);
     }
     Ok((pieces, memory))
@@ -214,7 +222,7 @@ async fn groups(aggregate: &Aggregate, rt: &Runtime<'_>) -> Result<Batch> {
         if let Part::Groups(part) = part {
             groups.merge(&grouping, part, &rt.eval)?;
             let more = (groups.memory_bytes() as u64).saturating_sub(memory.bytes());
-            memory.grow(more)?;
+            keep(&mut memory, more, rt)?;
         }
     }
     groups.finish(&grouping, &rt.eval)

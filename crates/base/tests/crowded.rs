@@ -1,0 +1,21 @@
+//! A process of its own: the limit is one for all of it.
+
+use std::hint::black_box;
+use std::sync::Arc;
+
+use ilmenite_base::memory::{SMALL_HOLDER_BYTES, Tracker, resident_bytes, set_limit};
+
+#[test]
+fn who_can_do_without_memory_is_refused_before_the_process_is_full() {
+    let uncounted = black_box(vec![1u8; 192 << 20]);
+    let resident = resident_bytes().expect("/proc");
+    let tracker = Arc::new(Tracker::default());
+    let mut held = tracker.holder();
+    set_limit(resident / 3 * 4, || {});
+    assert!(held.try_grow(SMALL_HOLDER_BYTES), "a small holder goes on");
+    assert!(!held.try_grow(4 << 20));
+    assert!(held.grow(4 << 20).is_ok());
+    set_limit(resident * 2, || {});
+    assert!(held.try_grow(4 << 20));
+    black_box(&uncounted);
+}
