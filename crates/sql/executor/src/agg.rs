@@ -100,7 +100,7 @@ impl<'p> AggregateExecutor<'p> {
             rt.evaluate(&self.needs, &row, waited).await?;
         }
         let mut key = Vec::with_capacity(self.comparers.len() * 12);
-        let mut values = Row::new();
+        let mut values = Row::with_capacity(self.comparers.len());
         for (expr, comparer) in self.node.keys.iter().zip(&self.comparers) {
             let value = expr.eval(&row, eval)?;
             append_group_key(&value, comparer, eval, &mut key)?;
@@ -113,9 +113,11 @@ impl<'p> AggregateExecutor<'p> {
                     let part = part_of(&round.hasher, &key);
                     return parts[part].write(&row);
                 }
+                let firsts = super::simple::values(&self.node.firsts, &row, eval)?;
                 let bytes = key.len() as u64
                     + GROUP_BYTES
                     + row_bytes(&values)
+                    + row_bytes(&firsts)
                     + (self.node.calls.len() * std::mem::size_of::<AggregateState>()) as u64;
                 if !memory.take(bytes) && !round.groups.is_empty() {
                     if round.depth >= MAX_DEPTH {
@@ -129,12 +131,6 @@ impl<'p> AggregateExecutor<'p> {
                     round.parts = Some(parts);
                     return written;
                 }
-                let firsts = self
-                    .node
-                    .firsts
-                    .iter()
-                    .map(|expr| expr.eval(&row, eval))
-                    .collect::<Result<Row>>()?;
                 let states = self.node.calls.iter().map(|call| call.new_state()).collect();
                 round.groups.push(Group {
                     keys: values,
