@@ -46,7 +46,9 @@ impl Binder<'_> {
             .take()
             .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
         // What has an effect has it for all rows.
-        let is_pure = self.volatile_calls == volatile_before && query.locks.is_empty();
+        let is_pure = self.volatile_calls == volatile_before
+            && query.locks.is_empty()
+            && !self.locks_within(first_within);
         let origin = self.origin(query, around).filter(|_| is_pure);
         // A sample, as by ORDER BY RAND() LIMIT n, and rows that a variable numbers, are made once, however often a subquery asks.
         let is_in_subquery = self.blocks.iter().any(|block| block.carrier);

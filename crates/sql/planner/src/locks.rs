@@ -110,6 +110,12 @@ impl Binder<'_> {
         QueryPlan::of(Node::new(rows, NodeKind::Cte(scan)), columns)
     }
 
+    /// Does one of the subqueries from that number on lock? It runs before all else: no row around it can choose its rows.
+    pub(crate) fn locks_within(&self, first: usize) -> bool {
+        let mut within = self.subqueries.iter().skip(first).flatten();
+        within.any(|subquery| subquery.plan.lock.is_some())
+    }
+
     /// Its number among the subqueries.
     fn lock_first(&mut self, plan: QueryPlan) -> usize {
         self.subqueries.push(Some(SubqueryPlan {

@@ -261,7 +261,8 @@ impl Binder<'_> {
         let fixed = !volatile && carrier.outer.is_empty();
         // A try that fails gives its numbers out again.
         self.origins.remove(&id);
-        if fixed && calls == 0 && enough.is_none() && query.locks.is_empty() && work(&plan.root) > MUCH_WORK {
+        let is_pure = calls == 0 && query.locks.is_empty() && !self.locks_within(id);
+        if fixed && is_pure && enough.is_none() && work(&plan.root) > MUCH_WORK {
             let origin = self.origin(query, None);
             self.origins.extend(origin.map(|origin| (id, origin)));
         }

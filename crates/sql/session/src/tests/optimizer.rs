@@ -240,6 +240,14 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
     ("SELECT * FROM (SELECT DISTINCT a FROM few) d", 3),
     ("SELECT id FROM few WHERE a IN (SELECT a FROM t FOR UPDATE)", 3),
     (
+        "SELECT id FROM few LEFT JOIN ((SELECT a FROM t FOR UPDATE) UNION ALL SELECT b FROM t) d USING (a)",
+        61,
+    ),
+    (
+        "SELECT id FROM few WHERE a IN ((SELECT a FROM t FOR UPDATE) UNION ALL SELECT b FROM t)",
+        3,
+    ),
+    (
         "SELECT id FROM t FORCE INDEX (gb) WHERE g > 7 OR (g = 7 AND b > EXP(CONNECTION_ID() + 1000))",
         0,
     ),
