@@ -7,7 +7,7 @@
 use super::unit::Unit;
 use crate::access::Request;
 use crate::binder::{Binder, SourceKind};
-use crate::condition::is_fixed;
+use crate::condition::{branches_of, is_fixed};
 use crate::from::FromTree;
 use crate::guard::work;
 use crate::{ColumnBound, Node, Slot, TableUse, cost};
@@ -427,6 +427,17 @@ impl Binder<'_> {
 
     /// Of an equality the inputs of both sides; and how much of all pairs the condition leaves.
     fn sides_of(&self, level: usize, graph: &Graph, condition: &Expr) -> (Option<(u64, u64)>, f64) {
+        if matches!(condition.op, Op::Or) {
+            // Where each branch has an equality of inputs, no more pairs are left than these leave together.
+            let of_branch = |branch: &Vec<Expr>| {
+                let parts = branch.iter().map(|part| self.sides_of(level, graph, part));
+                parts
+                    .filter_map(|(sides, part)| sides.map(|_| part))
+                    .reduce(f64::min)
+            };
+            let part: Option<f64> = branches_of(condition).iter().map(of_branch).sum();
+            return (None, part.map_or(cost::OTHER, |part| part.min(cost::OTHER)));
+        }
         let inputs_of = |expr: &Expr| graph.inputs_of(self.sources_of(level, expr));
         let is_equality = matches!(
             condition.op,
@@ -438,6 +449,16 @@ impl Binder<'_> {
         };
         if sides.0 == 0 || sides.1 == 0 || sides.0 & sides.1 != 0 {
             return (None, cost::selectivity([condition]));
+        }
+        // Two columns count as those of a class do.
+        let of_column = |side: &Expr| {
+            let at = graph.members(inputs_of(side)).next()?;
+            self.values_of(level, &graph.inputs[at], side)
+        };
+        if equal_columns(condition).is_some()
+            && let Some(known) = condition.args.iter().filter_map(of_column).reduce(f64::max)
+        {
+            return (Some(sides), 1.0 / known.max(1.0));
         }
         let values = condition.args.iter().map(|side| {
             let inputs = graph.members(inputs_of(side)).map(|at| &graph.inputs[at]);

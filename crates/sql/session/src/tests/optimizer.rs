@@ -122,6 +122,10 @@ const READ_FEW: &[(&str, usize)] = &[
     ),
     ("SELECT t.name FROM few JOIN t ON t.a = few.a OR t.b = few.id", 70),
     (
+        "SELECT x.name FROM few JOIN t ON t.a = few.a OR t.b = few.id JOIN t x ON x.id = t.b",
+        70,
+    ),
+    (
         "SELECT t.name FROM few LEFT JOIN t ON t.a = few.a OR t.b = few.a - 5",
         59,
     ),
