@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
-use super::runtime::{Executor, Runtime, build as build_node, holds};
+use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
 use super::simple::values;
 use crate::members::Members;
 use crate::result::Row;
@@ -31,6 +31,8 @@ pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
             subquery: [SubqueryId(*subquery)],
             columns,
             left: build_node(&join.left)?,
+            lefts: Vec::new().into_iter(),
+            enough: if join.few_wanted { 1 } else { BATCH_ROWS },
             matching: Matching::new(join),
         }),
     })
@@ -72,6 +74,10 @@ struct Apply<'p> {
     subquery: [SubqueryId; 1],
     columns: &'p [(usize, Slot)],
     left: Box<dyn Executor + 'p>,
+    /// What is left of its last batch.
+    lefts: std::vec::IntoIter<Row>,
+    /// With so many rows there is no further run before they are handed on.
+    enough: usize,
     matching: Matching<'p>,
 }
 
@@ -79,33 +85,38 @@ struct Apply<'p> {
 impl Executor for Apply<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        let mut batch = Vec::new();
-        while out.is_empty() {
-            if !self.left.next(rt, &mut batch).await? {
-                return Ok(false);
+        let pairs = self.matching.kind.gives_pairs();
+        while out.len() < self.enough {
+            let Some(left) = self.lefts.next() else {
+                if !out.is_empty() {
+                    break;
+                }
+                let mut batch = Vec::new();
+                if !self.left.next(rt, &mut batch).await? {
+                    return Ok(false);
+                }
+                self.lefts = batch.into_iter();
+                continue;
+            };
+            rt.env.statement.turn().await?;
+            rt.subqueries.prepare(rt, &self.subquery, &left).await?;
+            let mut matched = false;
+            for (at, right) in rt.subqueries.ready(self.subquery[0])?.iter().enumerate() {
+                rt.env.statement.turn_at(at).await?;
+                let mut row = left.clone();
+                for (column, slot) in self.columns {
+                    row[*slot] = right[*column].clone();
+                }
+                if (matched && !pairs) || !self.matching.fits(&row, rt).await? {
+                    continue;
+                }
+                matched = true;
+                if pairs {
+                    out.push(row);
+                }
             }
-            let pairs = self.matching.kind.gives_pairs();
-            for left in batch.drain(..) {
-                rt.env.statement.turn().await?;
-                rt.subqueries.prepare(rt, &self.subquery, &left).await?;
-                let mut matched = false;
-                for (at, right) in rt.subqueries.ready(self.subquery[0])?.iter().enumerate() {
-                    rt.env.statement.turn_at(at).await?;
-                    let mut row = left.clone();
-                    for (column, slot) in self.columns {
-                        row[*slot] = right[*column].clone();
-                    }
-                    if (matched && !pairs) || !self.matching.fits(&row, rt).await? {
-                        continue;
-                    }
-                    matched = true;
-                    if pairs {
-                        out.push(row);
-                    }
-                }
-                if self.matching.kind.gives_left(matched) {
-                    out.push(left);
-                }
+            if self.matching.kind.gives_left(matched) {
+                out.push(left);
             }
         }
         Ok(true)

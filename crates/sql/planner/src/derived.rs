@@ -154,10 +154,10 @@ impl Binder<'_> {
     pub(crate) fn planned_for(
         &mut self,
         level: usize,
-        source: usize,
+        at: usize,
         filter: &[Expr],
     ) -> Result<Option<QueryPlan>> {
-        let source = &mut self.blocks[level].sources[source];
+        let source = &mut self.blocks[level].sources[at];
         let in_result = |slot, column: &Expr| {
             Some(Expr::column(
                 source.column_at(slot)?,
@@ -172,13 +172,15 @@ impl Binder<'_> {
         let SourceKind::Derived { origin, .. } = &mut source.kind else {
             return Ok(None);
         };
-        match origin
-            .take()
-            .filter(|origin| origin.is_changed || !conditions.is_empty())
-        {
-            Some(mut origin) => self.plan_again(&mut origin, &conditions),
-            None => Ok(None),
+        let Some(mut taken) = origin.take_if(|origin| origin.is_changed || !conditions.is_empty()) else {
+            return Ok(None);
+        };
+        let plan = self.plan_again(&mut taken, &conditions);
+        // For the rows that it is joined to it may be planned once more.
+        if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
+            *origin = Some(taken);
         }
+        plan
     }
 
     /// A plan that may leave out rows which do not fulfil `conditions`, over the columns of its result. `None`: that is not done.

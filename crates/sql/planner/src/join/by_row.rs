@@ -1,11 +1,13 @@
-//! Queries that read much, and of which few rows are asked for: the subquery of an IN, and one in FROM behind an outer join. Each is
+//! Queries that read much, and of which few rows are asked for: the subquery of an IN, and one in FROM that is joined. Each is
 //! planned again for the values of one row, and runs for each.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
 use ilmenite_types::{FieldType, TypeCode};
 
+use super::graph::Graph;
 use super::method::{Sides, has_subquery};
+use super::source::forget_others;
 use super::unit::Unit;
 use crate::binder::{Binder, Origin, SourceKind};
 use crate::condition::{equality, is_compared_as_itself, is_volatile};
@@ -23,6 +25,16 @@ struct Tie {
     value: Expr,
 }
 
+/// A query among inner joins, as a subquery for each row of another input.
+pub(super) struct Runs {
+    pub unit: Unit,
+    pub subquery: usize,
+    /// That input's bit.
+    pub behind: u64,
+    /// Of one run.
+    pub cost: f64,
+}
+
 impl Binder<'_> {
     /// The subquery that gives the right side's rows for one of the left, if that is a query in FROM and runs cost less.
     pub(super) fn derived_by_row(
@@ -31,13 +43,72 @@ impl Binder<'_> {
         sides: &Sides,
         right: &Unit,
     ) -> Result<Option<usize>> {
-        let FromTree::Source(at) = right.tree else {
+        match self.whole_work(level, right) {
+            Some(whole) => self.query_by_row(
+                level,
+                right,
+                (sides.left_set, &sides.on),
+                (sides.left.rows, whole),
+            ),
+            None => Ok(None),
+        }
+    }
+
+    /// What all rows of the unit cost, if it is a query in FROM that is still to be planned.
+    pub(super) fn whole_work(&self, level: usize, unit: &Unit) -> Option<f64> {
+        let FromTree::Source(at) = unit.tree else {
+            return None;
+        };
+        match &self.blocks[level].sources[at].kind {
+            SourceKind::Derived { plan: Some(plan), .. } => Some(work(&plan.root)),
+            _ => None,
+        }
+    }
+
+    /// Of such a unit, which is the input `at`: runs for the rows of the smallest input that it is tied to. Whether those are few when
+    /// it comes to them, the order of the joins will tell; they may be, if any input or the `limit` has few.
+    pub(super) fn runs_of(
+        &mut self,
+        level: usize,
+        graph: &Graph,
+        (at, unit): (usize, Unit),
+        limit: Option<u64>,
+    ) -> Result<Option<Runs>> {
+        let inputs = &graph.inputs;
+        let others = (0..inputs.len()).filter(|other| *other != at && inputs[*other].sources != 0);
+        let fewest = others
+            .clone()
+            .map(|other| inputs[other].rows)
+            .fold(limit.map_or(f64::INFINITY, |limit| limit as f64), f64::min);
+        let tied = others.filter(|other| graph.are_equal(1 << *other, 1 << at));
+        let Some(other) = tied.min_by(|a, b| inputs[*a].rows.total_cmp(&inputs[*b].rows)) else {
             return Ok(None);
         };
+        let on = graph.between(1 << other, 1 << at);
+        let costs = (fewest.max(1.0), inputs[at].cost);
+        let subquery = self.query_by_row(level, &unit, (inputs[other].sources, &on), costs)?;
+        Ok(subquery.and_then(|subquery| {
+            let root = &self.subqueries.get(subquery)?.as_ref()?.plan.root;
+            Some(Runs {
+                unit,
+                subquery,
+                behind: 1 << other,
+                cost: MARGIN * (cost::RUN + work(root)),
+            })
+        }))
+    }
+
+    /// `on` ties it to the sources `left_set`, and still has to hold of its rows. `costs`: as for `for_each`.
+    fn query_by_row(
+        &mut self,
+        level: usize,
+        right: &Unit,
+        (left_set, on): (u64, &[Expr]),
+        costs: (f64, f64),
+    ) -> Result<Option<usize>> {
+        let at = right.sources.trailing_zeros() as usize;
         let tie = |on: &Expr| {
-            let (value, own) = equality(on, sides.left_set, right.sources, |side| {
-                self.sources_of(level, side)
-            })?;
+            let (value, own) = equality(on, left_set, right.sources, |side| self.sources_of(level, side))?;
             let Op::Column { slot, .. } = own.op else {
                 return None;
             };
@@ -48,25 +119,26 @@ impl Binder<'_> {
                 value: value.clone(),
             })
         };
-        let ties: Vec<Tie> = sides.on.iter().filter_map(tie).collect();
-        let SourceKind::Derived {
-            plan: Some(plan),
-            origin,
-            ..
-        } = &mut self.blocks[level].sources[at].kind
-        else {
+        let ties: Vec<Tie> = on.iter().filter_map(tie).collect();
+        let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind else {
             return Ok(None);
         };
-        let whole = work(&plan.root);
         // One that may read rows around it has other values under the numbers that these would get.
         let Some(mut taken) = origin.take_if(|origin| origin.around.is_none()) else {
             return Ok(None);
         };
-        let subquery = self.for_each(&mut taken, ties, Wanted::All, (sides.left.rows, whole));
+        let subquery = self.for_each(&mut taken, ties, Wanted::All, costs);
         if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
             *origin = Some(taken);
         }
-        subquery
+        let subquery = subquery?;
+        if let Some(id) = subquery
+            && let Some(bound) = &mut self.subqueries[id]
+        {
+            let read = self.blocks[level].used_columns(at).into_iter();
+            forget_others(&mut bound.plan.root, read.map(|(column, _)| column).collect());
+        }
+        Ok(subquery)
     }
 
     /// Within ANDs and ORs of WHERE it is all one whether `x IN (SELECT …)` is false or NULL: the rows that equal `x` decide it.
@@ -153,12 +225,15 @@ impl Binder<'_> {
             return Ok(None);
         }
         let conditions = Vec::from_iter(ties.iter().enumerate().map(|(at, tie)| tie.condition(at)));
+        let first_within = self.subqueries.len();
         let Some(plan) = self
             .plan_again(origin, &conditions)?
             .filter(|plan| is_cheaper(work(&plan.root)))
         else {
             return Ok(None);
         };
+        let levels = self.levels(&plan, first_within, &[])?;
+        self.levels_of_subqueries.insert(self.subqueries.len(), levels);
         self.subqueries.push(Some(SubqueryPlan {
             plan,
             outer: ties.into_iter().map(|tie| tie.value).collect(),

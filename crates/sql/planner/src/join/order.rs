@@ -7,6 +7,7 @@ mod first;
 
 use std::collections::BTreeMap;
 
+use super::by_row::Runs;
 use super::graph::{Graph, Input, classes};
 use super::method::Sides;
 use super::unit::{Joined, Unit};
@@ -28,7 +29,8 @@ const ALL_WAYS: usize = 10;
 enum Side {
     /// A table, or one that reads those before it: how it is read depends on what it is joined to.
     Unit(Unit),
-    Rows(Box<Node>),
+    /// Of a query in FROM there may be runs for the rows of another input instead.
+    Rows(Box<Node>, Option<Runs>),
     /// A condition with a subquery, and the sources it reads.
     Condition(Expr, u64),
 }
@@ -42,7 +44,7 @@ struct Way {
     before: f64,
     /// Of the two sets that it comes from; none of a single input.
     left: u64,
-    /// The right one is a table that is read by an index for each row of the left.
+    /// The right one is a table that is read by an index, or a query that is run, for each row of the left.
     by_index: bool,
 }
 
@@ -94,8 +96,13 @@ impl Binder<'_> {
         let mut classes = classes(&mut between);
         self.spread(level, &mut classes, &mut units);
         self.carry_lists(level, &classes, &mut units);
-        let (mut sides, mut inputs) = (Vec::new(), Vec::new());
+        let (mut sides, mut inputs, mut queries) =
+            (Vec::<Side>::new(), Vec::new(), Vec::<(usize, Unit)>::new());
         for unit in units {
+            // One that runs later would find other values in the variables.
+            if self.whole_work(level, &unit).is_some() && self.env.assigned.borrow().is_empty() {
+                queries.push((sides.len(), unit.clone()));
+            }
             let (side, input) = self.side(level, unit)?;
             sides.push(side);
             inputs.push(input);
@@ -106,6 +113,11 @@ impl Binder<'_> {
             inputs.push(Input::of_condition(rows));
         }
         let graph = self.graph(level, inputs, classes, between);
+        for (at, unit) in queries {
+            if let Side::Rows(_, runs) = &mut sides[at] {
+                *runs = self.runs_of(level, &graph, (at, unit), limit)?;
+            }
+        }
         let mut search = Search {
             binder: self,
             level,
@@ -155,7 +167,7 @@ impl Binder<'_> {
         let sources = unit.sources;
         let node = self.plan_unit(level, unit, &[], None)?.node;
         let input = self.input_of(sources, &node);
-        Ok((Side::Rows(Box::new(node)), input))
+        Ok((Side::Rows(Box::new(node), None), input))
     }
 
     /// The node of a set, whose inputs it takes.
@@ -181,7 +193,7 @@ impl Binder<'_> {
                     Some(leading) => Ok(self.plan_table(&leading.request(level, &unit))?.node),
                     None => Ok(self.plan_unit(level, unit, &[], None)?.node),
                 },
-                Side::Rows(node) => Ok(*node),
+                Side::Rows(node, _) => Ok(*node),
                 Side::Condition(..) => Err(Error::bug("a condition without what it reads")),
             };
         }
@@ -234,7 +246,11 @@ impl Binder<'_> {
                     self.by_rows(level, sides_of_join(left), right)
                 }
             },
-            Some(Side::Rows(right)) => self.by_rows(level, sides_of_join(left), *right),
+            Some(Side::Rows(_, Some(runs))) if way.by_index => Node {
+                rows: way.rows,
+                ..self.by_run(level, sides_of_join(left), runs.unit, runs.subquery)
+            },
+            Some(Side::Rows(right, _)) => self.by_rows(level, sides_of_join(left), *right),
             None => {
                 let right = self.joined(level, (right, None), found, graph, sides)?;
                 self.by_rows(level, sides_of_join(left), right)
@@ -388,8 +404,12 @@ impl Search<'_, '_> {
 
     fn lookup(&mut self, left: u64, right: u64) -> Result<Option<f64>> {
         let at = right.trailing_zeros() as usize;
-        let Side::Unit(unit) = &self.sides[at] else {
-            return Ok(None);
+        let unit = match &self.sides[at] {
+            Side::Unit(unit) => unit,
+            Side::Rows(_, Some(runs)) if right.count_ones() == 1 && runs.behind & left != 0 => {
+                return Ok(Some(runs.cost));
+            }
+            _ => return Ok(None),
         };
         let ties = self.graph.ties(left, right);
         if right.count_ones() > 1 || ties == 0 {

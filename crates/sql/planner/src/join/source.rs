@@ -148,7 +148,7 @@ impl Binder<'_> {
 }
 
 /// What nobody reads of a query's rows is not computed, nor are its errors met.
-fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
+pub(super) fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
     match &mut node.kind {
         NodeKind::Project { exprs, .. } => {
             for (slot, expr) in exprs.iter_mut().enumerate() {

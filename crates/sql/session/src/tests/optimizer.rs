@@ -75,6 +75,11 @@ const READ_FEW: &[(&str, usize)] = &[
     ("SELECT g, MAX(b) FROM t GROUP BY g", 4),
     ("SELECT g, MIN(b) FROM t WHERE g > 0 GROUP BY g", 2),
     ("SELECT s FROM few LEFT JOIN sums ON sums.a = few.a AND s > 0", 4),
+    ("SELECT s FROM sums JOIN few ON sums.a = few.a WHERE s > 0", 3),
+    (
+        "SELECT c FROM few JOIN (SELECT a, b * 2 c FROM t) d ON d.a = few.a",
+        30,
+    ),
     (
         "SELECT id FROM few WHERE id = 1 OR a IN (SELECT a FROM t WHERE g = 1)",
         3,
