@@ -2,11 +2,12 @@
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
 //! together (`subquery`: those that subqueries read as well; `nested`: and those within them), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
-//! `demand` subqueries that are finished only for the values asked for, `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
+//! `demand` subqueries that are finished only for the values asked for, `exists` those that are no joins and lead all the same, `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
 mod by_row;
 mod demand;
+mod exists;
 mod graph;
 mod late;
 mod lateral;
@@ -71,6 +72,7 @@ impl Binder<'_> {
             }
         }
         self.members_on_demand(level, &mut conditions)?;
+        self.exists_as_members(level, &tree, &mut conditions, limit)?;
         self.read_indexed(level, &mut conditions)?;
         let implied = conditions
             .iter()

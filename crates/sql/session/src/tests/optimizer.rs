@@ -106,6 +106,10 @@ const READ_FEW: &[(&str, usize)] = &[
     ),
     ("SELECT id FROM t WHERE name = BINARY 'A5'", 1),
     (
+        "SELECT name FROM t WHERE EXISTS (SELECT 1 FROM few WHERE few.a = t.a AND NOT EXISTS (SELECT 1 FROM few x WHERE x.id = few.id + 2))",
+        10,
+    ),
+    (
         "SELECT id FROM t WHERE id < 3 AND b IN (SELECT DISTINCT a FROM t)",
         3,
     ),
@@ -366,6 +370,11 @@ async fn few_rows_are_read_for_few() {
         assert_eq!(rows(ctx, sql).await[0], *first, "{sql}");
     }
     assert_reads_few(ctx, "UPDATE t SET b = b + 1 WHERE a IN (SELECT a FROM few)").await;
+    assert_reads_few(
+        ctx,
+        "UPDATE t SET b = b + 1 WHERE EXISTS (SELECT 1 FROM few WHERE few.a = t.a)",
+    )
+    .await;
     assert_reads_few(ctx, "DELETE FROM t WHERE a = 1 OR b = 0").await;
     assert_reads_few(ctx, "DELETE FROM t ORDER BY id DESC LIMIT 5").await;
     assert_eq!(rows(ctx, "SELECT COUNT(*), MAX(id) FROM t").await, ["9978|9994"]);
