@@ -11,15 +11,18 @@ use async_trait::async_trait;
 use ilmenite_types::Datum;
 
 use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
-use super::simple::values;
+use super::simple::{group_key, values};
+use crate::aside::Merged;
 use crate::members::Members;
+use crate::once::Distinct;
 use crate::result::Row;
 use hash::HashJoin;
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{Expr, SubqueryId};
-use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, SemiJoin, Slot};
+use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, SemiJoin, Slot, Wanted};
 use index::IndexJoin;
 use merge::MergeJoin;
+use parts::Sides;
 
 pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
     Ok(match &join.method {
@@ -129,6 +132,8 @@ pub(crate) struct SemiJoinExecutor<'p> {
     input: Box<dyn Executor + 'p>,
     left_needs: Needs,
     members: Option<Arc<Members>>,
+    /// They did not fit: both sides went to files, and have been joined.
+    joined: Option<Merged>,
     batch: Vec<Row>,
 }
 
@@ -139,8 +144,62 @@ impl<'p> SemiJoinExecutor<'p> {
             input: build_node(&join.input)?,
             left_needs: Needs::of(&join.left),
             members: None,
+            joined: None,
             batch: Vec::new(),
         })
+    }
+
+    /// Runs the subquery again, and joins part by part. `full`: what kept its rows from memory, which stands where that cannot be done.
+    async fn by_parts(&mut self, full: Error, rt: &Runtime<'_>) -> Result<Merged> {
+        let (join, subquery) = (self.join, rt.subqueries.plan(self.join.subquery)?);
+        // A row that is NULL in part may equal one of any part.
+        let may_be_parted = !subquery.volatile && (!join.negated || join.left.len() == 1);
+        let (Wanted::Members(comparers), true) = (&subquery.wanted, may_be_parted) else {
+            return Err(full);
+        };
+        let key_of = |row: &[Datum]| match row.contains(&Datum::Null) {
+            true => Ok(None),
+            false => group_key(row, comparers, &rt.eval).map(Some),
+        };
+        let (mut sides, mut is_empty) = (Sides::new(0, rt)?, true);
+        let mut members = Distinct::new(build_node(&subquery.plan.root)?, comparers);
+        while members.next(rt, &mut self.batch).await? {
+            is_empty = false;
+            for (at, row) in self.batch.drain(..).enumerate() {
+                rt.env.statement.turn_at(at).await?;
+                match key_of(&row)? {
+                    Some(key) => sides.put_right(key, Row::new())?,
+                    // Nothing is known not to be among them.
+                    None if join.negated => return Ok(Merged::default()),
+                    None => {}
+                }
+            }
+        }
+        drop(members);
+        let mut number = 0;
+        while self.input.next(rt, &mut self.batch).await? {
+            for (at, row) in self.batch.drain(..).enumerate() {
+                rt.env.statement.turn_at(at).await?;
+                let left = rt.evaluate(&self.left_needs, &row, || values(&join.left, &row, &rt.eval));
+                let left = left.await?;
+                let key = key_of(&left)?;
+                if key.is_some() || is_empty {
+                    number += 1;
+                    sides.put_left(key, row, number)?;
+                }
+            }
+        }
+        let matching = Matching {
+            kind: if join.negated {
+                JoinKind::Anti
+            } else {
+                JoinKind::Semi
+            },
+            conditions: &[],
+            needs: Needs::default(),
+            right_slots: &[],
+        };
+        sides.join(&matching, rt).await
     }
 }
 
@@ -148,8 +207,20 @@ impl<'p> SemiJoinExecutor<'p> {
 impl Executor for SemiJoinExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        if self.members.is_none() {
-            self.members = Some(rt.subqueries.members(rt, self.join.subquery).await?);
+        if self.members.is_none() && self.joined.is_none() {
+            match rt.subqueries.members(rt, self.join.subquery).await {
+                Ok(members) => self.members = Some(members),
+                Err(e)
+                    if e.code == code::query_memory_exceeded && !rt.env.statement.cancel.is_cancelled() =>
+                {
+                    let joined = self.by_parts(e, rt).await?;
+                    self.joined = Some(joined);
+                }
+                Err(e) => return Err(e),
+            }
+        }
+        if let Some(joined) = &mut self.joined {
+            return joined.next(rt, out).await;
         }
         while out.is_empty() {
             rt.env.statement.turn().await?;

@@ -38,6 +38,22 @@ async fn the_quota_changes_no_answer() {
             10,
         ),
         (
+            "SELECT n AS x FROM numbers WHERE NULLIF(n, 2) IN (SELECT NULLIF(n % 7000, 5) * 2 FROM numbers)",
+            4998,
+        ),
+        (
+            "SELECT n AS x FROM numbers WHERE (n + 0, n % 3) IN (SELECT n * 2, NULLIF(n % 3, 1) FROM numbers)",
+            1667,
+        ),
+        (
+            "SELECT n AS x FROM numbers WHERE NULLIF(n, 1) NOT IN (SELECT n * 2 FROM numbers)",
+            4999,
+        ),
+        (
+            "SELECT n AS x FROM numbers WHERE n + 0 NOT IN (SELECT NULLIF(n, 9000) * 2 FROM numbers)",
+            0,
+        ),
+        (
             "SELECT n AS x FROM numbers WHERE n >= ALL (SELECT n - 1 FROM numbers)",
             2,
         ),
