@@ -37,6 +37,7 @@ impl ExprBuilder<'_> {
         }
         let as_moments = compare::are_moments(&x, &list);
         let of_all = compare::collation_among(std::iter::once(&x).chain(&list), "IN")?;
+        let all_constant = list.iter().all(Expr::is_constant);
         // An ENUM meets strings by name and numbers by number: a list for each form that the left side takes.
         let mut lists: Vec<(Vec<Expr>, Vec<Comparer>)> = Vec::new();
         for mut item in list {
@@ -46,7 +47,7 @@ impl ExprBuilder<'_> {
             let mut left = x.clone();
             let comparer = match as_moments {
                 true => compare::settle_moments(&mut left, &mut item),
-                false => compare::settle_among(&mut left, &mut item, of_all, "IN")?,
+                false => compare::settle_listed(&mut left, &mut item, of_all, all_constant)?,
             };
             match lists.iter_mut().find(|(args, _)| args[0] == left) {
                 Some((args, comparers)) => {

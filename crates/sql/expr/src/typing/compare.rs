@@ -19,7 +19,16 @@ use crate::value::{self, TimeConstant};
 /// 3. Dates meet dates, times and strings as moments; strings meet strings and TIMEs by their collation.
 /// 4. All else meets as numbers: exact ones exactly, and as doubles as soon as a string or a double is among them.
 pub(crate) fn settle(l: &mut Expr, r: &mut Expr, operation: &str) -> Result<Comparer> {
-    settle_among(l, r, None, operation)
+    settle_among(l, r, None, Holder::Either, operation)
+}
+
+/// Which side, if it is a column of years or times, makes a constant a value of its own type, by the second rule. What is compared
+/// with several others is not changed by any of them, and changes them only in some constructs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    Either,
+    Left,
+    Neither,
 }
 
 /// The collation of texts that are compared with one another in one construct: IN, BETWEEN and CASE have one for all of theirs.
@@ -44,10 +53,11 @@ pub(crate) fn collation_among<'e>(
 }
 
 /// As `settle`, with texts by the collation of all that take part.
-pub(crate) fn settle_among(
+fn settle_among(
     l: &mut Expr,
     r: &mut Expr,
     of_all: Option<Collation>,
+    holder: Holder,
     operation: &str,
 ) -> Result<Comparer> {
     if matches!(l.op, Op::Row) || matches!(r.op, Op::Row) {
@@ -70,7 +80,16 @@ pub(crate) fn settle_among(
     if is_number(l) || is_number(r) {
         convert_both(l, r, |side| side.into_number().into_chosen_number());
     }
-    if let Some(comparer) = as_column(l, r).or_else(|| as_column(r, l)) {
+    if (holder != Holder::Neither || !is_temporal(l))
+        && let Some(comparer) = as_column(l, r)
+    {
+        return Ok(comparer);
+    }
+    // A parameter has the type of what it meets.
+    let is_time_as_text = r.ty.tp == TypeCode::Duration && cast::is_text_parameter(l);
+    if (holder == Holder::Either || !is_temporal(r) || is_time_as_text)
+        && let Some(comparer) = as_column(r, l)
+    {
         return Ok(comparer);
     }
     let is_exact = |kind| matches!(kind, EvalType::Int | EvalType::Decimal);
@@ -100,6 +119,20 @@ pub(crate) fn settle_among(
     })
 }
 
+/// How `x` meets an item of an IN list. Its type is that of the items where all are constants, and of the texts if it is a TIME.
+pub(crate) fn settle_listed(
+    x: &mut Expr,
+    item: &mut Expr,
+    of_all: Option<Collation>,
+    all_constant: bool,
+) -> Result<Comparer> {
+    let holder = match all_constant || (x.ty.tp == TypeCode::Duration && is_text(item)) {
+        true => Holder::Left,
+        false => Holder::Neither,
+    };
+    settle_among(x, item, of_all, holder, "IN")
+}
+
 /// Whether an IN list compares all as moments: a date is among texts and times. Texts that are none are the same moment then.
 pub(crate) fn are_moments(x: &Expr, list: &[Expr]) -> bool {
     let mut kinds = std::iter::once(x)
@@ -119,8 +152,8 @@ pub(crate) fn settle_moments(l: &mut Expr, r: &mut Expr) -> Comparer {
     Comparer::Time
 }
 
-/// How BETWEEN compares: all three are moments as soon as a date is among them and no number. Otherwise a column of numbers or
-/// times meets constants each by itself, and all three are numbers as soon as one is.
+/// How BETWEEN compares: all three are moments as soon as a date is among them and no number. Otherwise a column may meet each
+/// bound by itself; if not, all three are numbers as soon as one is, and texts as soon as one is.
 pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> Result<(Comparer, Comparer)> {
     let has_number = is_number(x) || is_number(low) || is_number(high);
     let has_date = x.ty.is_time() || low.ty.is_time() || high.ty.is_time();
@@ -129,19 +162,18 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
             .into_iter()
             .for_each(|side| convert(side, |side| without_json(side, has_number)));
     }
+    if is_column(x) && x.ty.tp == TypeCode::Year {
+        [&mut *low, &mut *high]
+            .into_iter()
+            .filter(|bound| bound.is_constant())
+            .for_each(|bound| convert(bound, cast::to_full_year));
+    }
     let kinds: Vec<EvalType> = [&*x, &*low, &*high]
         .iter()
         .filter(|side| !types::is_null_type(&side.ty))
         .map(|side| types::eval_type(&side.ty))
         .collect();
-
-    let by_itself = is_column(x)
-        && types::eval_type(&x.ty) != EvalType::String
-        && (low.is_constant() || high.is_constant())
-        && [&*low, &*high]
-            .iter()
-            .all(|bound| bound.is_constant() || is_number(bound));
-
+    let by_itself = meets_bounds_singly(x, [&*low, &*high]);
     let numbers = kinds.iter().filter(|kind| kind.is_number()).count();
     if numbers == 0 && has_date {
         [x, low, high]
@@ -155,11 +187,42 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
             .for_each(|side| convert(side, Expr::into_number));
         return Ok((Comparer::Real, Comparer::Real));
     }
+    if !by_itself && x.ty.tp == TypeCode::Duration && kinds.contains(&EvalType::String) {
+        [&mut *low, &mut *high]
+            .into_iter()
+            .filter(|bound| bound.ty.tp == TypeCode::Duration)
+            .for_each(|bound| convert(bound, cast::to_text));
+    }
     let of_all = collation_among([&*x, &*low, &*high], "BETWEEN")?;
+    let holder = if by_itself { Holder::Left } else { Holder::Neither };
     Ok((
-        settle_among(x, low, of_all, "BETWEEN")?,
-        settle_among(x, high, of_all, "BETWEEN")?,
+        settle_among(x, low, of_all, holder, "BETWEEN")?,
+        settle_among(x, high, of_all, holder, "BETWEEN")?,
     ))
+}
+
+/// Whether `x BETWEEN` is `>=` and `<=` together: `x` is a column of numbers or times, and a bound a constant that it could hold.
+fn meets_bounds_singly(x: &Expr, bounds: [&Expr; 2]) -> bool {
+    let has_constant = |fits: fn(&Datum) -> bool| {
+        bounds
+            .iter()
+            .any(|bound| bound.is_constant() && bound.const_value().is_none_or(fits))
+    };
+    let are_plain = bounds.iter().all(|bound| bound.is_constant() || is_number(bound));
+    match types::eval_type(&x.ty) {
+        // The constants beside a year are years already.
+        _ if !is_column(x) || x.ty.tp == TypeCode::Year => false,
+        EvalType::String | EvalType::Json => false,
+        EvalType::Time => has_constant(|known: &Datum| {
+            matches!(known, Datum::Duration(_))
+                || !matches!(value::time_of_constant(known), TimeConstant::Invalid)
+        }),
+        EvalType::Duration => {
+            has_constant(|known: &Datum| value::duration_of_constant(known).is_some())
+                && (are_plain || !bounds.into_iter().any(is_number))
+        }
+        EvalType::Int | EvalType::Decimal | EvalType::Real => are_plain && has_constant(|_: &Datum| true),
+    }
 }
 
 fn convert(side: &mut Expr, to: impl Fn(Expr) -> Expr) {
@@ -173,6 +236,14 @@ fn convert_both(l: &mut Expr, r: &mut Expr, to: impl Fn(Expr) -> Expr) {
 
 fn is_number(side: &Expr) -> bool {
     types::eval_type(&side.ty).is_number()
+}
+
+fn is_text(side: &Expr) -> bool {
+    types::eval_type(&side.ty) == EvalType::String
+}
+
+fn is_temporal(side: &Expr) -> bool {
+    side.ty.is_time() || matches!(side.ty.tp, TypeCode::Duration | TypeCode::Year)
 }
 
 fn is_column(side: &Expr) -> bool {
@@ -198,7 +269,7 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
     if !is_column(column) || !constant.is_constant() {
         return None;
     }
-    let is_text = types::eval_type(&constant.ty) == EvalType::String;
+    let is_text = is_text(constant);
     let known = constant.const_value().cloned();
     match types::eval_type(&column.ty) {
         _ if column.ty.tp == TypeCode::Year => {
@@ -309,26 +380,17 @@ pub(crate) fn without_json(side: Expr, beside_number: bool) -> Expr {
 }
 
 /// `CASE x WHEN y`: here JSON is not compared as such but by its text, or as a number with one, and the other side
-/// becomes what a text or a TIME is that is looked for.
+/// becomes what a text or a TIME is that is looked for. No constant becomes a value of a column's type: 1 is not the year 2001.
 pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Result<Expr> {
     let (x_is_number, y_is_number) = (is_number(&x), is_number(&y));
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
-    // Nor is 1 the year 2001.
-    let has_time = [kinds.0, kinds.1]
-        .iter()
-        .any(|kind| matches!(kind, EvalType::Time | EvalType::Duration));
-    let as_number = |side: Expr| match side.ty.tp {
-        TypeCode::Year if !has_time => cast::implicit(side, types::uint(4)),
-        _ => side,
-    };
-    let (x, y) = (as_number(x), as_number(y));
     let y = match kinds {
         (EvalType::String, EvalType::Time | EvalType::Duration) => cast::to_text(y),
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),
         _ => y,
     };
-    compared_among(CmpOp::Eq, x, y, of_all)
+    compared_among(CmpOp::Eq, x, y, of_all, Holder::Neither)
 }
 
 /// `l = r` for CASE and lists of rows.
@@ -337,14 +399,20 @@ pub(crate) fn equality(l: Expr, r: Expr) -> Result<Expr> {
 }
 
 fn compared(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
-    compared_among(op, l, r, None)
+    compared_among(op, l, r, None, Holder::Either)
 }
 
-fn compared_among(op: CmpOp, mut l: Expr, mut r: Expr, of_all: Option<Collation>) -> Result<Expr> {
+fn compared_among(
+    op: CmpOp,
+    mut l: Expr,
+    mut r: Expr,
+    of_all: Option<Collation>,
+    holder: Holder,
+) -> Result<Expr> {
     if let (Op::Row, Op::Row) = (&l.op, &r.op) {
         return build_rows(op, l, r);
     }
-    let comparer = settle_among(&mut l, &mut r, of_all, op.symbol())?;
+    let comparer = settle_among(&mut l, &mut r, of_all, holder, op.symbol())?;
     let signed = |e: &Expr| e.ty.is_integer() && !e.ty.is_unsigned();
     let fast = comparer == Comparer::Int && op != CmpOp::NullSafeEq && signed(&l) && signed(&r);
     let op = if fast {
