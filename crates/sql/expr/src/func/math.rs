@@ -137,9 +137,18 @@ fn moments(args: &[Expr], ty: &FieldType) -> Option<(TimeKind, u8)> {
         let codes = [TypeCode::DateTime, TypeCode::Timestamp, TypeCode::Duration];
         codes.contains(&arg.ty.tp)
     };
+    // A text that is no moment says nothing of its digits.
+    let digits = |arg: &Expr| match arg.const_value() {
+        Some(text @ Datum::Bytes(_))
+            if matches!(value::time_of_constant(text), value::TimeConstant::Invalid) =>
+        {
+            6
+        }
+        _ => fsp_of_arg(arg),
+    };
     is_asked.then(|| match args.iter().any(has_clock) {
         true => {
-            let fsp = args.iter().map(fsp_of_arg).max().unwrap_or(0);
+            let fsp = args.iter().map(digits).max().unwrap_or(0);
             (TimeKind::DateTime, fsp.clamp(0, 6) as u8)
         }
         false => (TimeKind::Date, 0),
