@@ -271,9 +271,8 @@ impl Duration {
 
     fn from_number_and_tenths(number: u64, negative: bool, tenths: u32, fsp: u8) -> Result<ParsedDuration> {
         if !negative
-            && number >= 10_000_000_000
             && let Ok(number) = i64::try_from(number)
-            && let Ok(time) = Time::from_number(number, TimeKind::DateTime, fsp, DateFlags::STRICT)
+            && let Some(time) = Time::of_long_number(number)
         {
             return Ok(finish(false, time.day_micros(), tenths, fsp, false));
         }

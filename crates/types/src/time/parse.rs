@@ -126,6 +126,14 @@ impl Time {
         Ok(wide.with_kind(kind))
     }
 
+    /// The moment that a number is where a time is wanted: one of eleven digits or more, and of the calendar.
+    pub fn of_long_number(number: i64) -> Option<Time> {
+        if number < 10_000_000_000 {
+            return None;
+        }
+        Time::from_number(number, TimeKind::DateTime, 0, DateFlags::STRICT).ok()
+    }
+
     /// Whether a number is read as a date without a time of day: 20240102 and 240102.
     pub fn is_number_of_date(number: i64) -> bool {
         (1..101_000_000).contains(&number)

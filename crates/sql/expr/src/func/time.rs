@@ -87,14 +87,15 @@ fn time_format_fn(a: &Args<'_>) -> Result<Datum> {
     Ok(time_format::format_duration(&d, &format).map_or(Datum::Null, value::of_text))
 }
 
-/// What is a moment rather than a length of time: a text that has a time of day behind a date, and beside a moment any text and
-/// any number.
+/// What is a moment rather than a length of time: a text or a number that has a time of day behind a date, and beside a moment
+/// any text and any number.
 fn moment_kind(datum: &Datum, beside_moment: bool) -> Option<TimeKind> {
     match datum {
         Datum::Time(t) if t.kind() == TimeKind::Date => Some(TimeKind::Date),
         Datum::Time(_) => Some(TimeKind::DateTime),
         Datum::Bytes(text) if Duration::is_in_moment(text) => Some(TimeKind::DateTime),
         Datum::Duration(_) => None,
+        number if value::is_number_of_moment(number) => Some(TimeKind::DateTime),
         _ if !beside_moment => None,
         Datum::Bytes(_) => Some(TimeKind::Date),
         number if value::is_number_of_date(number) => Some(TimeKind::Date),

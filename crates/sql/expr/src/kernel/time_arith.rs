@@ -110,7 +110,7 @@ fn is_date_text(value: &Datum) -> bool {
     }
 }
 
-/// Shorter texts and numbers are a time of day or a date, not both.
+/// Shorter texts are a time of day or a date, not both.
 const FULL_TIME_LEN: usize = 12;
 
 /// EXTRACT(unit FROM from).
@@ -122,7 +122,11 @@ pub(crate) fn extract(from: &Datum, unit: Unit, ctx: &EvalContext) -> Result<Dat
     let has_date = match from {
         Datum::Time(_) => true,
         Datum::Duration(_) => false,
-        other => value::to_text(other).len() >= FULL_TIME_LEN,
+        Datum::Bytes(text) if Duration::is_in_moment(text) => true,
+        // A long fraction makes no date.
+        Datum::Bytes(text) => text.len() >= FULL_TIME_LEN && value::duration_of_constant(from).is_none(),
+        Datum::Json(_) => value::to_text(from).len() >= FULL_TIME_LEN,
+        number => value::is_number_of_moment(number),
     };
     if unit.is_time_of_day() || (!has_date && !unit.keeps_dates()) {
         let Some(d) = value::to_duration(from, ctx)? else {

@@ -177,13 +177,22 @@ pub(crate) fn to_time_of(
 
 /// Whether a number is that of a date without a time of day.
 pub(crate) fn is_number_of_date(number: &Datum) -> bool {
+    whole_part(number).is_some_and(Time::is_number_of_date)
+}
+
+/// Whether a number is that of a date with a time of day, even where a time alone is wanted.
+pub(crate) fn is_number_of_moment(number: &Datum) -> bool {
+    whole_part(number).is_some_and(|n| Time::of_long_number(n).is_some())
+}
+
+fn whole_part(number: &Datum) -> Option<i64> {
     match number {
-        Datum::Int(n) => Time::is_number_of_date(*n),
-        Datum::UInt(n) => i64::try_from(*n).is_ok_and(Time::is_number_of_date),
-        Datum::Decimal(d) => d.truncate_to(0).to_i64().is_ok_and(Time::is_number_of_date),
-        Datum::Float(n) => Time::is_number_of_date(*n as i64),
-        Datum::Double(n) => Time::is_number_of_date(*n as i64),
-        _ => false,
+        Datum::Int(n) => Some(*n),
+        Datum::UInt(n) => i64::try_from(*n).ok(),
+        Datum::Decimal(d) => d.truncate_to(0).to_i64().ok(),
+        Datum::Float(n) => Some(*n as i64),
+        Datum::Double(n) => Some(*n as i64),
+        _ => None,
     }
 }
 
