@@ -100,7 +100,10 @@ impl Expr {
             Op::Coalesce => self.coalesce(row, ctx),
             Op::NullIf(comparer) => self.null_if(comparer, row, ctx),
             Op::Cast { target, .. } => {
-                let from = operand(0)?;
+                let from = match **target {
+                    cast::CastTarget::Time { .. } => self.args[0].as_moment(operand(0)?),
+                    _ => operand(0)?,
+                };
                 let value = cast::cast(&from, &self.args[0].ty, target, ctx)?;
                 match (&*from, &value) {
                     // Most often the same text.
@@ -207,6 +210,15 @@ impl Expr {
     fn date_arith(&self, unit: Unit, subtract: bool, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let (date, amount) = (self.named(0, row, ctx)?, self.named(1, row, ctx)?);
         time_arith::date_arith(&date, &amount, (unit, subtract), &self.ty, ctx)
+    }
+
+    /// A value of this expression where no text is wanted: a moment that is given as text is that moment again.
+    pub(crate) fn as_moment<'v>(&self, given: Cow<'v, Datum>) -> Cow<'v, Datum> {
+        if !self.is_moment_as_text() {
+            return given;
+        }
+        let moment = value::moment_of_text(&given);
+        moment.map_or(given, Cow::Owned)
     }
 
     /// An operand that a time or a length of time is read from.

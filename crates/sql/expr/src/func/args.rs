@@ -41,13 +41,13 @@ impl<'a> Args<'a> {
     fn number(&self, at: usize) -> Result<Cow<'a, Datum>> {
         match self.expr.args[at].hex_number() {
             Some(number) => Ok(Cow::Owned(Datum::UInt(number))),
-            None => self.datum(at),
+            None => Ok(self.expr.args[at].as_moment(self.datum(at)?)),
         }
     }
 
-    /// As `datum`, members of ENUM and SET by name, and bits as bytes.
+    /// As `datum`, members of ENUM and SET by name, bits as bytes, and a moment that is given as text as that moment.
     pub(super) fn by_name(&self, at: usize) -> Result<Option<Datum>> {
-        let datum = self.datum(at)?;
+        let datum = self.expr.args[at].as_moment(self.datum(at)?);
         Ok(match &*datum {
             Datum::Null => None,
             known => Some(value::by_name(known, self.ty(at)).into_owned()),
@@ -122,10 +122,6 @@ impl<'a> Args<'a> {
     pub(super) fn duration(&self, at: usize) -> Result<Option<Duration>> {
         match self.by_name(at)? {
             None => Ok(None),
-            // A date that was computed is midnight, not 20:24 of '2024-01-31'.
-            Some(Datum::Bytes(text)) if self.expr.args[at].is_moment_as_text() && !text.contains(&b':') => {
-                Ok(Some(Duration::from_micros(0, 0)?))
-            }
             Some(datum) => value::to_duration(&datum, self.ctx),
         }
     }

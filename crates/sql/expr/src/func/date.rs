@@ -68,7 +68,7 @@ fn cast_to(a: &Args<'_>, kind: TimeKind) -> Result<Datum> {
         kind,
         fsp: a.own_fsp(),
     };
-    cast::cast(&*a.datum(0)?, a.ty(0), &target, a.ctx)
+    cast::cast(&arg!(a.by_name(0)), a.ty(0), &target, a.ctx)
 }
 
 fn date(a: &Args<'_>) -> Result<Datum> {

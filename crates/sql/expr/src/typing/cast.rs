@@ -162,7 +162,8 @@ pub(crate) fn to_json_document(x: Expr) -> Expr {
 fn source(x: Expr, target: &CastTarget) -> Expr {
     use CastTarget::{Decimal, Double, Float, Signed, Unsigned, Year};
     match target {
-        Signed | Unsigned | Double | Float | Decimal { .. } | Year => x.hex_as_number(),
+        Signed | Unsigned | Year => x.hex_as_number(),
+        Double | Float | Decimal { .. } => x.into_number(),
         CastTarget::Duration { .. } => x.into_moment(),
         _ => x,
     }

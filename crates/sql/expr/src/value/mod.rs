@@ -12,7 +12,7 @@ pub(crate) use text::{by_characters, by_name, bytes_of, in_own_bytes, of_text, r
 pub use text::{text_of, to_text};
 pub(crate) use time::{
     JSON_TIMES, TimeConstant, date_flags, duration_of_constant, is_number_of_date, is_number_of_moment,
-    number_of_moment, reading_flags, time_of_constant, to_time_of, today,
+    moment_of_text, number_of_moment, reading_flags, time_of_constant, to_time_of, today,
 };
 pub use time::{to_duration, to_time};
 pub(crate) use zone::zone_named;

@@ -5,7 +5,7 @@ use ilmenite_types::{DateFlags, Datum, Decimal, Duration, Time, TimeKind};
 use jiff::tz::{Offset, TimeZone};
 
 use super::json;
-use super::number::{to_decimal, to_i64};
+use super::number::{to_decimal, to_f64, to_i64};
 use super::text::{shown, to_text};
 use crate::context::{EvalContext, StatementFacts};
 use crate::mode::SqlMode;
@@ -247,19 +247,24 @@ pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>>
     }
 }
 
-/// The number of a moment that is given as text: 20240131 of '2024-01-31'.
-pub(crate) fn number_of_moment(text: &Datum, ctx: &EvalContext) -> Result<f64> {
+/// The date, moment or time that was computed and is given as this text.
+pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
     let Datum::Bytes(bytes) = text else {
-        return Ok(0.0);
+        return None;
     };
     // A time may have a sign.
     if !bytes.iter().skip(1).any(|byte| *byte == b'-') {
-        return Ok(to_duration(text, ctx)?.map_or(0.0, |time| time.to_decimal().to_f64()));
+        return Some(Datum::Duration(Duration::parse(bytes, 6).ok()?.duration));
     }
     let kind = match bytes.contains(&b':') {
         true => TimeKind::DateTime,
         false => TimeKind::Date,
     };
-    let time = to_time_of(text, kind, 6, DateFlags::ZEROS, ctx)?;
-    Ok(time.map_or(0.0, |time| time.to_decimal().to_f64()))
+    let parsed = Time::parse(bytes, kind, 6, DateFlags::ZEROS).ok()?;
+    Some(Datum::Time(parsed.time))
+}
+
+/// The number of a moment that is given as text: 20240131 of '2024-01-31'.
+pub(crate) fn number_of_moment(text: &Datum, ctx: &EvalContext) -> Result<f64> {
+    moment_of_text(text).map_or(Ok(0.0), |moment| to_f64(&moment, ctx))
 }
