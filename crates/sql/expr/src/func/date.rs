@@ -7,10 +7,12 @@ use ilmenite_types::{DateFlags, Datum, Duration, Time, TimeKind, TypeCode};
 use super::args::{arg, int, text};
 use super::define::{Typed, of_calendar, pure, t_ascii, t_date, t_formatted, t_int};
 use super::fsp::fsp_of_arg;
+use super::time::added;
 use crate::kernel::cast::{self, CastTarget};
 use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
+use crate::typing::time::addend;
 use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
@@ -42,6 +44,9 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 ];
 
 fn t_timestamp(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    if let Some(length) = args.get_mut(1) {
+        *length = addend(length.clone());
+    }
     let fsp = args.iter().map(fsp_of_arg).max().unwrap_or(0);
     Ok((types::datetime(fsp), Coercibility::Numeric))
 }
@@ -80,14 +85,7 @@ fn timestamp(a: &Args<'_>) -> Result<Datum> {
         Datum::Time(t) if a.len() > 1 => t,
         whole => return Ok(whole),
     };
-    // A length of time is wanted, and a text may be a moment.
-    match &*a.datum(1)? {
-        // One that is written there stands for its time of day.
-        Datum::Time(_) if a.expr.args[1].const_value().is_none() => return Ok(Datum::Null),
-        Datum::Bytes(text) if Duration::is_in_moment(text) => return Ok(Datum::Null),
-        _ => {}
-    }
-    let d = arg!(a.duration(1));
+    let d = arg!(added(a));
     Ok(t.add_micros(d.micros())
         .map_or(Datum::Null, |t| Datum::Time(t.with_fsp(a.own_fsp()))))
 }

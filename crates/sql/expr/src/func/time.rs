@@ -10,6 +10,7 @@ use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types::{self, EvalType};
+use crate::typing::time::addend;
 use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
@@ -42,6 +43,7 @@ fn t_timediff(args: &mut [Expr], _: &BuildOptions) -> Typed {
 }
 
 fn t_addtime(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    args[1] = addend(args[1].clone());
     let fsp = args.iter().map(fsp_of_arg).max().unwrap_or(0);
     Ok((
         match types::eval_type(&args[0].ty) {
@@ -132,13 +134,17 @@ fn clamped(a: &Args<'_>, micros: i64) -> Result<Datum> {
     Ok(Datum::Duration(duration))
 }
 
-fn add_duration(a: &Args<'_>, sign: i64) -> Result<Datum> {
-    let (x, d) = (arg!(a.by_name(0)), arg!(a.by_name(1)));
-    // Of a date with a time that is no text, the time counts.
-    if !matches!(d, Datum::Time(_)) && moment_kind(&d, false).is_some() {
-        return Ok(Datum::Null);
+/// The second argument as a length of time; a moment is none.
+pub(super) fn added(a: &Args<'_>) -> Result<Option<Duration>> {
+    match a.by_name(1)? {
+        Some(length) if moment_kind(&length, false).is_none() => value::to_duration(&length, a.ctx),
+        _ => Ok(None),
     }
-    let micros = arg!(value::to_duration(&d, a.ctx)).micros() * sign;
+}
+
+fn add_duration(a: &Args<'_>, sign: i64) -> Result<Datum> {
+    let x = arg!(a.by_name(0));
+    let micros = arg!(added(a)).micros() * sign;
     if moment_kind(&x, false).is_some() {
         let t = arg!(value::to_time(&x, a.ctx)).with_kind(TimeKind::DateTime);
         let Ok(sum) = t.add_micros(micros) else {

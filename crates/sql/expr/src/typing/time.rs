@@ -23,6 +23,20 @@ fn is_of_variable(number: &Expr) -> bool {
     }
 }
 
+/// What is added to a time. A moment that is written there or that a function gives stands for its time of day; any other stays a
+/// moment, which cannot be added.
+pub(crate) fn addend(x: Expr) -> Expr {
+    let is_given = matches!(
+        x.op,
+        Op::Const { .. } | Op::Param(_) | Op::Cast { .. } | Op::Func(_) | Op::Coalesce | Op::Aggregate { .. }
+    );
+    if !(is_given && x.ty.is_time()) {
+        return x;
+    }
+    let ty = types::time(x.ty.decimal.clamp(0, 6));
+    super::cast::implicit(x, ty)
+}
+
 /// `date + INTERVAL amount unit`.
 pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -> Expr {
     let fsp_of_unit = match unit {
