@@ -347,12 +347,19 @@ impl Expr {
         }
     }
 
-    /// The expression as the value of a column of type `target`: a hexadecimal literal is a number for a numeric column.
+    /// The expression as the value of a column of type `target`: a hexadecimal literal is a number for a numeric column. For BIT a
+    /// time is its text, unless it is copied from a column.
     pub fn into_assignment(self, target: &FieldType) -> Expr {
-        if types::eval_type(target).is_number() && target.tp != TypeCode::Bit {
-            self.hex_as_number()
-        } else {
-            self
+        let is_time = self.ty.is_time() || self.ty.tp == TypeCode::Duration;
+        let is_copied = matches!(
+            self.op,
+            Op::Column { .. } | Op::Outer { .. } | Op::Subquery { .. }
+        );
+        match target.tp {
+            TypeCode::Bit if is_time && !is_copied => to_text(self),
+            TypeCode::Bit => self,
+            _ if types::eval_type(target).is_number() => self.hex_as_number(),
+            _ => self,
         }
     }
 }
