@@ -64,9 +64,21 @@ fn digits_of(magnitude: f64, most: usize) -> (String, i32) {
     (digits.to_owned(), exponent.parse::<i32>().unwrap_or(0) + 1)
 }
 
-/// Large numbers have a half, a quarter or an eighth behind the point, which is more digits than it takes to mean them.
+/// Large numbers and those that were a FLOAT have few bits behind the point, so that their digits may end in a 5 right behind those
+/// that it takes to mean them. With more than 25 such bits there are more than 18 digits.
 fn has_few_fractions(magnitude: f64) -> bool {
-    magnitude >= 1e14 && magnitude.fract() != 0.0
+    magnitude.fract() != 0.0 && (magnitude * f64::from(1u32 << 25)).fract() == 0.0
+}
+
+/// With so many digits behind the point. Zeros follow those that it takes to mean the number.
+fn with_decimals(value: f64, decimals: usize) -> String {
+    let shortest = value.to_string();
+    let (whole, fraction) = shortest.split_once('.').unwrap_or((&shortest, ""));
+    match decimals {
+        _ if fraction.len() > decimals => format!("{value:.decimals$}"),
+        0 => whole.to_owned(),
+        _ => format!("{whole}.{fraction:0<decimals$}"),
+    }
 }
 
 fn fitted(value: f64, most_digits: usize, width: usize) -> (String, bool) {
@@ -78,7 +90,8 @@ fn fitted(value: f64, most_digits: usize, width: usize) -> (String, bool) {
     // Nearly all numbers are as Rust writes them.
     if most_digits == usize::MAX && (1e-15..1e14).contains(&magnitude) {
         let text = value.to_string();
-        if text.len() <= width {
+        let may_be_halfway = text.len() > 16 && has_few_fractions(magnitude);
+        if text.len() <= width && !may_be_halfway {
             return (text, true);
         }
     }
@@ -143,11 +156,11 @@ impl Datum {
             Datum::Int(n) => write!(out, "{n}"),
             Datum::UInt(n) => write!(out, "{n}"),
             Datum::Float(f) if (0..NOT_FIXED).contains(&field_type.decimal) => {
-                write!(out, "{f:.*}", field_type.decimal as usize)
+                out.write_all(with_decimals(f64::from(*f), field_type.decimal as usize).as_bytes())
             }
             Datum::Float(f) => write!(out, "{}", fitted(f64::from(*f), FLOAT_DIGITS, usize::MAX).0),
             Datum::Double(f) if (0..NOT_FIXED).contains(&field_type.decimal) => {
-                write!(out, "{f:.*}", field_type.decimal as usize)
+                out.write_all(with_decimals(*f, field_type.decimal as usize).as_bytes())
             }
             Datum::Double(f) => write!(out, "{}", format_double_within(*f, usize::MAX).0),
             Datum::Decimal(d) => write!(out, "{d}"),

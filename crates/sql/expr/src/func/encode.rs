@@ -15,6 +15,7 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 use super::args::{arg, text};
 use super::define::{Typed, count_of, of_connection, pure, t_ascii, t_binary, t_uint};
 use super::locale::Punctuation;
+use super::math::round_real;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::{types, value};
@@ -214,13 +215,15 @@ fn crc32(a: &Args<'_>) -> Result<Datum> {
 fn format_number(a: &Args<'_>) -> Result<Datum> {
     let decimals = arg!(a.int(1)).clamp(0, 30) as u8;
     let number = match types::eval_type(a.ty(0)) {
-        types::EvalType::Real | types::EvalType::String => {
-            format!("{:.*}", usize::from(decimals), arg!(a.real(0)))
-        }
-        _ => arg!(a.decimal(0))
+        types::EvalType::Int | types::EvalType::Decimal => arg!(a.decimal(0))
             .round_to(decimals.into())
             .with_scale(decimals)
             .to_string(),
+        _ => {
+            let rounded = Datum::Double(round_real(arg!(a.real(0)), decimals.into(), false));
+            let shown = value::text_of(&rounded, &types::double_with(decimals.into()));
+            String::from_utf8_lossy(&shown).into_owned()
+        }
     };
     let (sign, digits) = match number.strip_prefix('-') {
         Some(rest) => ("-", rest),

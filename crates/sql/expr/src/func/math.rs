@@ -258,7 +258,7 @@ fn round_or_cut(a: &Args<'_>, cut: bool) -> Result<Datum> {
     }
 }
 
-fn round_real(x: f64, digits: i32, cut: bool) -> f64 {
+pub(super) fn round_real(x: f64, digits: i32, cut: bool) -> f64 {
     let power = 10f64.powi(digits.abs());
     if !power.is_finite() {
         return if digits < 0 { 0.0 } else { x };
