@@ -14,6 +14,7 @@ use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::types::EvalType;
 use crate::typing::arith::numeric_operand;
+use crate::typing::time::is_of_variable;
 use crate::typing::{cast, collation, compare};
 use crate::{types, value};
 
@@ -92,7 +93,11 @@ fn t_round(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let ty = match kind {
         NumberKind::Int => types::int_signed_or_not((whole + 1).min(21), is_unsigned(&args[0].ty)),
         NumberKind::Decimal => {
-            let scale = wanted.map_or(scale, |n| n.clamp(0, i64::from(scale)) as i32);
+            let most = match is_of_variable(&args[0]) {
+                true => types::MAX_DECIMAL_SCALE,
+                false => scale,
+            };
+            let scale = wanted.map_or(scale, |n| n.clamp(0, i64::from(most)) as i32);
             types::decimal(whole + 1 + scale, scale)
         }
         NumberKind::Real => types::double(),

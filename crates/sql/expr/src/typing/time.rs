@@ -14,7 +14,8 @@ pub(crate) fn fsp_of_decimal(number: &Expr) -> i32 {
     }
 }
 
-fn is_of_variable(number: &Expr) -> bool {
+/// Whether a decimal is a user variable, or computed of one.
+pub(crate) fn is_of_variable(number: &Expr) -> bool {
     match number.op {
         _ if number.ty.tp != TypeCode::NewDecimal => false,
         Op::UserVariable { .. } => true,
