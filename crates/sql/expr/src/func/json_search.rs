@@ -11,7 +11,8 @@ use super::define::{MANY, pure, t_bool, t_json, t_uint};
 use super::json::{document, element, one_or_all, path, t_text};
 use crate::context::EvalContext;
 use crate::kernel::like::LikePattern;
-use crate::node::{Args, FuncDef};
+use crate::node::{Args, Coercibility, FuncDef};
+use crate::types::{self, EvalType};
 
 /// Of what MEMBER OF is built; its name is none that can be called.
 pub(crate) const MEMBER_OF: &str = "MEMBER OF";
@@ -32,6 +33,7 @@ const JSON_COLLATION: Collation = Collation::UTF8MB4_BIN;
 /// Finds the texts of a document that fit a pattern.
 struct Search<'a> {
     pattern: LikePattern,
+    collation: Collation,
     /// Only what is in one of these places, where there are any.
     within: Option<HashSet<usize>>,
     all: bool,
@@ -51,7 +53,7 @@ impl Search<'_> {
         let length = path.len();
         match value.kind() {
             JsonKind::String(text)
-                if inside && self.pattern.matches(text.as_bytes(), JSON_COLLATION, self.ctx)? =>
+                if inside && self.pattern.matches(text.as_bytes(), self.collation, self.ctx)? =>
             {
                 self.found_bytes += path.len() as u64;
                 self.found.push(Json::string(path));
@@ -120,8 +122,15 @@ fn search(a: &Args<'_>) -> Result<Datum> {
         let within = within.get_or_insert_with(HashSet::new);
         within.extend(places.iter().map(JsonRef::place));
     }
+    // The document's texts give way to a column's collation, as literals do.
+    let is_stronger = a.expr.args[2].coercibility < Coercibility::Coercible;
+    let collation = match types::eval_type(a.ty(2)) {
+        EvalType::String if is_stronger => a.ty(2).collation,
+        _ => JSON_COLLATION,
+    };
     let mut search = Search {
-        pattern: LikePattern::compile(&pattern, Some(escape), JSON_COLLATION),
+        pattern: LikePattern::compile(&pattern, Some(escape), collation),
+        collation,
         within,
         all,
         ctx: a.ctx,

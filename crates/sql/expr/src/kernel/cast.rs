@@ -244,6 +244,7 @@ fn to_signed(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
     // Integers keep their bits; what was never an integer is clamped.
     Ok(Datum::Int(match x {
         Datum::UInt(n) | Datum::Bit(n) | Datum::Set(n) => *n as i64,
+        Datum::Json(document) if matches!(json::as_number(document), Some(Datum::UInt(_))) => number as i64,
         Datum::Bytes(_) if number > 0 => {
             ctx.lossy(Error::truncated_wrong_value("INTEGER", show(x)))?;
             number.min(i128::from(u64::MAX)) as u64 as i64
