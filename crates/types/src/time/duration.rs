@@ -179,9 +179,10 @@ impl Duration {
             _ => (false, trimmed),
         };
         if Duration::is_in_moment(trimmed) {
-            let parsed = Time::parse(trimmed, TimeKind::DateTime, fsp, DateFlags::ZEROS)?;
+            let parsed = Time::parse(trimmed, TimeKind::DateTime, MAX_FSP, DateFlags::ZEROS)?;
             return Ok(ParsedDuration {
-                duration: parsed.time.time_of_day(),
+                // The last half second of a day is 24:00:00.
+                duration: parsed.time.time_of_day().round_to_fsp(fsp),
                 truncated: parsed.truncated,
                 overflow: false,
             });

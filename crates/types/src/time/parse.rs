@@ -46,13 +46,12 @@ impl Time {
         if count < 3 {
             return Err(invalid());
         }
-        let short_year = fields.short_year;
-        if short_year && (fields.values[0] != 0 || fields.values[1..3] != [0, 0]) {
-            fields.values[0] += if fields.values[0] < 70 { 2000 } else { 1900 };
-        }
         let mut micros = 0;
         if count == 6 {
             micros = reader.fraction();
+        }
+        if fields.short_year && (fields.values != [0; 6] || micros != 0) {
+            fields.values[0] += if fields.values[0] < 70 { 2000 } else { 1900 };
         }
         let offset_seconds = if had_time { reader.offset() } else { None };
         let rest = &reader.bytes[reader.at..];

@@ -11,7 +11,7 @@ pub(super) fn fsp_of(arg: &Expr) -> i32 {
     let ty = &arg.ty;
     match types::eval_type(ty) {
         EvalType::Int => 0,
-        EvalType::String if types::is_null_type(ty) => 0,
+        EvalType::String if types::is_null_type(ty) || arg.hex_number().is_some() => 0,
         EvalType::String | EvalType::Real | EvalType::Json => 6,
         EvalType::Decimal => fsp_of_decimal(arg),
         _ => ty.decimal.clamp(0, 6),

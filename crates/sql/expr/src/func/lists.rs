@@ -111,11 +111,11 @@ fn soundex(a: &Args<'_>) -> Result<Datum> {
         _ => None,
     };
     let s = arg!(a.string(0));
-    // Among bytes only those of ASCII are letters.
+    // Among bytes only those of ASCII are letters; in a text, all from À on too.
     let is_text = !a.ty(0).collation.is_binary();
     let mut letters = s
         .chars()
-        .filter(|c| c.is_alphabetic() && (is_text || c.is_ascii()));
+        .filter(|c| c.is_ascii_alphabetic() || (is_text && *c >= 'À'));
     let Some(first) = letters.next() else {
         return text("");
     };

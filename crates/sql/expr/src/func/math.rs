@@ -400,12 +400,17 @@ fn atan(a: &Args<'_>) -> Result<Datum> {
     Ok(Datum::Double(y.atan2(arg!(a.real(1)))))
 }
 
+/// In another unit. The sum makes 0 of -0.
+fn angle(a: &Args<'_>, factor: f64) -> Result<Datum> {
+    Ok(Datum::Double(arg!(a.real(0)) * factor + 0.0))
+}
+
 fn degrees(a: &Args<'_>) -> Result<Datum> {
-    Ok(Datum::Double(arg!(a.real(0)) * (180.0 / std::f64::consts::PI)))
+    angle(a, 180.0 / std::f64::consts::PI)
 }
 
 fn radians(a: &Args<'_>) -> Result<Datum> {
-    Ok(Datum::Double(arg!(a.real(0)) * (std::f64::consts::PI / 180.0)))
+    angle(a, std::f64::consts::PI / 180.0)
 }
 
 /// What is no date counts as none of the values.
