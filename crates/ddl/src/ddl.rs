@@ -12,15 +12,14 @@ use tokio_util::sync::CancellationToken;
 use crate::backfill::{Backfill, BackfillKind, FinishKind, StorageAt};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::import::MakeRows;
+use crate::import::{FirstRows, MakeRows};
 use crate::job::{Job, JobState, Rows, Stage};
 use crate::pacer::{Pace, Pacer};
 use crate::statement::{
     AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, Reversible, TableName, Undo,
 };
 use crate::validate::ValidateKind;
-use crate::worker::Preview;
-use crate::worker::Worker;
+use crate::worker::{ImportPreview, Preview, Worker};
 
 /// How often a command is tried again when somebody else gets in between.
 const CHANGE: RetryPolicy = RetryPolicy {
@@ -122,6 +121,11 @@ impl Ddl {
     /// What the change would do, or what it would be refused for. Nothing is changed.
     pub async fn preview(&self, request: &JobRequest) -> Result<Preview> {
         self.worker.preview(request).await
+    }
+
+    /// The same of an import whose files begin with these rows.
+    pub async fn preview_import(&self, request: &JobRequest, first: &FirstRows) -> Result<ImportPreview> {
+        self.worker.preview_import(request, first).await
     }
 
     /// Waits until the job is over, but for transactions that outlast `lock_wait_timeout`. When `cancel` fires first the job

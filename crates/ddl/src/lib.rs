@@ -40,7 +40,8 @@ pub use error::{CommentedObject, DdlError, Result};
 pub use events::Delays;
 pub use ids::JobId;
 pub use import::{
-    FileText, Found, ImportInto, MakeRows, OnDuplicate, Remarks, SourceFile, TakeRows, find_files, local_path,
+    FileText, FirstRows, Found, ImportInto, MakeRows, OnDuplicate, Remarks, SourceFile, TakeRows, find_files,
+    local_path,
 };
 pub use job::{
     BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta,
@@ -52,7 +53,7 @@ pub use samples::{JobSample, JobSamples};
 pub use statement::*;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::Window;
-pub use worker::{BuildEstimate, EstimatedIndex, Preview, RowsKnown, Work};
+pub use worker::{BuildEstimate, EstimatedIndex, ImportEstimate, ImportPreview, Preview, RowsKnown, Work};
 
 /// Names a failpoint; `return` makes the step fail as a store that is out of reach would, `return(permanent)` for good.
 pub(crate) fn failpoint(name: &'static str) -> Result<()> {

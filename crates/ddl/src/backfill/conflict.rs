@@ -82,6 +82,26 @@ fn conflicts_of_rows(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<C
     Ok(if conflicts.is_empty() { echoes } else { conflicts })
 }
 
+fn error_of(table: &TableInfo, conflict: &Conflict) -> DdlError {
+    DdlError::DuplicateEntry {
+        entry: conflict.entry.clone(),
+        key: format!("{}.{}", table.name, conflict.index),
+    }
+}
+
+/// The error for a row, or a unique entry, whose key another has, too.
+pub(crate) fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> Result<DdlError> {
+    let conflict = match decode_table_key(key)? {
+        TableKey::Record { handle, .. } => conflict_of_rows(table, &handle.to_owned(), value)?,
+        TableKey::Index { index_id, .. } => {
+            let index = table.index_by_id(index_id);
+            let index = index.ok_or_else(|| DdlError::bug("an entry of an index that is not there"))?;
+            conflict_of(table, index, &IndexCodec::new(table, index)?, key, &[value])?
+        }
+    };
+    Ok(error_of(table, &conflict))
+}
+
 /// Decodes what the sort found under one key twice.
 pub(super) fn add_duplicates(
     meta: &BuildMeta,
@@ -111,10 +131,7 @@ pub(super) fn add_duplicates(
     let Some(first) = conflicts.first() else {
         return Err(DdlError::bug("duplicates were counted, but none was kept").into());
     };
-    let error = DdlError::DuplicateEntry {
-        entry: first.entry.clone(),
-        key: format!("{}.{}", meta.table.name, first.index),
-    };
+    let error = error_of(&meta.table, first);
     let failure = failure.get_or_insert(BuildFailure {
         error,
         conflicts: Vec::new(),

@@ -60,10 +60,11 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use conflict::duplicate_under;
 pub(crate) use finish::FinishKind;
 pub(crate) use ingest::Ingesting;
 pub(crate) use kind::BackfillKind;
-pub(crate) use plan::plan_read;
+pub(crate) use plan::{file_groups, plan_read};
 #[cfg(test)]
 pub(crate) use reconcile::Reconciler;
 

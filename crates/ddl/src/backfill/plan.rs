@@ -16,6 +16,7 @@ use super::meta::{
 };
 use super::sizing::{ingest_target_bytes, merge_budget_bytes};
 use crate::error::DdlError;
+use crate::import::ImportInto;
 
 /// What read-index is planned from: of each partition that had rows at the snapshot, where they are.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -93,13 +94,8 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
 const FILE_GROUPS: u64 = 256;
 const FILE_GROUP_BYTES: (u64, u64) = (1 << 20, 32 << 20);
 
-/// The first step of a build: the rows that there are, and then the parts of the files, in their order.
-pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
-    let meta: BuildMeta = parse(&input.task.meta)?;
-    let mut plan = plan_read(input)?;
-    let Some(import) = &meta.import else {
-        return Ok(plan);
-    };
+/// Of each subtask that reads files: which file, and which part of it.
+pub(crate) fn file_groups(import: &ImportInto) -> Vec<Vec<(usize, usize)>> {
     let most_bytes = (import.bytes() / FILE_GROUPS).clamp(FILE_GROUP_BYTES.0, FILE_GROUP_BYTES.1);
     let mut groups: Vec<(u64, Vec<(usize, usize)>)> = Vec::new();
     for (at, file) in import.files.iter().enumerate().filter(|(_, file)| file.bytes > 0) {
@@ -113,13 +109,24 @@ pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
             }
         }
     }
+    groups.into_iter().map(|(_, parts)| parts).collect()
+}
+
+/// The first step of a build: the rows that there are, and then the parts of the files, in their order.
+pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+    let meta: BuildMeta = parse(&input.task.meta)?;
+    let mut plan = plan_read(input)?;
+    let Some(import) = &meta.import else {
+        return Ok(plan);
+    };
+    let groups = file_groups(import);
     plan.reason = format!(
         "{} files in {} parts; {}",
         import.files.len(),
         groups.len(),
         plan.reason
     );
-    for (_, parts) in groups {
+    for parts in groups {
         plan.subtasks.push(value(&ReadMeta::of(Source::Files(parts), 0))?);
     }
     Ok(plan)

@@ -101,10 +101,26 @@ impl ImportInto {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
+    /// The file whose first rows are looked at before there is a job.
+    pub fn first_file(&self) -> Option<&SourceFile> {
+        self.files.iter().find(|file| file.bytes > 0)
+    }
+
     /// Are rows left out that have the keys of others?
     pub(crate) fn resolves(&self) -> bool {
         self.on_duplicate != OnDuplicate::Error
     }
+}
+
+/// What the first file begins with, made on trial.
+#[derive(Debug, Default)]
+pub struct FirstRows {
+    /// As they are stored, each under the key of a record. Row ids among these mean nothing.
+    pub rows: KvBatch,
+    /// Of the file, from 0 to 1.
+    pub share: f64,
+    /// Some would be given an AUTO_INCREMENT value, and have any for now.
+    pub are_numbered: bool,
 }
 
 /// Makes rows of text.

@@ -1,21 +1,22 @@
 //! What a build will take: reckoned from what the store knows of its table, from a sample of the rows, and by how long the last builds
-//! took. Nothing rests on it but what people are told.
+//! took. Nothing rests on it but what people are told, and the refusal of an import for which there is no room by far.
 
 use std::time::Duration;
 
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
 use ilmenite_sort::{Forecast, RunSorter, Unsorted};
-use ilmenite_store::{KeyRange, Region};
+use ilmenite_store::{KeyRange, KvBatch, Region};
 use ilmenite_table::{Piece, cut_range};
 
 use super::Worker;
 use super::rates::{Rates, Steps, free_share};
-use super::sample::{RowsKnown, Sample};
+use super::sample::{Entries, RowsKnown, Sample};
 use crate::backfill::StorageAt;
 use crate::backfill::meta::{INGEST_STEP, READ_STEP};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
-use crate::error::Result;
+use crate::error::{DdlError, Result};
+use crate::import::ImportInto;
 use crate::job::{BuildCost, Job};
 use crate::statement::Verify;
 
@@ -29,6 +30,8 @@ pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 /// entries are written to runs, and again to the store.
 const ROW_NANOS: f64 = 500.0;
 const ROW_BYTE_NANOS: f64 = 1.0;
+/// A row that is made of text.
+const MADE_BYTE_NANOS: f64 = 10.0;
 const ENTRY_NANOS: f64 = 700.0;
 const ENTRY_BYTE_NANOS: f64 = 4.0;
 const VERIFIED_SHARE: f64 = 0.3;
@@ -36,6 +39,11 @@ const VERIFIED_SHARE: f64 = 0.3;
 const RECONCILED_SHARE: f64 = 0.1;
 /// What a step takes however little there is to do: subtasks are claimed, files are made and synced.
 const STEP_NANOS: f64 = 10e6;
+
+/// Fewer first rows say too little of the others to refuse an import for them.
+const TELLING_ROWS: usize = 256;
+/// And of what they say so much is taken for sure.
+const SURE_SHARE: f64 = 0.5;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,6 +76,19 @@ pub struct EstimatedIndex {
     stored_share: f64,
 }
 
+/// Bytes are those of rows with all their entries.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ImportEstimate {
+    pub build: BuildEstimate,
+    /// What the table has, which is written again.
+    pub old_rows: u64,
+    pub old_bytes: u64,
+    pub new_rows: u64,
+    pub new_bytes: u64,
+    /// With less room in the store it cannot come to its end, however well that packs.
+    pub least_bytes: u64,
+}
+
 /// Who could work on the job.
 struct Workers {
     slots: u32,
@@ -82,6 +103,8 @@ struct Part {
     stored: u64,
     /// Of read-index.
     subtasks: u64,
+    /// Of rows that are made of files: these are a part, too.
+    made_bytes: u64,
 }
 
 /// How a build will go.
@@ -89,6 +112,7 @@ struct Way {
     /// Subtasks of read-index, and of write&ingest.
     reads: u64,
     ranges: u64,
+    made_bytes: u64,
     sorted: Forecast,
     is_unique: bool,
     verify: Verify,
@@ -141,6 +165,85 @@ impl Worker {
         countable: u64,
     ) -> Result<BuildEstimate> {
         let workers = self.workers(job).await?;
+        let parts = self.parts(table, &workers).await?;
+        let added: Vec<IndexId> = job.subjobs.iter().filter_map(|s| s.added_index()).collect();
+        let indexes: Vec<&IndexInfo> = table.indexes.iter().filter(|i| added.contains(&i.id)).collect();
+        let mut sample = Sample::new(table, &indexes)?;
+        let mut estimate = self
+            .measure(job, table, &parts, &indexes, &mut sample, countable)
+            .await?;
+        self.reckon(job, &parts, &workers, uri, &indexes, &mut estimate)
+            .await?;
+        Ok(estimate)
+    }
+
+    /// Of an import in which `readers` subtasks make `times` as many rows of files as `first` has.
+    pub(super) async fn estimate_import(
+        &self,
+        job: &Job,
+        table: &TableInfo,
+        uri: Option<&str>,
+        first: &KvBatch,
+        times: f64,
+        readers: u64,
+    ) -> Result<ImportEstimate> {
+        let workers = self.workers(job).await?;
+        let mut parts = self.parts(table, &workers).await?;
+        let (mut old, mut new) = (Sample::filling(table)?, Sample::filling(table)?);
+        let mut build = self
+            .measure(job, table, &parts, &[], &mut old, COUNTED_FOR_BUILDS)
+            .await?;
+        new.add(first)?;
+        let (Some(all), Some(old), Some(new)) = (
+            build.indexes.first_mut(),
+            old.entries.first_mut(),
+            new.entries.first_mut(),
+        ) else {
+            return Err(DdlError::bug("an import that copies no rows"));
+        };
+        let of_all = |n: u64| (n as f64 * times).round() as u64;
+        let packed = |sample: &mut Entries, bytes: u64| match bytes {
+            0 => Ok(0.0),
+            _ => sample.stored_share(0).map(|share| share * bytes as f64),
+        };
+        let (old_rows, old_bytes) = (build.cost.rows, all.bytes);
+        let (new_rows, new_bytes) = (of_all(first.len() as u64), of_all(new.bytes));
+        let (old_packed, new_packed) = (packed(old, old_bytes)?, packed(new, new_bytes)?);
+        all.entries += of_all(new.keys.len() as u64);
+        all.bytes += new_bytes;
+        if build.through_storage {
+            all.stored_share = (old_packed + new_packed) / all.bytes.max(1) as f64;
+        }
+        let made_bytes = of_all(first.bytes() as u64);
+        build.cost.rows += new_rows;
+        build.cost.row_bytes += made_bytes;
+        parts.retain(|part| old_rows > 0 && part.stored > 0);
+        parts.push(Part {
+            regions: Vec::new(),
+            stored: 0,
+            subtasks: readers,
+            made_bytes,
+        });
+        self.reckon(job, &parts, &workers, uri, &[], &mut build).await?;
+        let is_counted = matches!(
+            build.rows_known,
+            RowsKnown::Counted | RowsKnown::ByStatistics(..0.1)
+        );
+        let known = [
+            is_counted.then_some(old_packed),
+            (first.len() >= TELLING_ROWS).then_some(new_packed),
+        ];
+        Ok(ImportEstimate {
+            least_bytes: (known.into_iter().flatten().sum::<f64>() * SURE_SHARE) as u64,
+            build,
+            old_rows,
+            old_bytes,
+            new_rows,
+            new_bytes,
+        })
+    }
+
+    async fn parts(&self, table: &TableInfo, workers: &Workers) -> Result<Vec<Part>> {
         let mut parts = Vec::new();
         for id in table.physical_ids() {
             let (start, end) = record_range(id);
@@ -153,22 +256,34 @@ impl Worker {
                 regions,
                 stored,
                 subtasks,
+                made_bytes: 0,
             });
         }
-        let added: Vec<IndexId> = job.subjobs.iter().filter_map(|s| s.added_index()).collect();
-        let indexes: Vec<&IndexInfo> = table.indexes.iter().filter(|i| added.contains(&i.id)).collect();
-        let mut sample = Sample::new(table, &indexes)?;
+        Ok(parts)
+    }
+
+    /// How much there is, by a sample that is empty so far.
+    async fn measure(
+        &self,
+        job: &Job,
+        table: &TableInfo,
+        parts: &[Part],
+        indexes: &[&IndexInfo],
+        sample: &mut Sample,
+        countable: u64,
+    ) -> Result<BuildEstimate> {
         let regions: Vec<&Region> = parts.iter().flat_map(|part| &part.regions).collect();
-        let is_whole = self.fill(&mut sample, &regions).await?;
+        let is_whole = self.fill(sample, &regions).await?;
         let (rows, rows_known) = match is_whole {
             true => (sample.rows, RowsKnown::Counted),
             false => self.count_rows(table, &regions, countable).await?,
         };
         let rows = rows.max(sample.rows);
-        let of_all = |n: u64| (u128::from(n) * u128::from(rows) / u128::from(sample.rows.max(1))) as u64;
+        let sampled = sample.rows.max(1);
+        let of_all = |n: u64| (u128::from(n) * u128::from(rows) / u128::from(sampled)) as u64;
         let names = indexes.iter().map(|index| Some(index.name.original.clone()));
         let mut estimated = Vec::new();
-        for (name, mut entries) in names.chain([None]).zip(std::mem::take(&mut sample.entries)) {
+        for (name, entries) in names.chain([None]).zip(&mut sample.entries) {
             let stored_share = match (&name, job.reorg.use_cloud_storage) {
                 (_, false) => 1.0,
                 (name, true) => entries.stored_share(name.as_ref().map_or(0, |_| INDEX_PREFIX_LEN))?,
@@ -181,7 +296,7 @@ impl Worker {
                 stored_share,
             });
         }
-        let mut estimate = BuildEstimate {
+        Ok(BuildEstimate {
             indexes: estimated,
             rows_known,
             cost: BuildCost {
@@ -196,10 +311,7 @@ impl Worker {
             disk_bytes: 0,
             threads: 0,
             builds: 0,
-        };
-        self.reckon(job, &parts, &workers, uri, &indexes, &mut estimate)
-            .await?;
-        Ok(estimate)
+        })
     }
 
     /// From how much there is to what it takes.
@@ -250,7 +362,7 @@ impl Worker {
                     bytes,
                     sorters,
                     sorter_bytes: sorter_bytes as usize,
-                    in_memory_allowed: true,
+                    in_memory_allowed: !job.statement.imports(),
                     merger_bytes: slot_bytes as usize,
                     ranges: bytes.div_ceil(target).max(1),
                     reader_bytes: merge_budget_bytes(slot_bytes),
@@ -259,6 +371,10 @@ impl Worker {
                 sorted += unsorted.forecast(&storage);
                 ranges += unsorted.ranges;
             }
+        }
+        if job.statement.import().is_some_and(ImportInto::resolves) {
+            // All is written once more, to find what is left out.
+            sorted += sorted;
         }
         let cost = &mut estimate.cost;
         estimate.threads = workers.threads.min(subtasks.max(ranges) as u32).max(1);
@@ -269,6 +385,7 @@ impl Worker {
         }
         let way = Way {
             reads: subtasks,
+            made_bytes: parts.iter().map(|part| part.made_bytes).sum(),
             ranges,
             sorted,
             is_unique: indexes.iter().any(|index| index.unique),
@@ -332,7 +449,7 @@ impl Way {
         };
         // The store writes on a thread of its own, beside each.
         let ingested = |subtasks: u64| written / (2.0 * at_once(subtasks)).min(f64::from(workers.slots));
-        let sorting = (read + written) / at_once(self.reads);
+        let sorting = (read + self.made_bytes as f64 * MADE_BYTE_NANOS + written) / at_once(self.reads);
         let (reading, ingesting) = match self.sorted.objects {
             // Who has sorted it in memory ingests it, too.
             0 => (sorting + ingested(self.reads), 0.0),
@@ -377,6 +494,7 @@ fn each_step_has_the_threads_that_it_can_keep_busy() {
         };
         let way = Way {
             reads,
+            made_bytes: 0,
             ranges: 1,
             sorted: Forecast {
                 objects,

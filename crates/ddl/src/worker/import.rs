@@ -79,6 +79,17 @@ pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
     trusted
 }
 
+/// Nothing cascades from a row that is replaced. `with_rows`: the table's partitions, or itself, as far as they have rows.
+pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows: &[TableId]) -> Result<()> {
+    let is_referred_to = import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
+    if import.on_duplicate == OnDuplicate::Replace && is_referred_to && !with_rows.is_empty() {
+        return Err(DdlError::unsupported(
+            "IMPORT INTO that replaces rows to which foreign keys may refer, while foreign_key_checks is ON",
+        ));
+    }
+    Ok(())
+}
+
 impl Worker {
     /// A LOAD DATA ends with its session: its client, who has seen no OK, will send it again.
     pub(super) async fn check_load_is_awaited(&self, job: &Job) -> StepResult<()> {
@@ -142,7 +153,7 @@ impl Step<'_> {
     }
 
     /// Its partitions, or itself, as far as they have rows.
-    async fn with_rows(&self, table: &TableInfo) -> Result<Vec<TableId>> {
+    pub(super) async fn with_rows(&self, table: &TableInfo) -> Result<Vec<TableId>> {
         let mut ids = Vec::new();
         for id in table.physical_ids() {
             let handles = row_handles(self.txn.store(), id, self.txn.start_ts()).await?;
@@ -164,13 +175,7 @@ impl Step<'_> {
             forget_row_keys(&mut new);
         }
         if let Some(import) = self.job.statement.import_mut() {
-            let is_referred_to =
-                import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
-            if import.on_duplicate == OnDuplicate::Replace && is_referred_to && !with_rows.is_empty() {
-                return Err(DdlError::unsupported(
-                    "IMPORT INTO that replaces rows to which foreign keys may refer, while foreign_key_checks is ON",
-                ));
-            }
+            check_replacing(import, &table, &with_rows)?;
             let is_as_seen =
                 |seen: &(TableId, u64)| *seen == (table.id, table.update_ts) && with_rows.is_empty();
             if !import.load_into.iter().all(is_as_seen) {

@@ -15,6 +15,7 @@ mod estimate;
 mod exchange;
 mod failing;
 mod import;
+mod import_preview;
 mod kept;
 mod locks;
 mod names;
@@ -33,7 +34,8 @@ mod taken;
 mod ties;
 mod validate;
 
-pub use estimate::{BuildEstimate, EstimatedIndex};
+pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
+pub use import_preview::ImportPreview;
 pub use preview::{Preview, Work};
 pub use sample::RowsKnown;
 

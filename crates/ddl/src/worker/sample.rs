@@ -11,7 +11,9 @@ use super::Worker;
 use crate::error::{DdlError, Result};
 
 /// A table with no more rows is read as a whole.
-const SAMPLE_ROWS: u64 = 8192;
+pub(super) const SAMPLE_ROWS: u64 = 8192;
+/// Nor is more read than makes so many bytes: where rows are copied, a sample holds them whole.
+pub(super) const SAMPLE_BYTES: u64 = 32 << 20;
 /// Of others, places that the sample is from, and rows of each.
 const PLACES: u64 = 32;
 const PLACE_ROWS: usize = 256;
@@ -85,7 +87,7 @@ impl Worker {
             let mut left = 2 * SAMPLE_ROWS as usize;
             for region in regions {
                 left -= self.read(sample, region.range.clone(), ts, left).await?.0;
-                if left == 0 {
+                if left == 0 || sample.is_full() {
                     return Ok(false);
                 }
             }
@@ -134,7 +136,7 @@ impl Worker {
         };
         let mut scan = self.store.scan(range, ts, options)?;
         let (mut batch, mut rows, mut last) = (KvBatch::new(), 0, None);
-        while scan.next_batch(&mut batch).await? {
+        while !sample.is_full() && scan.next_batch(&mut batch).await? {
             sample.add(&batch)?;
             rows += batch.len();
             last = batch
@@ -222,9 +224,17 @@ impl Entries {
 
 impl Sample {
     pub(super) fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
+        Sample::with(table, indexes, Copier::of(table)?)
+    }
+
+    /// Of whole rows with all their entries, as an import makes them.
+    pub(super) fn filling(table: &TableInfo) -> Result<Self> {
+        Sample::with(table, &[], Some(Copier::filling(table)?))
+    }
+
+    fn with(table: &TableInfo, indexes: &[&IndexInfo], copier: Option<Copier>) -> Result<Self> {
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         let codecs = indexes.iter().map(|index| IndexCodec::new(table, index));
-        let copier = Copier::of(table)?;
         Ok(Sample {
             extension: Extension::for_indexes(table, &ids)?,
             codecs: codecs.collect::<std::result::Result<_, _>>()?,
@@ -235,7 +245,11 @@ impl Sample {
         })
     }
 
-    fn add(&mut self, batch: &KvBatch) -> Result<()> {
+    fn is_full(&self) -> bool {
+        self.entries.iter().map(|entries| entries.bytes).sum::<u64>() > SAMPLE_BYTES
+    }
+
+    pub(super) fn add(&mut self, batch: &KvBatch) -> Result<()> {
         let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
         for (at, codec) in self.codecs.iter().enumerate() {
             let mut encoder = codec.encoder()?;

@@ -288,14 +288,7 @@ pub(crate) async fn number_rows(
     let id = table.info().id;
     if let Some(at) = table.auto_increment {
         let ty = &table.info().columns[at].field_type;
-        let zero_is_a_value = write.eval.sql_mode.has(SqlMode::NO_AUTO_VALUE_ON_ZERO);
-        let is_missing = |value: &Datum| match value {
-            Datum::Null => true,
-            Datum::Int(0) | Datum::UInt(0) => !zero_is_a_value,
-            Datum::Float(f) => *f == 0.0 && !zero_is_a_value,
-            Datum::Double(f) => *f == 0.0 && !zero_is_a_value,
-            _ => false,
-        };
+        let is_missing = |value: &Datum| is_no_id(value, write.eval);
         let from = FieldType::new(TypeCode::LongLong);
         let name = &table.info().columns[at].name.original;
         let increment = settings.auto_increment_increment.max(1);
@@ -343,6 +336,44 @@ pub(crate) async fn number_rows(
         }
     }
     Ok(numbers)
+}
+
+/// Is a row with this in its AUTO_INCREMENT column to be given a number?
+fn is_no_id(value: &Datum, eval: &EvalContext) -> bool {
+    let zero_is_a_value = eval.sql_mode.has(SqlMode::NO_AUTO_VALUE_ON_ZERO);
+    match value {
+        Datum::Null => true,
+        Datum::Int(0) | Datum::UInt(0) => !zero_is_a_value,
+        Datum::Float(f) => *f == 0.0 && !zero_is_a_value,
+        Datum::Double(f) => *f == 0.0 && !zero_is_a_value,
+        _ => false,
+    }
+}
+
+/// In place of [`number_rows`], for rows that will not be written: no counter moves, and all that need a number get 1.
+pub(crate) fn number_on_trial(
+    table: &WritableTable,
+    rows: &mut [Row],
+    eval: &EvalContext,
+) -> Result<Vec<RowNumbers>> {
+    let from = FieldType::new(TypeCode::LongLong);
+    let mut all = Vec::with_capacity(rows.len());
+    for (at, row) in rows.iter_mut().enumerate() {
+        let lacking = table
+            .auto_increment
+            .filter(|column| is_no_id(&row[*column], eval));
+        if let Some(column) = lacking {
+            let info = &table.info().columns[column];
+            row[column] =
+                convert_for_column(Datum::UInt(1), &from, &info.field_type, &info.name.original, eval)?;
+        }
+        all.push(RowNumbers {
+            at,
+            handle: table.generates_handles().then_some(at as i64 + 1),
+            auto_id: lacking.map(|_| 1),
+        });
+    }
+    Ok(all)
 }
 
 /// Automatic ids for so many rows, and for `more` if the column has room: those may bring their own.

@@ -9,7 +9,7 @@ use ilmenite_ddl::{DdlError, FileText, ImportInto, MakeRows, Remarks, TakeRows};
 use ilmenite_error::Result;
 
 use crate::engine::{Engine, EngineConfig};
-use crate::statement::make_rows;
+use crate::statement::{Wanted, make_rows};
 
 /// Opens the engine that all sessions of a node share. From then on the node makes rows of files that are imported, too.
 pub fn open(config: EngineConfig) -> BoxFuture<'static, Result<Arc<Engine>>> {
@@ -36,6 +36,6 @@ impl MakeRows for RowMaker {
             message: "the server is stopping".into(),
         };
         let engine = self.0.upgrade().ok_or_else(stopping)?;
-        Ok(make_rows(&engine, import, text, Some(rows)).await?)
+        Ok(make_rows(&engine, import, text, Wanted::All(rows)).await?)
     }
 }

@@ -19,7 +19,9 @@ use crate::env::StatementEnv;
 use crate::insert::{Inserted, WRITE_ROWS, waits};
 use crate::result::Row;
 use crate::tables::WritableTable;
-use crate::write::{WriteContext, column_value, constant_default, default_value, follow, id_of, number_rows};
+use crate::write::{
+    WriteContext, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
+};
 
 impl Format {
     /// As the statement says, for the columns that it names.
@@ -177,6 +179,8 @@ pub struct StoredRows<'a> {
     /// So many records of which no row can be made are warned of and left out; and so many were.
     tolerated: u64,
     pub skipped: u64,
+    /// The rows will not be written: they use up no numbers, and those that they get mean nothing.
+    pub is_trial: bool,
     numbered: Inserted,
     /// The greatest AUTO_INCREMENT value that a row has brought along.
     pub greatest_own_id: Option<u64>,
@@ -209,6 +213,7 @@ impl<'a> StoredRows<'a> {
             records: Vec::with_capacity(WRITE_ROWS),
             tolerated,
             skipped: 0,
+            is_trial: false,
             numbered: Inserted::default(),
             greatest_own_id: None,
             encoder: RowWriter::new(),
@@ -241,6 +246,11 @@ impl<'a> StoredRows<'a> {
             self.keep(made)?;
         }
         self.encode(out).await
+    }
+
+    /// Does making a row ask for something outside of it, such as the next value of a sequence?
+    pub fn may_wait(&self) -> bool {
+        self.text.waits
     }
 
     /// The first AUTO_INCREMENT value that a row was given.
@@ -281,9 +291,15 @@ impl<'a> StoredRows<'a> {
     async fn encode(&mut self, out: Option<&mut KvBatch>) -> Result<()> {
         let (mut rows, mut records) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.records));
         if let Some(out) = out {
-            let numbers = number_rows(&self.text.table, &mut rows, &self.write, &mut self.numbered).await?;
-            let ids = rows.iter().filter_map(|row| id_of(&self.text.table, row));
-            follow(&self.text.table, ids.max(), &self.write).await?;
+            let numbers = if self.is_trial {
+                number_on_trial(&self.text.table, &mut rows, self.text.eval)?
+            } else {
+                let numbers =
+                    number_rows(&self.text.table, &mut rows, &self.write, &mut self.numbered).await?;
+                let ids = rows.iter().filter_map(|row| id_of(&self.text.table, row));
+                follow(&self.text.table, ids.max(), &self.write).await?;
+                numbers
+            };
             for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {
                 self.text.eval.row_number.store(*record, Ordering::Relaxed);
                 self.numbered.first_generated = self.numbered.first_generated.or(numbers.auto_id);

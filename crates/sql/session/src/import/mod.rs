@@ -6,10 +6,11 @@ mod source;
 
 use std::ops::ControlFlow;
 
+use futures::FutureExt;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_ddl::{
-    DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName, Verify,
-    find_files, local_path,
+    DdlStatement, FirstRows, ImportInto as Import, ImportPreview, JobId, JobRequest, JobSettings, SourceFile,
+    TableName, Verify, find_files, local_path,
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
@@ -21,7 +22,7 @@ use crate::admin::setting;
 use crate::context::SessionContext;
 use crate::ddl_translate::{job_settings, wait_for_end};
 use crate::server_files::check_file;
-use crate::statement::{Reading, prepare_import};
+use crate::statement::{Reading, first_rows, prepare_import};
 
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
 pub(crate) use source::receive;
@@ -115,10 +116,56 @@ pub(crate) async fn job_of(
 pub(crate) async fn submit(
     ctx: &mut SessionContext,
     import: &ImportInto,
+    load: LoadData,
+    job: Import,
+    settings: JobSettings,
+) -> Result<JobId> {
+    let request = match request_of(ctx, import, load, job, settings).await {
+        Ok(request) if !import.without_precheck => precheck(ctx, &request).await.map(|()| request),
+        other => other,
+    };
+    ctx.txn.statement_done();
+    ctx.statement.check()?;
+    let request = request?;
+    ctx.table_locks.check_ddl(&request.statement)?;
+    Ok(ctx.engine.ddl.submit(request).await?)
+}
+
+/// What the first rows show to be wrong needs no job to be found.
+async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
+    let job = import_of(request)?;
+    let first = first_rows(ctx, job, true).await?;
+    // What stands for a LOAD DATA is refused to nobody: it is given up.
+    if job.load_into.is_some() {
+        return Ok(());
+    }
+    let refusals = foresee(ctx, request, &first).await?.refusals;
+    match refusals.into_iter().next() {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(()),
+    }
+}
+
+fn import_of(request: &JobRequest) -> Result<&Import> {
+    let job = request.statement.import();
+    job.ok_or_else(|| Error::bug("an import that is none"))
+}
+
+/// It asks the store, which may be slow or away.
+async fn foresee(ctx: &SessionContext, request: &JobRequest, first: &FirstRows) -> Result<ImportPreview> {
+    let preview = ctx.engine.ddl.preview_import(request, first).boxed();
+    let preview = ctx.statement.cancel.run_until_cancelled(preview).await;
+    Ok(preview.ok_or_else(|| ctx.statement.stop_error())??)
+}
+
+/// The job with its files divided. `load`: with its database.
+pub(crate) async fn request_of(
+    ctx: &SessionContext,
+    import: &ImportInto,
     mut load: LoadData,
     mut job: Import,
     mut settings: JobSettings,
-) -> Result<JobId> {
+) -> Result<JobRequest> {
     if let Some(threads) = import.threads {
         settings.concurrency = u32::try_from(threads).unwrap_or(u32::MAX);
     }
@@ -132,18 +179,12 @@ pub(crate) async fn submit(
     let reading = Reading::of(ctx, load, format_of(import, &job.files)?, &settings.time_zone)?;
     job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
     let part_bytes = part_bytes(import, job.bytes());
-    let prepared = prepare_import(ctx, &mut job, &reading, part_bytes, !import.without_precheck).await;
-    ctx.txn.statement_done();
-    ctx.statement.check()?;
-    prepared?;
-    let statement = DdlStatement::ImportInto(Box::new(job));
-    ctx.table_locks.check_ddl(&statement)?;
-    let request = JobRequest {
+    prepare_import(ctx, &mut job, &reading, part_bytes).await?;
+    Ok(JobRequest {
         query: ctx.statement.text.to_string(),
         settings,
-        statement,
-    };
-    Ok(ctx.engine.ddl.submit(request).await?)
+        statement: DdlStatement::ImportInto(Box::new(job)),
+    })
 }
 
 /// May the user import into the table? `load` names its database afterwards.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{FileText, ImportInto, JobWarning, Remarks, TakeRows};
+use ilmenite_ddl::{FileText, FirstRows, ImportInto, JobWarning, Remarks, TakeRows};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Format, StoredRows};
 use ilmenite_parser::{DataFormat, LoadData, LoadTarget};
@@ -39,6 +39,19 @@ const VARIABLES: &[&str] = &[
 /// Where a text is to be divided, so much of it is looked at; in so many places at once.
 const WINDOW_BYTES: u64 = 256 << 10;
 const WINDOWS_AT_ONCE: usize = 16;
+
+/// Of the first file so many pieces are looked at before there is a job: a small one's end is among them.
+const FIRST_PIECES: usize = 2;
+
+/// Which rows of a text are to be made, and for whom.
+pub(crate) enum Wanted<'a> {
+    All(&'a mut dyn TakeRows),
+    /// Where these take values of a sequence, none is kept: the import will get others. Then they are made only if it `may_use_up` these.
+    First {
+        kept: &'a mut FirstRows,
+        may_use_up: bool,
+    },
+}
 
 /// How files are to be read, as a job keeps it.
 #[derive(Serialize, Deserialize)]
@@ -83,14 +96,13 @@ impl Reading {
     }
 }
 
-/// Looks at the statement, and if it `checks`, at the beginning of the first file: what is wrong with these needs no job to be found.
+/// Looks at the statement: what is wrong with it needs no job to be found.
 /// Divides the files into parts of about `part_bytes`, where they can be.
 pub(crate) async fn prepare_import(
     ctx: &SessionContext,
     import: &mut ImportInto,
     reading: &Reading,
     part_bytes: Option<u64>,
-    checks: bool,
 ) -> Result<()> {
     let (load, cancel) = (&reading.load, &ctx.statement.cancel);
     let (tables, eval) = (tables_of(ctx, load, false).await?, eval_context(ctx, true, &[]));
@@ -123,19 +135,33 @@ pub(crate) async fn prepare_import(
                 .extend(start.filter(|start| file.divisions.last().is_none_or(|last| last < start)));
         }
     }
-    if let Some(file) = import.files.iter().find(|file| checks && file.bytes > 0) {
-        let text = FileText::open(&import.uri, file, 0..file.bytes, cancel).await?;
-        Box::pin(make_rows(&ctx.engine, import, text, None)).await?;
-    }
     Ok(())
 }
 
-/// Makes all rows of the text for `rows`, in a session of their own. Without these, only the first are looked at.
+/// Of an import that is prepared; an error where something is wrong with them. `may_use_up`: values of sequences.
+pub(crate) async fn first_rows(
+    ctx: &SessionContext,
+    import: &ImportInto,
+    may_use_up: bool,
+) -> Result<FirstRows> {
+    let mut first = FirstRows::default();
+    if let Some(file) = import.first_file() {
+        let text = FileText::open(&import.uri, file, 0..file.bytes, &ctx.statement.cancel).await?;
+        let wanted = Wanted::First {
+            kept: &mut first,
+            may_use_up,
+        };
+        Box::pin(make_rows(&ctx.engine, import, text, wanted)).await?;
+    }
+    Ok(first)
+}
+
+/// Makes rows of the text, in a session of their own.
 pub(crate) async fn make_rows(
     engine: &Arc<Engine>,
     import: &ImportInto,
     text: FileText,
-    rows: Option<&mut dyn TakeRows>,
+    wanted: Wanted<'_>,
 ) -> Result<Remarks> {
     let reading = Reading::deserialize(&import.reading);
     let reading =
@@ -153,7 +179,7 @@ pub(crate) async fn make_rows(
         0 => format!("file '{}'", text.file().name),
         start => format!("the part of file '{}' from byte {start} on", text.file().name),
     };
-    let made = make(&mut session.ctx, import, reading, text, rows).await;
+    let made = make(&mut session.ctx, import, reading, text, wanted).await;
     session.close().await;
     let mut remarks = made.map_err(|mut error| {
         if error.class() == ErrorClass::User && error.code != ilmenite_error::code::import_cannot_read {
@@ -204,7 +230,7 @@ async fn make(
     import: &ImportInto,
     reading: Reading,
     text: FileText,
-    mut rows: Option<&mut dyn TakeRows>,
+    mut wanted: Wanted<'_>,
 ) -> Result<Remarks> {
     let Reading { mut load, format, .. } = reading;
     let [user, account, roles] = reading.users;
@@ -218,10 +244,23 @@ async fn make(
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
     // Where a file gives some numbers and not others, these depend on how it is read.
     let gives_numbers = gives_numbers(&load, &plan.table.info) == Some(true);
+    if stored.may_wait()
+        && matches!(
+            wanted,
+            Wanted::First {
+                may_use_up: false,
+                ..
+            }
+        )
+    {
+        return Ok(Remarks::default());
+    }
+    stored.is_trial = matches!(wanted, Wanted::First { .. });
+    let keeps = !(stored.is_trial && stored.may_wait());
     let mut batch = KvBatch::new();
-    loop {
+    for pieces in 1_usize.. {
         batch.clear();
-        let (ends, out) = (piece.is_end(), rows.is_some().then_some(&mut batch));
+        let (ends, out) = (piece.is_end(), keeps.then_some(&mut batch));
         let taken = match piece {
             Piece::Text(text) => stored.take_text(&text, out).await,
             Piece::Fields(fields) => stored.take_fields(fields, out).await,
@@ -242,11 +281,16 @@ async fn make(
             let said = "it takes a transaction to load these rows as LOAD DATA does";
             return Err(Error::import_precheck_failed(said));
         }
-        let Some(rows) = &mut rows else { break };
-        if !batch.is_empty() {
-            rows.take(&mut batch, records.share_read()).await?;
+        match &mut wanted {
+            Wanted::All(_) if batch.is_empty() => {}
+            Wanted::All(rows) => rows.take(&mut batch, records.share_read()).await?,
+            Wanted::First { kept, .. } => {
+                batch.iter().for_each(|(key, row)| kept.rows.push(key, row));
+                kept.share = if ends { 1.0 } else { records.share_read() };
+                kept.are_numbered = stored.first_auto_id().is_some();
+            }
         }
-        if ends {
+        if ends || (stored.is_trial && (pieces == FIRST_PIECES || !keeps)) {
             break;
         }
         piece = records.next().await?;

@@ -140,7 +140,14 @@ async fn numbers_of_any_size_are_not_given_out_again() {
     ok(s, "INSERT INTO t VALUES (10000000000000000000)").await;
     ok(s, "DELETE FROM t").await;
     assert_eq!(
-        fails(s, &format!("IMPORT INTO t FROM {}", uri(files.path(), "twice"))).await,
+        fails(
+            s,
+            &format!(
+                "IMPORT INTO t FROM {} WITH disable_precheck",
+                uri(files.path(), "twice")
+            )
+        )
+        .await,
         1062
     );
     for statement in ["DROP TABLE t", "RECOVER TABLE t", "INSERT INTO t VALUES (NULL)"] {

@@ -78,7 +78,9 @@ async fn rows_that_are_there_stay() {
         )
         .await;
         let import = |name| format!("IMPORT INTO t (name) FROM {}", uri(files.path(), name));
-        assert_eq!(fails(s, &import("taken.csv")).await, 1062, "{keys}");
+        for with in ["", " WITH disable_precheck"] {
+            assert_eq!(fails(s, &(import("taken.csv") + with)).await, 1062, "{keys}");
+        }
         assert_eq!(ok(s, &import("new.csv")).await.column("Imported_Rows"), ["2"]);
         ok(s, "INSERT INTO t (name) VALUES ('z')").await;
         let found = rows(s, "SELECT name, later FROM t WHERE id <> 3 ORDER BY id").await;

@@ -100,18 +100,20 @@ async fn an_import_that_fails_leaves_nothing() {
         (&format!("{long}-1,too long"), 1406, "row 200001, in file 'f.csv'"),
     ] {
         write(dir, "f.csv", text);
-        let error = run(s, &format!("IMPORT INTO t FROM {}", uri(dir, "f.csv"))).await;
-        let error = error.map(drop).unwrap_err();
-        assert!(
-            error.code == code && error.message.contains(part),
-            "{error:?}, not {part}"
-        );
+        for with in ["", "WITH disable_precheck"] {
+            let error = run(s, &format!("IMPORT INTO t FROM {} {with}", uri(dir, "f.csv"))).await;
+            let error = error.map(drop).unwrap_err();
+            assert!(
+                error.code == code && error.message.contains(part),
+                "{error:?}, not {part}"
+            );
+        }
         assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["0"]);
         ok(s, "INSERT INTO t VALUES (1, 'x')").await;
         ok(s, "DELETE FROM t").await;
     }
     let failed = ok(s, "SHOW IMPORT JOBS").await.column("Status");
-    assert_eq!(failed, ["failed"; 3]);
+    assert_eq!(failed, ["failed"; 6]);
     for (statement, code) in [
         (format!("IMPORT INTO t FROM {}", uri(dir, "none.csv")), 8160),
         (format!("IMPORT INTO t FROM {}", uri(dir, "*.none")), 8173),

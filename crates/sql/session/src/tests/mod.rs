@@ -9,6 +9,7 @@ mod exports;
 mod foreign_keys;
 mod import_conflicts;
 mod import_for_load;
+mod import_previews;
 mod import_sources;
 mod imports;
 mod large;

@@ -1,0 +1,230 @@
+//! What an import would take, and what it would fail for, as far as the first rows of its files tell. Nothing is changed.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
+use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_key};
+use ilmenite_error::Error;
+use ilmenite_store::{KvBatch, Timestamp, Transaction, TxnMode};
+use ilmenite_table::Copier;
+use ilmenite_types::FieldFlags;
+
+use super::Worker;
+use super::estimate::ImportEstimate;
+use super::import::check_replacing;
+use super::names::Names;
+use super::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
+use super::step::Step;
+use crate::backfill::{duplicate_under, file_groups};
+use crate::error::{DdlError, Result};
+use crate::import::{FirstRows, ImportInto};
+use crate::job::Job;
+use crate::statement::JobRequest;
+
+/// Keys that the store is asked for at once.
+const LOOKED_UP: usize = 256;
+
+/// See the module.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ImportPreview {
+    pub table: TableId,
+    pub estimate: ImportEstimate,
+    /// Files that it leaves out: they are packed otherwise than the first, which tells nothing of them.
+    pub unknown_files: usize,
+    /// The rows that it goes by; and of these, those with a unique key of a row of the table, or else of an earlier one.
+    pub sampled: u64,
+    pub conflicts_with_table: u64,
+    pub conflicts_among: u64,
+    /// Where the store lies; `None`: it is not in this process.
+    pub free_bytes: Option<u64>,
+    /// What it would fail for.
+    pub refusals: Vec<DdlError>,
+}
+
+/// What no two rows may have, of one of the first.
+struct UniqueKey {
+    row: usize,
+    key: Bytes,
+    value: Bytes,
+    /// The table may have such an entry for a while when its row has gone with a partition.
+    is_global: bool,
+}
+
+#[derive(Default)]
+struct Conflicts {
+    with_table: u64,
+    among: u64,
+    first: Option<DdlError>,
+}
+
+impl Worker {
+    pub(crate) async fn preview_import(
+        &self,
+        request: &JobRequest,
+        first: &FirstRows,
+    ) -> Result<ImportPreview> {
+        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        let (settings, ts) = (&request.settings, txn.start_ts());
+        let mut job = Job::new(0, request.statement.clone(), String::new(), settings, ts);
+        job.involve_relatives(&self.catalog.view());
+        let names = Names::new(&self.catalog, &job);
+        let mut step = Step::new(&mut txn, names, &mut job);
+        step.begin().await?;
+        let mut table = step.own_table().await?.1;
+        let with_rows = step.with_rows(&table).await?;
+        let import = job.statement.import();
+        let import = import.ok_or_else(|| DdlError::bug("an import that is none"))?;
+        check_replacing(import, &table, &with_rows)?;
+        // Others may be gone by the time that the import has its turn.
+        table.indexes.retain(|index| index.state == SchemaState::Public);
+        table.kept_indexes.clear();
+
+        let sample = sample_of(&first.rows);
+        let (keys, without_place) = unique_keys(&table, &sample, first.are_numbered)?;
+        let conflicts = self
+            .conflicts(&table, &keys, (!with_rows.is_empty()).then_some(ts))
+            .await?;
+        let (times, unknown_files) = times_as_much(import, first.share);
+        let times = times * first.rows.len() as f64 / sample.len().max(1) as f64;
+        let uri = Some(&*settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
+        let readers = file_groups(import).len() as u64;
+        let estimate = self
+            .estimate_import(&job, &table, uri, &sample, times, readers)
+            .await?;
+        let free_bytes = match self.store.has_room() {
+            true => self.store.usage().map(|usage| usage.disk_free_bytes),
+            false => Some(0),
+        };
+        let no_room = free_bytes
+            .filter(|free| *free < estimate.least_bytes)
+            .map(|free| {
+                let (least, free) = (estimate.least_bytes.div_ceil(1 << 20), free >> 20);
+                let said = format!(
+                    "the rows need {least} MiB at the very least, and the store has room for {free} MiB"
+                );
+                DdlError::from(Error::import_precheck_failed(said))
+            });
+        let duplicate = conflicts.first.filter(|_| !import.resolves());
+        Ok(ImportPreview {
+            table: table.id,
+            estimate,
+            unknown_files,
+            sampled: sample.len() as u64,
+            conflicts_with_table: conflicts.with_table,
+            conflicts_among: conflicts.among,
+            free_bytes,
+            refusals: [without_place, duplicate, no_room]
+                .into_iter()
+                .flatten()
+                .collect(),
+        })
+    }
+
+    /// `ts`: at which the table is read; `None`: it has no rows.
+    async fn conflicts(
+        &self,
+        table: &TableInfo,
+        keys: &[UniqueKey],
+        ts: Option<Timestamp>,
+    ) -> Result<Conflicts> {
+        let mut conflicts = Conflicts::default();
+        let mut seen: BTreeSet<&[u8]> = BTreeSet::new();
+        let mut counted = None;
+        for some in keys.chunks(LOOKED_UP) {
+            let asked: Vec<Bytes> = some.iter().map(|unique| unique.key.clone()).collect();
+            let found = match ts {
+                Some(ts) => self.store.batch_get(&asked, ts).await?,
+                None => vec![None; asked.len()],
+            };
+            for (unique, found) in some.iter().zip(found) {
+                let is_again = !seen.insert(&unique.key[..]);
+                let is_in_table = found.is_some() && !unique.is_global;
+                if counted == Some(unique.row) || !(is_again || is_in_table) {
+                    continue;
+                }
+                counted = Some(unique.row);
+                conflicts.with_table += u64::from(is_in_table);
+                conflicts.among += u64::from(!is_in_table);
+                if conflicts.first.is_none() {
+                    conflicts.first = Some(duplicate_under(table, &unique.key, &unique.value)?);
+                }
+            }
+            // An engine within the process never waits.
+            tokio::task::yield_now().await;
+        }
+        Ok(conflicts)
+    }
+}
+
+/// No more than a sample of a table has.
+fn sample_of(rows: &KvBatch) -> KvBatch {
+    let mut sample = KvBatch::new();
+    for (key, row) in rows.iter().take(SAMPLE_ROWS as usize) {
+        sample.push(key, row);
+        if sample.bytes() as u64 > SAMPLE_BYTES {
+            break;
+        }
+    }
+    sample
+}
+
+/// How many times that share of the first file there is in the files that are packed as it is; and how many others there are.
+fn times_as_much(import: &ImportInto, share: f64) -> (f64, usize) {
+    let Some(first) = import.first_file() else {
+        return (0.0, 0);
+    };
+    let (mut bytes, mut others) = (0_u64, 0_usize);
+    for file in import.files.iter().filter(|file| file.bytes > 0) {
+        match file.packing().1.is_some() == first.packing().1.is_some() {
+            true => bytes += file.bytes,
+            false => others += 1,
+        }
+    }
+    (bytes as f64 / (first.bytes as f64 * share).max(1.0), others)
+}
+
+/// Those that will be as they are now, in the order of their rows: keys with a number in them that is yet to be given out are not. And
+/// the error of the first row that fits into no partition.
+fn unique_keys(
+    table: &TableInfo,
+    rows: &KvBatch,
+    are_numbered: bool,
+) -> Result<(Vec<UniqueKey>, Option<DdlError>)> {
+    let is_open = |offset: usize| {
+        are_numbered
+            && table.columns[offset]
+                .field_type
+                .flags
+                .has(FieldFlags::AUTO_INCREMENT)
+    };
+    let is_settled = |index: &IndexInfo| !index.columns.iter().any(|column| is_open(column.offset));
+    let is_of_primary = |offset: usize| table.columns[offset].field_type.flags.has(FieldFlags::PRI_KEY);
+    let handles_are_settled =
+        table.has_clustered_key() && !(0..table.columns.len()).any(|at| is_of_primary(at) && is_open(at));
+    let mut copier = Copier::filling(table)?.only_unique();
+    let (mut keys, mut without_place, mut pairs) = (Vec::new(), None, KvBatch::new());
+    for (at, (record, row)) in rows.iter().enumerate() {
+        let handle = decode_record_handle(record)?;
+        pairs.clear();
+        let has_place = copier.copy(table.id, row, handle, &mut pairs)?;
+        if !has_place && !are_numbered && without_place.is_none() {
+            without_place = Some(DdlError::from(copier.no_place(row, handle)));
+        }
+        for (key, value) in pairs.iter() {
+            let index = match decode_table_key(key)? {
+                TableKey::Record { .. } => None,
+                TableKey::Index { index_id, .. } => table.index_by_id(index_id),
+            };
+            if index.map_or(handles_are_settled, is_settled) {
+                keys.push(UniqueKey {
+                    row: at,
+                    key: Bytes::copy_from_slice(key),
+                    value: Bytes::copy_from_slice(value),
+                    is_global: index.is_some_and(IndexInfo::is_global),
+                });
+            }
+        }
+    }
+    Ok((keys, without_place))
+}
