@@ -121,6 +121,11 @@ fn begins_schema_change(c: &Cursor) -> bool {
             .any(|word| c.peek_word(word))
 }
 
+/// Nor is IMPORT one.
+fn begins_load(c: &Cursor) -> bool {
+    c.peek_word("LOAD") || (c.peek_word("IMPORT") && c.peek_word_at(1, "INTO"))
+}
+
 fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     c.parser.advance_token();
     let mut format = ExplainFormat::Row;
@@ -159,9 +164,11 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         .any(|word| c.peek_word(word));
     let target = if is_query {
         ExplainTarget::Query(query(c, text)?)
-    } else if begins_schema_change(c) {
+    } else if begins_schema_change(c) || begins_load(c) {
         match one(c, text)? {
             Statement::Ddl(ddl) => ExplainTarget::Ddl(ddl),
+            Statement::LoadData(load) => ExplainTarget::LoadData(load),
+            Statement::ImportInto(import) => ExplainTarget::ImportInto(import),
             _ => return c.stop(),
         }
     } else {

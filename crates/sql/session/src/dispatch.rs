@@ -319,6 +319,7 @@ impl Session {
             Statement::LoadData(load) => Box::pin(statement::load_data(ctx, load, sink)).await,
             Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,
             Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
+            Statement::Explain(it) if it.is_of_load() => statement::explain_load(ctx, it, sink).boxed().await,
             Statement::Explain(explain) => Box::pin(statement::explain(ctx, explain, params, sink)).await,
             Statement::Binding(binding) => Box::pin(statement::binding(ctx, binding, sink)).await,
             Statement::RecommendIndex(text) => Box::pin(statement::recommend(ctx, text, sink)).await,

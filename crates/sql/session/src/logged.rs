@@ -44,6 +44,8 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         | Statement::Export(_)
         | Statement::Kill { .. }
         | Statement::ReloadTls => true,
+        // It has the server read files, or ask an address.
+        Statement::Explain(explain) => explain.is_of_load(),
         Statement::Admin(admin) => !matches!(
             admin,
             Admin::ShowDdl

@@ -158,6 +158,9 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         Statement::LoadData(load) => statement::load_data(ctx, load, &mut captured).await?,
         Statement::ImportInto(import) => import::import_into(ctx, import, &mut captured).await?,
         Statement::CancelImport(id) => import::cancel(ctx, *id).await?,
+        Statement::Explain(explain) if explain.is_of_load() => {
+            Box::pin(statement::explain_load(ctx, explain, &mut captured)).await?
+        }
         Statement::Explain(explain) => statement::explain(ctx, explain, &[], &mut captured).await?,
         Statement::Transaction(statement) => transaction(ctx, statement).await.map(done)?,
         Statement::Set(items) => variables::run_set(ctx, items, &[]).await?,

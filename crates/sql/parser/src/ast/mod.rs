@@ -194,10 +194,23 @@ pub struct Explain {
     pub target: ExplainTarget,
 }
 
+impl Explain {
+    /// Does it ask what LOAD DATA or IMPORT INTO would do?
+    pub fn is_of_load(&self) -> bool {
+        let loads = matches!(
+            self.target,
+            ExplainTarget::LoadData(_) | ExplainTarget::ImportInto(_)
+        );
+        loads && !self.analyze && self.format != ExplainFormat::Candidates
+    }
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub enum ExplainTarget {
     Query(Box<sql::Statement>),
     Ddl(Box<Ddl>),
+    LoadData(Box<LoadData>),
+    ImportInto(Box<ImportInto>),
     Connection(u64),
 }
 

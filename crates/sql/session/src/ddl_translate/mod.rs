@@ -29,7 +29,7 @@ pub(crate) use column::with_sequences_of;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
 pub(crate) use partition::check_partitions_named;
-pub(crate) use preview::preview;
+pub(crate) use preview::{PreviewRow, in_the_way, preview, what_it_takes};
 pub(crate) use run::{job_settings, run, submit_and_wait, table_with, translated, wait_for_end};
 
 use alter::{alter_table, drop_index};

@@ -40,7 +40,7 @@ pub(crate) struct PreviewRow {
 }
 
 impl PreviewRow {
-    fn new(change: impl Into<String>, how: &'static str, info: impl Into<String>) -> PreviewRow {
+    pub(crate) fn new(change: impl Into<String>, how: &'static str, info: impl Into<String>) -> PreviewRow {
         PreviewRow {
             change: change.into(),
             how,
@@ -161,7 +161,7 @@ fn within(error: f64) -> String {
     format!("± {:.0} %", (error * 100.0).ceil().max(1.0))
 }
 
-fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
+pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
     let cost = &build.cost;
     let time = match build.builds {
         0 => "not known yet: the first build here will tell".into(),
@@ -291,7 +291,7 @@ fn span(seconds: f64) -> String {
 }
 
 /// Jobs of the same tables that come first, and transactions that use them on any node: each step waits until they are over.
-async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Result<Vec<PreviewRow>> {
+pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Result<Vec<PreviewRow>> {
     let waits = |change: String, info: String| PreviewRow::new(change, "waits for", info);
     let jobs = ctx.engine.ddl.jobs(0).await?.into_iter();
     let jobs = jobs.filter(|job| tables.contains(&job.table_id) && !job.is_subjob);

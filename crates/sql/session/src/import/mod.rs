@@ -1,12 +1,14 @@
 //! IMPORT INTO: what the statement asks for, and its job. `source` makes files of what a query or the client has; `shown` is what is
-//! shown of jobs, in TiDB's columns and words.
+//! shown of jobs, in TiDB's columns and words; `explained` what EXPLAIN shows.
 
+mod explained;
 mod shown;
 mod source;
 
 use std::ops::ControlFlow;
 
 use futures::FutureExt;
+use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_ddl::{
     DdlStatement, FirstRows, ImportInto as Import, ImportPreview, JobId, JobRequest, JobSettings, SourceFile,
@@ -20,10 +22,11 @@ use sqlparser::ast::{Expr, visit_expressions};
 
 use crate::admin::setting;
 use crate::context::SessionContext;
-use crate::ddl_translate::{job_settings, wait_for_end};
+use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
 use crate::server_files::check_file;
 use crate::statement::{Reading, first_rows, prepare_import};
 
+pub(crate) use explained::explained;
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
 pub(crate) use source::receive;
 
@@ -52,14 +55,10 @@ pub(crate) async fn import_into(
     let mut load = import.load.clone();
     let table = check_target(ctx, &mut load)?;
     if matches!(import.source, ImportSource::Uri) {
-        // Of object stores too: the server would ask any address, and with its own credentials.
-        ctx.check(Privilege::File, "", "")?;
+        check_uri(ctx, &load.file)?;
     }
     // Until the job has ended.
     let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
-    if let Some(directory) = local_path(&uri)?.filter(|_| scratch.is_none()) {
-        check_file(ctx, &directory)?;
-    }
     let name = match import.source {
         ImportSource::Uri => redact_uri(&uri),
         ImportSource::Client => format!("LOCAL {}", load.file),
@@ -79,6 +78,42 @@ pub(crate) async fn import_into(
         });
     }
     jobs(ctx, Some(id)).await?.send(sink).await
+}
+
+/// It takes the rights that the statement takes: what it tells of files and rows, the errors of that would, too. Errors: what
+/// the statement is refused for whatever its files have in them.
+pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) -> Result<Vec<PreviewRow>> {
+    ctx.check_writable()?;
+    let mut load = import.load.clone();
+    let table = check_target(ctx, &mut load)?;
+    if import.source != ImportSource::Uri {
+        // All of them would have to be fetched.
+        return Err(Error::not_supported_yet(
+            "EXPLAIN of an import of rows of a query or of the client",
+        ));
+    }
+    check_uri(ctx, &load.file)?;
+    let job = job_of(ctx, import, table, load.file.clone(), redact_uri(&load.file)).await?;
+    let request = request_of(ctx, import, load, job, job_settings(ctx)?).await?;
+    ctx.table_locks.check_ddl(&request.statement)?;
+    let preview = look(ctx, &request).await?;
+    let why = "rows are sorted and ingested; others read the table as it was, and writers wait";
+    let mut rows = explained(ctx, ("import into", why), import_of(&request)?, &preview);
+    rows.extend(in_the_way(ctx, vec![preview.table]).await?);
+    Ok(rows)
+}
+
+/// What is wrong with the first rows is among its refusals.
+pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
+    let (first, wrong) = match first_rows(ctx, import_of(request)?, false).await {
+        Ok(first) => (first, None),
+        Err(error) if error.class() == ErrorClass::User => (FirstRows::default(), Some(error)),
+        Err(error) => return Err(error),
+    };
+    ctx.statement.check()?;
+    let mut preview = foresee(ctx, request, &first).await?;
+    preview.refusals.extend(wrong.map(ilmenite_ddl::DdlError::from));
+    Ok(preview)
 }
 
 /// Of the files at `uri`. `source`: what people are told that they are.
@@ -146,7 +181,7 @@ async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     }
 }
 
-fn import_of(request: &JobRequest) -> Result<&Import> {
+pub(crate) fn import_of(request: &JobRequest) -> Result<&Import> {
     let job = request.statement.import();
     job.ok_or_else(|| Error::bug("an import that is none"))
 }
@@ -185,6 +220,13 @@ pub(crate) async fn request_of(
         settings,
         statement: DdlStatement::ImportInto(Box::new(job)),
     })
+}
+
+/// May the user have the server read it?
+fn check_uri(ctx: &SessionContext, uri: &str) -> Result<()> {
+    // Of object stores too: the server would ask any address, and with its own credentials.
+    ctx.check(Privilege::File, "", "")?;
+    local_path(uri)?.map_or(Ok(()), |path| check_file(ctx, &path))
 }
 
 /// May the user import into the table? `load` names its database afterwards.

@@ -12,10 +12,10 @@ use super::plan::{is_dml, plan};
 use super::run_query_or_dml;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
-use crate::ddl_translate::preview;
+use crate::ddl_translate::{PreviewRow, preview};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Measured, OkInfo, Profile, ResultSink, Row, StatementOutcome};
-use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
+use ilmenite_parser::{Explain, ExplainFormat, ExplainTarget};
 use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
 
 /// EXPLAIN of a query, of DML or of a schema change.
@@ -33,7 +33,9 @@ pub(crate) async fn explain(
         ExplainTarget::Query(statement) => {
             explain_inner(ctx, statement, params, explain.format, explain.analyze).await
         }
-        ExplainTarget::Ddl(ddl) if !explain.analyze => explain_change(ctx, ddl, explain.format).await,
+        ExplainTarget::Ddl(ddl) if !explain.analyze => preview(ctx, ddl)
+            .await
+            .and_then(|rows| changes_shown(rows, explain.format)),
         ExplainTarget::Connection(id) if !explain.analyze => {
             shown(of_connection(ctx, *id)?, None, explain.format)
         }
@@ -41,6 +43,14 @@ pub(crate) async fn explain(
     };
     ctx.txn.statement_done();
     let (columns, rows) = result?;
+    send(columns, rows, sink).await
+}
+
+pub(super) async fn send(
+    columns: Vec<ResultColumn>,
+    rows: Vec<Row>,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
     sink.columns(&columns.into()).await?;
     sink.rows(&rows).await?;
     Ok(StatementOutcome {
@@ -49,13 +59,11 @@ pub(crate) async fn explain(
     })
 }
 
-/// What a schema change would do.
-async fn explain_change(
-    ctx: &mut SessionContext,
-    ddl: &Ddl,
+/// What a schema change, or a load, would do.
+pub(super) fn changes_shown(
+    rows: Vec<PreviewRow>,
     format: ExplainFormat,
 ) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
-    let rows = preview(ctx, ddl).await?;
     if format == ExplainFormat::Json {
         let text = serde_json::to_string_pretty(&rows).map_err(|e| Error::bug(e.to_string()))?;
         return Ok((vec![text_column("EXPLAIN")], vec![vec![text_datum(text)]]));

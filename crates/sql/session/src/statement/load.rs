@@ -10,23 +10,27 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_ddl::{DdlError, JobSettings, TableName};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{Loaded, ResultSink, StatementOutcome, load};
-use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
+use ilmenite_parser::{
+    DataFormat, Explain, ExplainTarget, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate,
+};
 use ilmenite_planner::{LoadPlan, PlanEnv, PlanMode, plan_load};
 use ilmenite_stats::written;
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
 
 use super::eval_context::{RunVariables, begin_run, build_options, eval_context, take_over};
+use super::explain::{changes_shown, send};
 use super::records::BYTE_ORDER_MARK;
 use super::run::until_stopped;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
-use crate::ddl_translate::{job_settings, wait_for_end};
-use crate::import::{job_of, receive, submit};
+use crate::ddl_translate::{PreviewRow, job_settings, wait_for_end};
+use crate::import::{explain_import, explained, import_of, job_of, look, receive, request_of, submit};
 use crate::server_files::check_file;
 use crate::txn::Access;
 use crate::txn::StatementTxn;
@@ -52,11 +56,7 @@ async fn run(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.txn.set_statement(ctx.statement.text.clone());
-    if !statement.local {
-        check_file(ctx, Path::new(&statement.file))?;
-    } else if !ctx.engine.globals.flag("local_infile") {
-        return Err(Error::local_infile_disabled());
-    }
+    check_source(ctx, statement)?;
     let (mut received, mut input) = (None, (!statement.local).then(|| PathBuf::from(&statement.file)));
     if let Some(table) = table_to_import_into(ctx, statement).await? {
         if statement.local {
@@ -118,6 +118,15 @@ async fn run(
     })
 }
 
+/// May the user have the file read?
+fn check_source(ctx: &SessionContext, statement: &LoadData) -> Result<()> {
+    match statement.local {
+        false => check_file(ctx, Path::new(&statement.file)),
+        true if ctx.engine.globals.flag("local_infile") => Ok(()),
+        true => Err(Error::local_infile_disabled()),
+    }
+}
+
 /// `None`: the statement cannot be an import. What is wrong with it is told before its file is asked for.
 async fn table_to_import_into(
     ctx: &mut SessionContext,
@@ -126,8 +135,17 @@ async fn table_to_import_into(
     if !ctx.txn.next_is_plain(&ctx.vars) {
         return Ok(None);
     }
+    let table = planned_table(ctx, statement, true).await?;
+    Ok(why_no_import(ctx, statement, &table)
+        .await?
+        .is_none()
+        .then_some(table))
+}
+
+/// An error where something is wrong with the statement, or the user's rights. `writes`: to write to it.
+async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool) -> Result<Arc<TableInfo>> {
     let (tables, eval) = (
-        tables_of(ctx, statement, true).await?,
+        tables_of(ctx, statement, writes).await?,
         eval_context(ctx, true, &[]),
     );
     ctx.check_writable()?;
@@ -138,8 +156,7 @@ async fn table_to_import_into(
         &eval,
         ctx.engine.store.timestamp().await?,
     )?;
-    let table = &plan.table.info;
-    Ok(suits(ctx, statement, table).await?.then(|| table.clone()))
+    Ok(plan.table.info.clone())
 }
 
 /// `writes`: to write to the table.
@@ -199,8 +216,12 @@ fn least_bytes(ctx: &SessionContext) -> Result<u64> {
         .map_err(|_| Error::bug(format!("'{text}' is no number of bytes")))
 }
 
-/// Could the statement, which is a transaction by itself, be an import if its file is large?
-async fn suits(ctx: &SessionContext, load: &LoadData, table: &TableInfo) -> Result<bool> {
+/// `None`: the statement could be one, if its file is large.
+async fn why_no_import(
+    ctx: &SessionContext,
+    load: &LoadData,
+    table: &TableInfo,
+) -> Result<Option<&'static str>> {
     // Variables and sequences are the session's, and so may be what a default asks for.
     let is_now = |default: &str| default.to_uppercase().starts_with("CURRENT_TIMESTAMP");
     let is_own =
@@ -219,19 +240,39 @@ async fn suits(ctx: &SessionContext, load: &LoadData, table: &TableInfo) -> Resu
         && table.kept_indexes.is_empty()
         && (!ctx.vars.foreign_key_checks
             || (table.foreign_keys.own.is_empty() && table.foreign_keys.referred_by.is_empty()));
-    if least_bytes(ctx)? == 0 || !is_plain || !is_replaceable || ctx.table_locks.hold() {
-        return Ok(false);
+    let reasons = [
+        (least_bytes(ctx)? == 0, "ilmenite_load_import_min_bytes is 0"),
+        (
+            !ctx.txn.next_is_plain(&ctx.vars),
+            "the statement is no transaction by itself",
+        ),
+        (ctx.table_locks.hold(), "the session has locked tables"),
+        (
+            !is_plain,
+            "it has SET, variables, PARTITION, insert_id or a default that is an expression",
+        ),
+        (
+            !is_replaceable,
+            "the table is temporary, has foreign keys to check, or a dropped index that is kept",
+        ),
+    ];
+    if let Some((_, reason)) = reasons.into_iter().find(|(holds, _)| *holds) {
+        return Ok(Some(reason));
     }
     let (store, ts) = (&ctx.engine.store, ctx.engine.store.timestamp().await?);
     for id in table.physical_ids() {
         if ilmenite_table::row_handles(store, id, ts).await?.is_some() {
-            return Ok(false);
+            return Ok(Some("the table has rows"));
         }
     }
     // Numbers that this node has in hand would be passed over.
     let is_unused = gives_numbers(load, table).is_none()
         || ctx.engine.catalog.next_auto_id(table.id).await? <= (table.auto_inc_id as u64).max(1);
-    Ok(is_unused && !written::of_table(store, table.id).await?.locked)
+    if !is_unused {
+        return Ok(Some("the table has given out AUTO_INCREMENT values"));
+    }
+    let is_locked = written::of_table(store, table.id).await?.locked;
+    Ok(is_locked.then_some("the table's statistics are locked"))
 }
 
 /// Does the file have a field for the AUTO_INCREMENT column? `None`: there is no such column.
@@ -262,21 +303,13 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
     (head != BYTE_ORDER_MARK && !uri.contains(['*', '['])).then_some(uri)
 }
 
-/// Of a statement that [`suits`], and whose file is at `path` on this machine. `None`: nothing was done.
-async fn load_by_import(
-    ctx: &mut SessionContext,
+/// The import that stands for the statement, whose file is at `uri`.
+async fn as_import(
+    ctx: &SessionContext,
     statement: &LoadData,
     table: &TableInfo,
-    path: &Path,
-) -> Result<Option<StatementOutcome>> {
-    let Some(uri) = uri_of(path, least_bytes(ctx)?) else {
-        return Ok(None);
-    };
-    if !slots_are_free(ctx).await? {
-        return Ok(None);
-    }
-    // The job would wait for this session.
-    ctx.txn.statement_done();
+    uri: String,
+) -> Result<(ImportInto, ilmenite_ddl::ImportInto, JobSettings)> {
     let mut load = LoadData {
         local: false,
         on_duplicate: OnDuplicate::Default,
@@ -301,20 +334,39 @@ async fn load_by_import(
         manual_recovery: false,
         ..job_settings(ctx)?
     };
+    let mut job = job_of(ctx, &import, name, uri, format!("LOAD DATA {}", statement.file)).await?;
+    job.load_into = Some((table.id, table.update_ts));
+    match job.files.iter().any(|file| file.packing().1.is_some()) {
+        true => Err(Error::import_precheck_failed(
+            "by its name the file would be unpacked",
+        )),
+        false => Ok((import, job, settings)),
+    }
+}
+
+/// Of a statement that could be an import, and whose file is at `path` on this machine. `None`: nothing was done.
+async fn load_by_import(
+    ctx: &mut SessionContext,
+    statement: &LoadData,
+    table: &TableInfo,
+    path: &Path,
+) -> Result<Option<StatementOutcome>> {
+    let Some(uri) = uri_of(path, least_bytes(ctx)?) else {
+        return Ok(None);
+    };
+    if !slots_are_free(ctx).await? {
+        return Ok(None);
+    }
+    // The job would wait for this session.
+    ctx.txn.statement_done();
     let queued = async {
-        let mut job = job_of(ctx, &import, name, uri, format!("LOAD DATA {}", statement.file)).await?;
-        job.load_into = Some((table.id, table.update_ts));
-        match job.files.iter().any(|file| file.packing().1.is_some()) {
-            true => Err(Error::import_precheck_failed(
-                "by its name the file would be unpacked",
-            )),
-            false => submit(ctx, &import, load, job, settings).await,
-        }
+        let (import, job, settings) = as_import(ctx, statement, table, uri).await?;
+        submit(ctx, &import, import.load.clone(), job, settings).await
     };
     let id = match queued.await {
         Ok(id) => id,
         // Of other errors it is not known that they have left no job.
-        Err(error) if error.class() == ilmenite_base::ErrorClass::User => {
+        Err(error) if error.class() == ErrorClass::User => {
             return ctx.statement.check().map(|()| None);
         }
         Err(error) => return Err(error),
@@ -340,4 +392,87 @@ async fn load_by_import(
         info: format!("Records: {}  Deleted: 0  Skipped: 0  Warnings: 0", job.row_count),
         ..StatementOutcome::default()
     }))
+}
+
+/// EXPLAIN of LOAD DATA or of IMPORT INTO.
+pub(crate) async fn explain_load(
+    ctx: &mut SessionContext,
+    explain: &Explain,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    let rows = match &explain.target {
+        ExplainTarget::LoadData(statement) => way_of(ctx, statement).await,
+        ExplainTarget::ImportInto(import) => explain_import(ctx, import).await,
+        _ => Err(Error::bug("a load that is none")),
+    };
+    ctx.txn.statement_done();
+    let (columns, rows) = changes_shown(rows?, explain.format)?;
+    send(columns, rows, sink).await
+}
+
+/// The file is looked into only where the table is empty: who may load need not be allowed to read it.
+async fn way_of(ctx: &SessionContext, statement: &LoadData) -> Result<Vec<PreviewRow>> {
+    check_source(ctx, statement)?;
+    let table = planned_table(ctx, statement, false).await?;
+    let path = Path::new(&statement.file);
+    let cannot_stat =
+        |error: std::io::Error| Error::cannot_stat(&statement.file, error.raw_os_error().unwrap_or(0));
+    let bytes = match statement.local {
+        true => None,
+        false => Some(std::fs::metadata(path).map_err(cannot_stat)?.len()),
+    };
+    let said = |how: &'static str, why: String| {
+        let file = PreviewRow {
+            bytes,
+            ..PreviewRow::new("files", "read", statement.file.as_str())
+        };
+        vec![PreviewRow::new("load data", how, why), file]
+    };
+    if let Some(why) = why_no_import(ctx, statement, &table).await? {
+        return Ok(said("transaction", why.into()));
+    }
+    if !slots_are_free(ctx).await? {
+        return Ok(said("transaction", "another job is at work".into()));
+    }
+    let least = least_bytes(ctx)?;
+    if statement.local {
+        let why = format!(
+            "if the client's file has {least} bytes or more, and nothing to remark; otherwise a transaction"
+        );
+        return Ok(said("import", why));
+    }
+    let Some(uri) = uri_of(path, least) else {
+        let why = match bytes.is_some_and(|bytes| bytes < least) {
+            true => format!("the file has less than the {least} bytes of ilmenite_load_import_min_bytes"),
+            false => "an import would not read the file as it stands there".into(),
+        };
+        return Ok(said("transaction", why));
+    };
+    match as_imported(ctx, statement, &table, uri).await {
+        Err(error) if error.class() == ErrorClass::User => {
+            ctx.statement.check()?;
+            Ok(said(
+                "transaction",
+                format!("an import would be given up: {}", error.message),
+            ))
+        }
+        other => other,
+    }
+}
+
+/// An error where the import would be given up for its first rows.
+async fn as_imported(
+    ctx: &SessionContext,
+    statement: &LoadData,
+    table: &TableInfo,
+    uri: String,
+) -> Result<Vec<PreviewRow>> {
+    let (import, job, settings) = as_import(ctx, statement, table, uri).await?;
+    let request = request_of(ctx, &import, import.load.clone(), job, settings).await?;
+    let preview = look(ctx, &request).await?;
+    if let Some(refusal) = preview.refusals.first() {
+        return Err(refusal.clone().into());
+    }
+    let why = "the table is empty and the file large; at the first warning, error or duplicate a transaction takes over";
+    Ok(explained(ctx, ("load data", why), import_of(&request)?, &preview))
 }

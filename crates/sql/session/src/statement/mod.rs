@@ -43,7 +43,7 @@ pub(crate) use definitions::column_definitions;
 pub(crate) use evaluate::{evaluate, evaluate_variable};
 pub(crate) use explain::{Discard, explain};
 pub(crate) use import::{Reading, Wanted, first_rows, make_rows, prepare_import};
-pub(crate) use load::load_data;
+pub(crate) use load::{explain_load, load_data};
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub(crate) use recommend::recommend;
 pub(crate) use trial::changed_plans;

@@ -4,6 +4,7 @@ use rand::Rng;
 
 use super::imports::{chance, uri, write};
 use super::{fails, ok, rows};
+use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,6 +64,122 @@ async fn what_there_is_no_room_for_is_refused_without_a_job() {
         );
         assert_eq!(fails(s, &import).await, 8173);
         assert!(rows(s, "SHOW IMPORT JOBS").await.is_empty());
+    }
+    node.stop().await;
+}
+
+/// The cells of the row that begins so.
+async fn told(s: &mut SessionContext, statement: &str, begin: &str) -> Vec<String> {
+    let all = rows(s, &format!("EXPLAIN {statement}")).await;
+    let found = all.iter().find(|row| row.starts_with(begin));
+    let found = found.unwrap_or_else(|| panic!("no {begin} in {all:?}"));
+    found.split('|').map(str::to_owned).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_says_what_an_import_would_do_and_does_nothing() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(
+        s,
+        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, n INT, pad TEXT, UNIQUE KEY u (n))",
+    )
+    .await;
+    ok(s, "INSERT INTO t (n) VALUES (10005)").await;
+    let text: String = (10_000..20_000).map(|n| format!("{n},{n:0>93}\n")).collect();
+    write(files.path(), "f.csv", &text);
+    let import = format!("IMPORT INTO t (n, pad) FROM {}", uri(files.path(), "f.csv"));
+    let expected: u64 = told(s, &import, "import into|import|").await[2].parse().unwrap();
+    assert!(expected.abs_diff(10_000) < 100, "{expected}");
+    assert_eq!(told(s, &import, "files|read|").await[3], "1000000");
+    assert_eq!(told(s, &import, "rows of the table|copied|").await[2], "1");
+    assert_eq!(
+        told(s, &import, "error 1062|fails|").await[4],
+        "Duplicate entry '10005' for key 't.u'"
+    );
+    let replacing = format!("{import} WITH on_duplicate_key = 'replace'");
+    assert_eq!(told(s, &replacing, "conflicts|replaced|").await[2], "1");
+    let json = rows(s, &format!("EXPLAIN FORMAT = JSON {replacing}"))
+        .await
+        .remove(0);
+    assert!(
+        json.contains(r#""how": "needs""#) && !json.contains("fails"),
+        "{json}"
+    );
+    write(files.path(), "f.csv", "x,y\n");
+    told(s, &import, "error 1366|fails|").await;
+    assert_eq!(fails(s, &format!("EXPLAIN ANALYZE {import}")).await, 1235);
+    ok(s, "INSERT INTO t (n) VALUES (1)").await;
+    assert_eq!(rows(s, "SELECT id FROM t ORDER BY id").await, ["1", "2"]);
+
+    ok(s, "CREATE SEQUENCE s").await;
+    ok(s, "CREATE TABLE q (a TEXT, b TEXT, n INT DEFAULT (NEXTVAL(s)))").await;
+    let import = format!("IMPORT INTO q (a, b) FROM {}", uri(files.path(), "f.csv"));
+    told(s, &import, "new rows|not known|").await;
+    assert_eq!(rows(s, "SELECT NEXTVAL(s)").await, ["1"]);
+    assert!(rows(s, "SHOW IMPORT JOBS").await.is_empty());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_names_the_way_of_a_load_and_why() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    let load = format!(
+        "LOAD DATA INFILE '{}' INTO TABLE t",
+        files.path().join("f").display()
+    );
+    assert_eq!(fails(s, &format!("EXPLAIN {load}")).await, 13);
+    for (before, text, way, why) in [
+        ("SELECT 1", "1\n2\n", "transaction", "has less than"),
+        (
+            "SET ilmenite_load_import_min_bytes = 1",
+            "1\n2\n",
+            "import",
+            "is empty",
+        ),
+        ("SELECT 1", "1\n1\n", "transaction", "Duplicate entry '1'"),
+        ("BEGIN", "1\n2\n", "transaction", "by itself"),
+        ("COMMIT", "1\n2\n", "import", "is empty"),
+        ("INSERT INTO t VALUES (1)", "1\n2\n", "transaction", "has rows"),
+    ] {
+        ok(s, before).await;
+        write(files.path(), "f", text);
+        let row = told(s, &load, "load data|").await;
+        assert!(row[1] == way && row[4].contains(why), "{before}: {row:?}");
+    }
+    assert_eq!(rows(s, "SELECT id FROM t").await, ["1"]);
+    assert!(rows(s, "SHOW IMPORT JOBS").await.is_empty());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_is_refused_to_whom_the_statement_is() {
+    use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
+    let node = Node::open().await;
+    let (root, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(root, "CREATE TABLE t (id INT)").await;
+    write(files.path(), "f", "secret\n");
+    let import = format!("IMPORT INTO t FROM {}", uri(files.path(), "f"));
+    let load = format!(
+        "LOAD DATA INFILE '{}' INTO TABLE t",
+        files.path().join("f").display()
+    );
+    let ann =
+        &mut super::objects::session_of(&node, "ann", &[("t", &[Select, Insert, Update, Delete, Alter])]);
+    let bob = &mut super::objects::session_of(&node, "bob", &[("t", &[Select])]);
+    for user in [ann, bob] {
+        for statement in [&import, &load] {
+            let refused = fails(user, statement).await;
+            assert_eq!(fails(user, &format!("EXPLAIN {statement}")).await, refused);
+        }
+    }
+    for outside in [
+        "IMPORT INTO t FROM 'file:///etc/passwd'",
+        "LOAD DATA INFILE '/etc/passwd' INTO TABLE t",
+    ] {
+        assert_eq!(fails(root, &format!("EXPLAIN {outside}")).await, 1290);
     }
     node.stop().await;
 }
