@@ -89,7 +89,25 @@ impl Job {
         let is_passed =
             self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
         let sleeps = is_passed || (is_still && self.involving == [Involved::everything()]);
-        is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
+        is_first
+            && !sleeps
+            && self.conflicts_with(other)
+            && !self.copies_beside(other)
+            && !self.overtakes(other, view)
+    }
+
+    /// An import that is under way changes no definition: CREATE TABLE … LIKE may read that meanwhile.
+    fn copies_beside(&self, other: &Job) -> bool {
+        let DdlStatement::CreateTableLike { table, .. } = &self.statement else {
+            return false;
+        };
+        let new = Involved {
+            schema: table.schema.lower.clone(),
+            table: Some(table.table.lower.clone()),
+        };
+        other.statement.imports()
+            && other.stage != Stage::Begin
+            && !other.involving.iter().any(|name| name.conflicts_with(&new))
     }
 
     /// A session that holds locks does not wait for jobs that wait for these locks: it would never come to let go of them.
@@ -143,6 +161,10 @@ impl Job {
                     let table = view.table(&name.schema.lower, &name.table.lower);
                     table.is_none_or(|table| table.id != lock.table_id)
                 })
+            }
+            DdlStatement::CreateTableLike { table, .. } if lock.table_id != ALL_TABLES => {
+                let there = view.table(&table.schema.lower, &table.table.lower);
+                there.is_none_or(|there| there.id != lock.table_id)
             }
             statement => statement.locks_to_read(),
         };

@@ -123,6 +123,8 @@ async fn nothing_cascades_into_a_table_that_is_being_filled() {
             1205,
             "{checks}"
         );
+        // Its definition is there to be read.
+        ok(s, &format!("CREATE TABLE like_{checks} LIKE child")).await;
         ok(s, &format!("CANCEL IMPORT JOB {id}")).await;
     }
     assert_eq!(ok(s, "SHOW IMPORT GROUP 'g'").await.column("Cancelled"), ["2"]);
@@ -262,5 +264,19 @@ async fn a_uri_takes_the_privilege_file_and_rows_are_made_in_the_name_of_who_ask
         rows(ann, "SELECT who = CURRENT_USER(), LEFT(who, 4) FROM t").await,
         ["1|ann@"]
     );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_is_made_like_one_that_is_locked_to_be_read() {
+    let node = Node::open().await;
+    let (s, locker) = (&mut node.session(), &mut node.session());
+    ok(s, "CREATE TABLE t (id INT)").await;
+    ok(s, "SET lock_wait_timeout = 1").await;
+    ok(locker, "LOCK TABLES t READ").await;
+    ok(s, "CREATE TABLE l LIKE t").await;
+    ok(locker, "LOCK TABLES t WRITE").await;
+    assert_eq!(fails(s, "CREATE TABLE m LIKE t").await, 1205);
+    ok(locker, "UNLOCK TABLES").await;
     node.stop().await;
 }
