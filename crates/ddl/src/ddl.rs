@@ -29,6 +29,9 @@ const CHANGE: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_millis(50),
 };
 
+/// Why a job in the history takes no command.
+const IS_OVER: &str = "it has ended";
+
 /// The kinds of task that `Tasks` must know before `Ddl` starts.
 pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
     let building = |resolves| BackfillKind {
@@ -165,7 +168,8 @@ impl Ddl {
             use JobState::*;
             matches!(state, Cancelling | RollingBack | Cancelled | RollbackDone)
         };
-        self.each(ids, shows, |job| match job.state {
+        let too_late = |id| DdlError::CancelFinished { id };
+        self.each(ids, too_late, shows, |job| match job.state {
             JobState::Cancelling | JobState::RollingBack => Err(DdlError::CannotCancel { id: job.id }),
             _ if matches!(job.stage, Stage::Dropping | Stage::RollingBack | Stage::Finish) => {
                 Err(DdlError::CannotCancel { id: job.id })
@@ -184,7 +188,11 @@ impl Ddl {
     pub async fn pause(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let shows = |state| matches!(state, JobState::Pausing | JobState::Paused);
         const BY_WORD: &str = "paused by ADMIN PAUSE DDL JOBS";
-        self.each(ids, shows, |job| match job.state {
+        let too_late = |id| DdlError::CannotPause {
+            id,
+            reason: IS_OVER.into(),
+        };
+        self.each(ids, too_late, shows, |job| match job.state {
             JobState::Paused if job.goes_on_at_ms > 0 => {
                 job.goes_on_at_ms = 0;
                 job.pause_reason = BY_WORD.into();
@@ -213,7 +221,11 @@ impl Ddl {
     /// ADMIN RESUME DDL JOBS.
     pub async fn resume(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let shows = |state| matches!(state, JobState::Queueing | JobState::Running);
-        self.each(ids, shows, |job| match job.state {
+        let too_late = |id| DdlError::CannotResume {
+            id,
+            reason: IS_OVER.into(),
+        };
+        self.each(ids, too_late, shows, |job| match job.state {
             JobState::Paused => {
                 job.go_on();
                 // Whoever says so means now.
@@ -232,6 +244,7 @@ impl Ddl {
     pub async fn complete(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         self.each(
             ids,
+            too_late_to_alter,
             |_| false,
             |job| {
                 if !job.statement.adds_index() {
@@ -259,6 +272,7 @@ impl Ddl {
             // Twice is once.
             .each(
                 &[id],
+                too_late_to_alter,
                 |_| false,
                 |job| {
                     if !job.is_reorg() || job.stage == Stage::Finish {
@@ -331,12 +345,13 @@ impl Ddl {
     async fn each(
         &self,
         ids: &[JobId],
+        too_late: fn(JobId) -> DdlError,
         shows: impl Fn(JobState) -> bool,
         edit: impl Fn(&mut Job) -> Result<()>,
     ) -> Vec<(JobId, Result<()>)> {
         let mut results = Vec::with_capacity(ids.len());
         for &id in ids {
-            results.push((id, self.change(id, &shows, &edit).await));
+            results.push((id, self.change(id, too_late, &shows, &edit).await));
             self.worker.interrupt(id);
         }
         results
@@ -346,6 +361,7 @@ impl Ddl {
     async fn change(
         &self,
         id: JobId,
+        too_late: fn(JobId) -> DdlError,
         shows: &impl Fn(JobState) -> bool,
         edit: &impl Fn(&mut Job) -> Result<()>,
     ) -> Result<()> {
@@ -355,7 +371,7 @@ impl Ddl {
             let Some(stored) = self.worker.rows.job(id).await? else {
                 return match self.worker.rows.history(id).await? {
                     Some(job) if failure.is_some() && shows(job.state) => Ok(()),
-                    Some(_) => Err(DdlError::CancelFinished { id }),
+                    Some(_) => Err(too_late(id)),
                     None => Err(DdlError::JobNotFound { id }),
                 };
             };
@@ -392,6 +408,11 @@ impl Drop for Ddl {
     fn drop(&mut self) {
         self.worker.stop.cancel();
     }
+}
+
+fn too_late_to_alter(id: JobId) -> DdlError {
+    let reason = IS_OVER.into();
+    DdlError::CannotAlter { id, reason }
 }
 
 fn outcome(job: Job) -> Result<JobOutcome> {

@@ -206,7 +206,18 @@ async fn an_index_becomes_visible_when_that_is_said() {
     );
     ok(a, "ADMIN CHECK TABLE t").await;
     let again = rows(a, &format!("ADMIN COMPLETE DDL JOBS {job}")).await;
-    assert!(again[0].contains("[ddl:8225]"), "{again:?}");
+    assert!(again[0].contains("[ddl:8265]"), "{again:?}");
+    for (command, said) in [
+        ("PAUSE", "paused: it has ended"),
+        ("RESUME", "resumed: it has ended"),
+    ] {
+        let late = rows(a, &format!("ADMIN {command} DDL JOBS {job}")).await;
+        assert!(late[0].contains(said), "{late:?}");
+    }
+    assert_eq!(
+        fails(a, &format!("ADMIN ALTER DDL JOBS {job} THREAD = 2")).await,
+        8265
+    );
 
     // Or it goes again.
     ok(a, "CREATE INDEX i_k ON t (k)").await;
