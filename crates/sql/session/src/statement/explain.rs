@@ -7,6 +7,7 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use serde::Serialize;
 use sqlparser::ast::Statement;
 
+use super::copy::Copying;
 use super::eval_context::eval_context;
 use super::plan::{is_dml, plan};
 use super::run_query_or_dml;
@@ -115,6 +116,10 @@ async fn explain_inner(
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     check_views_shown(ctx, &tables)?;
     let mut rows = ilmenite_planner::explain(&planned, &eval);
+    let is_alone = params.is_empty() && ctx.txn.next_is_plain(&ctx.vars);
+    if is_alone && Box::pin(Copying::of(ctx, &planned)).await?.is_some() {
+        rows[0].info = "tried as an import".into();
+    }
     let mut profile = None;
     if analyze {
         let ran = Arc::<Profile>::default();

@@ -210,14 +210,14 @@ async fn end(ctx: &mut SessionContext, mut work: StatementTxn, result: Result<Lo
 const LOCK_WAIT_SECONDS: u64 = 1;
 
 /// 0: no file is large enough.
-fn least_bytes(ctx: &SessionContext) -> Result<u64> {
+pub(super) fn least_bytes(ctx: &SessionContext) -> Result<u64> {
     let text = ctx.variable("ilmenite_load_import_min_bytes", Scope::Session)?;
     text.parse()
         .map_err(|_| Error::bug(format!("'{text}' is no number of bytes")))
 }
 
 /// `None`: the statement could be one, if its file is large.
-async fn why_no_import(
+pub(super) async fn why_no_import(
     ctx: &SessionContext,
     load: &LoadData,
     table: &TableInfo,
@@ -282,8 +282,13 @@ pub(super) fn gives_numbers(load: &LoadData, table: &TableInfo) -> Option<bool> 
     automatic.map(|column| load.names(&column.name.original))
 }
 
+/// Do rows get numbers as they come? Then they are to be read one after the other.
+pub(super) fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
+    !table.has_clustered_key() || gives_numbers(load, table) == Some(false)
+}
+
 /// Has nobody else work for the slots? The statement is not to wait behind builds, with its table locked.
-async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
+pub(super) async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
     let tasks = ctx.engine.node.tasks.list().await.map_err(DdlError::from)?;
     Ok(ctx.engine.ddl.running().await? == 0 && tasks.iter().all(|task| task.state.is_final()))
 }
@@ -303,12 +308,30 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
     (head != BYTE_ORDER_MARK && !uri.contains(['*', '['])).then_some(uri)
 }
 
-/// The import that stands for the statement, whose file is at `uri`.
+/// What an import reads in the place of a statement.
+pub(super) struct Files {
+    pub uri: String,
+    pub format: DataFormat,
+    /// What people are told that they are.
+    pub source: String,
+}
+
+impl Files {
+    fn of(statement: &LoadData, uri: String) -> Files {
+        Files {
+            uri,
+            format: DataFormat::Csv,
+            source: format!("LOAD DATA {}", statement.file),
+        }
+    }
+}
+
+/// The import that stands for the statement.
 async fn as_import(
     ctx: &SessionContext,
     statement: &LoadData,
     table: &TableInfo,
-    uri: String,
+    files: Files,
 ) -> Result<(ImportInto, ilmenite_ddl::ImportInto, JobSettings)> {
     let mut load = LoadData {
         local: false,
@@ -320,10 +343,8 @@ async fn as_import(
         None => ctx.current_database()?.to_owned(),
     };
     let name = TableName::new(load.table.database.insert(database).clone(), &load.table.name);
-    let mut import = ImportInto::new(load.clone(), ImportSource::Uri, Some(DataFormat::Csv));
-    // Rows that are numbered as they come are read one after the other.
-    let numbers_rows = !table.has_clustered_key() || gives_numbers(&load, table) == Some(false);
-    import.part_bytes = numbers_rows.then_some(u64::MAX);
+    let mut import = ImportInto::new(load.clone(), ImportSource::Uri, Some(files.format));
+    import.part_bytes = numbers_rows(&load, table).then_some(u64::MAX);
     let settings = JobSettings {
         lock_wait_seconds: Some(LOCK_WAIT_SECONDS),
         // What is set for schema changes is not meant for this statement.
@@ -334,7 +355,7 @@ async fn as_import(
         manual_recovery: false,
         ..job_settings(ctx)?
     };
-    let mut job = job_of(ctx, &import, name, uri, format!("LOAD DATA {}", statement.file)).await?;
+    let mut job = job_of(ctx, &import, name, files.uri, files.source).await?;
     job.load_into = Some((table.id, table.update_ts));
     match job.files.iter().any(|file| file.packing().1.is_some()) {
         true => Err(Error::import_precheck_failed(
@@ -354,13 +375,23 @@ async fn load_by_import(
     let Some(uri) = uri_of(path, least_bytes(ctx)?) else {
         return Ok(None);
     };
+    try_import(ctx, statement, table, Files::of(statement, uri)).await
+}
+
+/// `None`: nothing was done.
+pub(super) async fn try_import(
+    ctx: &mut SessionContext,
+    statement: &LoadData,
+    table: &TableInfo,
+    files: Files,
+) -> Result<Option<StatementOutcome>> {
     if !slots_are_free(ctx).await? {
         return Ok(None);
     }
     // The job would wait for this session.
     ctx.txn.statement_done();
     let queued = async {
-        let (import, job, settings) = as_import(ctx, statement, table, uri).await?;
+        let (import, job, settings) = as_import(ctx, statement, table, files).await?;
         submit(ctx, &import, import.load.clone(), job, settings).await
     };
     let id = match queued.await {
@@ -467,7 +498,7 @@ async fn as_imported(
     table: &TableInfo,
     uri: String,
 ) -> Result<Vec<PreviewRow>> {
-    let (import, job, settings) = as_import(ctx, statement, table, uri).await?;
+    let (import, job, settings) = as_import(ctx, statement, table, Files::of(statement, uri)).await?;
     let request = request_of(ctx, &import, import.load.clone(), job, settings).await?;
     let preview = look(ctx, &request).await?;
     if let Some(refusal) = preview.refusals.first() {

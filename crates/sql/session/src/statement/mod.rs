@@ -2,10 +2,11 @@
 //!
 //! `tables` finds and pins what a statement names, and waits for it (`lock_wait`); `eval_context` is what its expressions
 //! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain`, `recommend` and `evaluate` are
-//! the statements around it; `import` makes rows for IMPORT INTO, of `records`. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
+//! the statements around it; `import` makes rows for IMPORT INTO, of `records`; `copy` makes an import of INSERT … SELECT. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
 //! columns a table made of a query has.
 
 mod binding;
+mod copy;
 mod definitions;
 mod eval_context;
 mod evaluate;
@@ -23,8 +24,9 @@ mod tables;
 mod trial;
 mod views;
 
+use futures::FutureExt;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_executor::{Profile, ResultSink, StatementOutcome};
 use ilmenite_expr::UserVariable;
 use ilmenite_planner::PlanMode;
 use ilmenite_types::Datum;
@@ -32,6 +34,7 @@ use sqlparser::ast::Statement;
 
 use crate::context::SessionContext;
 use crate::summary::DigestedPlan;
+use copy::{Copying, plain_insert};
 use eval_context::eval_context;
 pub(crate) use kept::Kept;
 use plan::{access, is_dml, plan};
@@ -67,23 +70,42 @@ async fn run_fresh(
     params: &[Datum],
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    ctx.txn.set_statement(ctx.statement.text.clone());
-    // The tables first: who had to wait for one reads it as it is after that.
-    let tables = StatementTables::of(ctx, statement).await?;
-    if is_dml(statement) {
-        ctx.check_writable()?;
+    // EXPLAIN ANALYZE measures operators that write in a transaction.
+    let mut may_import =
+        params.is_empty() && ctx.txn.next_is_plain(&ctx.vars) && Profile::current().is_none();
+    loop {
+        ctx.txn.set_statement(ctx.statement.text.clone());
+        // The tables first: who had to wait for one reads it as it is after that.
+        let tables = StatementTables::of(ctx, statement).await?;
+        if is_dml(statement) {
+            ctx.check_writable()?;
+        }
+        let work = ctx
+            .txn
+            .statement(&ctx.vars, access(ctx, statement, &tables))
+            .await?;
+        let eval = eval_context(ctx, is_dml(statement), params);
+        let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
+        let plan = DigestedPlan::new(planned);
+        let _shown = ctx.statement.show_plan(&plan, params);
+        let result = {
+            // On the heap: few statements get so far.
+            let copying = match may_import && plain_insert(&plan.planned).is_some() {
+                true => Copying::of(ctx, &plan.planned).boxed().await?,
+                false => None,
+            };
+            match copying {
+                Some(copying) => copying.run(ctx, &eval, work).boxed().await.transpose(),
+                None => Some(run_planned(ctx, &plan.planned, &eval, work, sink).await),
+            }
+        };
+        if let Some(result) = result {
+            ctx.plan = Some(plan);
+            return result;
+        }
+        may_import = false;
+        ctx.statement.progress.read_anew();
     }
-    let work = ctx
-        .txn
-        .statement(&ctx.vars, access(ctx, statement, &tables))
-        .await?;
-    let eval = eval_context(ctx, is_dml(statement), params);
-    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
-    let plan = DigestedPlan::new(planned);
-    let _shown = ctx.statement.show_plan(&plan, params);
-    let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
-    ctx.plan = Some(plan);
-    result
 }
 
 /// SELECT … INTO @a, @b: the one row's values become the variables'.

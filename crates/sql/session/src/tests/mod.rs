@@ -8,6 +8,7 @@ mod estimates;
 mod exports;
 mod foreign_keys;
 mod import_conflicts;
+mod import_for_insert;
 mod import_for_load;
 mod import_previews;
 mod import_sources;

@@ -1,0 +1,317 @@
+//! INSERT … SELECT that copies many rows of a table into an empty one is tried as an import, as LOAD DATA is (`load`).
+//!
+//! The rows become a dump, and that is loaded. Where the import is given up the statement begins anew, in a transaction: so its query has to be
+//! one of which nobody can tell how often it was run, and its values such that their literals mean to their columns what they do themselves.
+
+use std::fs::File;
+use std::io::Write;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_base::off_the_runtime;
+use ilmenite_catalog::{TableId, TableRef};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, SubqueryRows, send};
+use ilmenite_expr::{EvalContext, Expr, Op};
+use ilmenite_formats::{Column, Content, FileFormat, FileWriter};
+use ilmenite_parser::{DataFormat, LexMode, LoadData, Statement, parse_single};
+use ilmenite_planner::{
+    InsertPlan, InsertSource, Node, NodeKind, Planned, PlannedKind, QueryPlan, ResultColumn,
+};
+use ilmenite_store::StoreRef;
+use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
+
+use super::eval_context::begin_run;
+use super::load::{Files, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import};
+use super::run::until_stopped;
+use crate::context::SessionContext;
+use crate::ddl_translate::job_settings;
+use crate::quote::identifier;
+use crate::scratch::{Scratch, no_room};
+use crate::txn::StatementTxn;
+
+/// Each is read by one core.
+const FILE_BYTES: u64 = 32 << 20;
+/// So much of a file is in memory.
+const PIECE_BYTES: usize = 1 << 20;
+/// No value is expected to be longer, whatever its column would take.
+const USUAL_BYTES: u32 = 64;
+
+/// A statement that may be an import.
+pub(super) struct Copying<'p> {
+    planned: &'p Planned,
+    query: &'p QueryPlan,
+    table: TableRef,
+    /// What loads the query's rows.
+    load: Box<LoadData>,
+    /// Where in these rows the AUTO_INCREMENT column is.
+    id_at: Option<usize>,
+}
+
+/// The INSERT and its query, where that is all that the statement does.
+pub(super) fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
+    let PlannedKind::Insert(insert) = &planned.kind else {
+        return None;
+    };
+    let InsertSource::Query(query) = &insert.source else {
+        return None;
+    };
+    let mut pairs = query.columns.iter().zip(&insert.columns);
+    let is_plain = !insert.ignore
+        && !insert.replace
+        && insert.on_duplicate.is_none()
+        && insert.partitions.is_none()
+        && insert.checks.is_empty()
+        && insert.subqueries.is_empty()
+        && planned.warnings.is_empty()
+        && query.lock.is_none()
+        && query.calc_limit.is_none()
+        && query.columns.len() == insert.columns.len()
+        && only_copies(&query.root, insert.table.info.id)
+        && pairs.all(|(from, to)| is_kept(&from.field_type, &insert.table.info.columns[*to].field_type));
+    is_plain.then_some((&**insert, &**query))
+}
+
+/// Are its rows columns of one table, which is not `target`, and is nothing changed by reading them?
+fn only_copies(node: &Node, target: TableId) -> bool {
+    let are_calm = |conditions: &[Expr]| !conditions.iter().any(|one| one.is_volatile() || one.has_effect());
+    match &node.kind {
+        NodeKind::Table(scan) => {
+            scan.table.id != target && are_calm(&scan.filter) && are_calm(&scan.index_filter)
+        }
+        NodeKind::Filter { input, conditions } => are_calm(conditions) && only_copies(input, target),
+        NodeKind::Project { input, exprs } => {
+            exprs.iter().all(|expr| matches!(expr.op, Op::Column { .. })) && only_copies(input, target)
+        }
+        _ => false,
+    }
+}
+
+/// Does a column of type `to` make the same of a value of `from` and of its literal? Not of all: JSON forgets what was a time, an ENUM
+/// its number, and a zero its sign.
+fn is_kept(from: &FieldType, to: &FieldType) -> bool {
+    use TypeCode::{Date, DateTime, Duration, Int24, Long, LongLong, NewDecimal, Short, Timestamp, Tiny};
+    let is_text = |ty: &FieldType| {
+        ty.is_blob() || matches!(ty.tp, TypeCode::Varchar | TypeCode::VarString | TypeCode::String)
+    };
+    match from.tp {
+        Tiny | Short | Int24 | Long | LongLong => matches!(to.tp, Tiny | Short | Int24 | Long | LongLong),
+        NewDecimal => to.tp == NewDecimal,
+        Date | DateTime | Timestamp | Duration => {
+            to.tp == from.tp && to.decimal.max(0) == from.decimal.max(0)
+        }
+        _ => {
+            let set = from.charset().name;
+            is_text(from) && is_text(to) && set == to.charset().name && matches!(set, "utf8mb4" | "binary")
+        }
+    }
+}
+
+impl<'p> Copying<'p> {
+    /// Of a statement that is a transaction by itself. `None`: it is not to be tried as an import.
+    pub(super) async fn of(ctx: &SessionContext, planned: &'p Planned) -> Result<Option<Copying<'p>>> {
+        let Some((insert, query)) = plain_insert(planned) else {
+            return Ok(None);
+        };
+        let width = |column: &ResultColumn| f64::from(column.field_type.display_len().min(USUAL_BYTES));
+        let bytes = query.root.rows * query.columns.iter().map(width).sum::<f64>();
+        // The limit would cut the rows that are sent to the dump.
+        if bytes < least_bytes(ctx)? as f64 || ctx.vars.sql_select_limit != u64::MAX {
+            return Ok(None);
+        }
+        // A literal does not say which is meant of an hour that the zone has twice.
+        let is_instant = |column: &ResultColumn| column.field_type.tp == TypeCode::Timestamp;
+        let shifts = ctx
+            .vars
+            .time_zone
+            .following(jiff::Timestamp::UNIX_EPOCH)
+            .next()
+            .is_some();
+        if shifts && query.columns.iter().any(is_instant) {
+            return Ok(None);
+        }
+        let table = insert.table.info.clone();
+        let name = |column: &usize| identifier(&table.columns[*column].name.original);
+        let names: Vec<String> = insert.columns.iter().map(name).collect();
+        let text = format!(
+            "LOAD DATA INFILE 'rows' INTO TABLE {}.{} ({})",
+            identifier(&insert.table.database),
+            identifier(&table.name.original),
+            names.join(",")
+        );
+        let Statement::LoadData(load) = parse_single(text.as_bytes(), LexMode::default())?.statement else {
+            return Err(Error::bug("LOAD DATA is something else"));
+        };
+        let counts = |column: &usize| {
+            table.columns[*column]
+                .field_type
+                .flags
+                .has(FieldFlags::AUTO_INCREMENT)
+        };
+        let id_at = insert.columns.iter().position(counts);
+        if why_no_import(ctx, &load, &table).await?.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(Copying {
+            planned,
+            query,
+            table,
+            load,
+            id_at,
+        }))
+    }
+
+    /// `None`: nothing was done, and `eval` is used up.
+    pub(super) async fn run(
+        self,
+        ctx: &mut SessionContext,
+        eval: &EvalContext,
+        work: StatementTxn,
+    ) -> Result<Option<StatementOutcome>> {
+        ctx.vars.guards.check(self.planned)?;
+        if !slots_are_free(ctx).await? {
+            return Ok(None);
+        }
+        let dumped = self.dump(ctx, eval).await;
+        // It has kept the versions that were read.
+        drop(work);
+        ctx.statement.check()?;
+        // What is wrong is for the transaction to tell: it may meet something else first.
+        let Ok(dump) = dumped else {
+            return Ok(None);
+        };
+        if eval.warnings.count() > 0 || dump.bytes < least_bytes(ctx)? {
+            return Ok(None);
+        }
+        let files = Files {
+            uri: format!("{}*", dump.scratch.uri),
+            format: DataFormat::Sql,
+            source: "INSERT … SELECT".to_owned(),
+        };
+        let outcome = try_import(ctx, &self.load, &self.table, files).await?;
+        Ok(outcome.map(|outcome| StatementOutcome {
+            last_insert_id: dump.last_id.unwrap_or(outcome.last_insert_id),
+            info: format!("Records: {}  Duplicates: 0  Warnings: 0", outcome.affected),
+            ..outcome
+        }))
+    }
+
+    /// The query's rows, of the newest snapshot.
+    async fn dump(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<Dump> {
+        begin_run(ctx, eval, &self.planned.variables, false, None)?;
+        let column = |column: &ResultColumn| Column {
+            name: column.name.clone(),
+            field_type: column.field_type.clone(),
+        };
+        let mut dump = Dump {
+            scratch: Scratch::new(&ctx.engine.spill_dir)?,
+            store: ctx.engine.store.clone(),
+            content: Content {
+                table: "rows".into(),
+                names_columns: false,
+                columns: self.query.columns.iter().map(column).collect(),
+                zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
+            },
+            file_bytes: match numbers_rows(&self.load, &self.table) {
+                true => u64::MAX,
+                false => FILE_BYTES,
+            },
+            piece: None,
+            bytes: 0,
+            id_at: self.id_at,
+            last_id: None,
+        };
+        let env = ctx.statement_env();
+        let ts = env.store.timestamp().await?;
+        let view = ReadView {
+            store: env.store,
+            txn: None,
+            ts,
+        };
+        let sending = send(&env, self.query, &[], SubqueryRows::new(0), eval, view, &mut dump);
+        until_stopped(&env, sending).await?;
+        ctx.txn.confirm_read(ts)?;
+        dump.put_down()?;
+        Ok(dump)
+    }
+}
+
+/// Rows in files, each of which is pieces that are whole dumps.
+struct Dump {
+    scratch: Scratch,
+    store: StoreRef,
+    content: Content,
+    file_bytes: u64,
+    piece: Option<FileWriter>,
+    /// Of all files.
+    bytes: u64,
+    id_at: Option<usize>,
+    /// What the last row brings for the AUTO_INCREMENT column: the client is told that.
+    last_id: Option<u64>,
+}
+
+impl Dump {
+    fn push(&mut self, row: &[Datum]) -> Result<()> {
+        self.last_id = self.id_at.and_then(|at| match &row[at] {
+            Datum::Int(id) => u64::try_from(*id).ok(),
+            Datum::UInt(id) => Some(*id),
+            _ => None,
+        });
+        if self.piece.is_none() {
+            let piece = FileWriter::new(&FileFormat::Sql, None, &self.content);
+            self.piece = Some(piece.map_err(Error::export_failed)?);
+        }
+        if let Some(piece) = &mut self.piece {
+            piece.push(row).map_err(Error::export_failed)?;
+            if piece.bytes() >= PIECE_BYTES {
+                self.put_down()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn put_down(&mut self) -> Result<()> {
+        let Some(piece) = self.piece.take() else {
+            return Ok(());
+        };
+        if !self.store.has_room() {
+            return Err(no_room(std::io::ErrorKind::StorageFull.into()));
+        }
+        let text = piece.finish().map_err(Error::export_failed)?;
+        let name = format!("{:010}.sql", self.bytes / self.file_bytes);
+        let path = self.scratch.path().join(name);
+        self.bytes += text.len() as u64;
+        let append = || {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(&path)?
+                .write_all(&text)
+        };
+        off_the_runtime(append).map_err(no_room)
+    }
+}
+
+#[async_trait]
+impl ResultSink for Dump {
+    async fn columns(&mut self, _: &Arc<[ResultColumn]>) -> Result<()> {
+        Ok(())
+    }
+
+    async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        rows.iter().try_for_each(|row| self.push(row))
+    }
+
+    async fn finish(&mut self, _: OkInfo) -> Result<()> {
+        Ok(())
+    }
+
+    async fn request_file(&mut self, _: &str) -> Result<()> {
+        Err(Error::bug("a query asks for a file"))
+    }
+
+    async fn read_file(&mut self) -> Result<Bytes> {
+        Err(Error::bug("a query asks for a file"))
+    }
+}
