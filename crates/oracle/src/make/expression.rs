@@ -113,7 +113,10 @@ impl Maker {
             return self.atom(letter, false);
         }
         let letter = match letter != 's' && letter != 'b' && self.may("mixed types", 12) {
-            true => 'a',
+            true => {
+                self.mixes += 1;
+                'a'
+            }
             false => letter,
         };
         if letter == 'b' {
@@ -194,7 +197,11 @@ impl Maker {
             return (seen.tree, seen.class);
         }
         let letter = *self.chance.pick(&['i', 'n', 't', 'd', 'h']);
-        (self.value(letter, depth), class_of(letter))
+        let mixes = self.mixes;
+        let value = self.value(letter, depth);
+        // It may be a document or a text after all, whose order does not tell all values apart.
+        let letter = if self.mixes == mixes { letter } else { 't' };
+        (value, class_of(letter))
     }
 
     pub(super) fn condition(&mut self, depth: usize) -> Tree {

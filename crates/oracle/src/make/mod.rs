@@ -57,6 +57,8 @@ pub(crate) struct Maker {
     named: Vec<(String, Vec<Output>)>,
     /// User variables of all connections.
     variables: Vec<(String, Class)>,
+    /// How often another type was taken than the one that was asked for.
+    mixes: usize,
     /// Whether an expression may have a query in it here.
     may_nest: bool,
     /// Whether a query may have a LIMIT here.
@@ -101,6 +103,7 @@ impl Maker {
             views: Vec::new(),
             named: Vec::new(),
             variables: Vec::new(),
+            mixes: 0,
             may_nest: true,
             may_limit: true,
             aliases: 0,
