@@ -106,7 +106,7 @@ const READ_FEW: &[(&str, usize)] = &[
     ),
     ("SELECT id FROM t WHERE name = BINARY 'A5'", 1),
     (
-        "SELECT name FROM t WHERE EXISTS (SELECT 1 FROM few WHERE few.a = t.a AND NOT EXISTS (SELECT 1 FROM few x WHERE x.id = few.id + 2))",
+        "SELECT name FROM t WHERE EXISTS (SELECT 1 FROM few WHERE few.a = t.a AND NOT EXISTS (SELECT 1 FROM few x WHERE x.a = few.a AND x.id <> few.id))",
         10,
     ),
     (
