@@ -137,6 +137,12 @@ async fn a_hint_sets_a_variable_for_its_statement() {
         "0.3333"
     );
     assert_eq!(conn.get_warnings(), 1);
+    let hints = "SET_VAR(div_precision_increment = 1) MEMORY_QUOTA(2 MB) MAX_EXECUTION_TIME(60000)";
+    for explain in ["EXPLAIN", "EXPLAIN ANALYZE", "DESC FORMAT = 'brief'"] {
+        run(&mut conn, &format!("{explain} SELECT /*+ {hints} */ 1 / 3")).await;
+        assert_eq!(conn.get_warnings(), 0, "{explain}");
+    }
+    assert_eq!(value(&mut conn, "SELECT 1 / 3").await, "0.3333");
 }
 
 #[tokio::test]

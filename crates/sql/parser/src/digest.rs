@@ -17,6 +17,18 @@ pub struct Digest {
     text: Vec<u8>,
 }
 
+/// Where the statement begins that stands behind EXPLAIN and its options.
+pub(crate) fn start_of_explained(tokens: &[TokenWithSpan]) -> Option<usize> {
+    use Keyword::{DELETE, DESC, DESCRIBE, EXPLAIN, INSERT, REPLACE, SELECT, UPDATE, WITH};
+    let is_any = |token: &TokenWithSpan, words: &[Keyword]| matches!(&token.token, Token::Word(word) if words.contains(&word.keyword));
+    tokens
+        .first()
+        .filter(|first| is_any(first, &[EXPLAIN, DESC, DESCRIBE]))?;
+    tokens
+        .iter()
+        .position(|token| is_any(token, &[SELECT, WITH, INSERT, REPLACE, UPDATE, DELETE]))
+}
+
 impl Digest {
     /// So much of the normalized text is kept.
     pub const TEXT_BYTES: usize = 2 << 10;
@@ -28,14 +40,7 @@ impl Digest {
 
     /// The hash of what stands behind EXPLAIN and its options.
     pub(crate) fn of_explained(source: &[u8], tokens: &[TokenWithSpan]) -> Option<u64> {
-        use Keyword::{DELETE, DESC, DESCRIBE, EXPLAIN, INSERT, REPLACE, SELECT, UPDATE, WITH};
-        let is_any = |token: &TokenWithSpan, words: &[Keyword]| matches!(&token.token, Token::Word(word) if words.contains(&word.keyword));
-        tokens
-            .first()
-            .filter(|first| is_any(first, &[EXPLAIN, DESC, DESCRIBE]))?;
-        let start = tokens
-            .iter()
-            .position(|token| is_any(token, &[SELECT, WITH, INSERT, REPLACE, UPDATE, DELETE]))?;
+        let start = start_of_explained(tokens)?;
         Some(Digest::of(source, &tokens[start..]).hash)
     }
 

@@ -4,6 +4,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
+use crate::digest::start_of_explained;
 use crate::hint::hints;
 use ilmenite_error::Error;
 
@@ -29,11 +30,12 @@ pub(crate) struct Aside {
 pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
     let mut aside = Aside::default();
     let is_select = |token: Option<&TokenWithSpan>| keyword(token) == Keyword::SELECT;
+    let start = start_of_explained(tokens).unwrap_or(0);
     for at in 0..tokens.len() {
         match &tokens[at].token {
             Token::Whitespace(Whitespace::MultiLineComment(comment)) => {
                 let of_select = at > 0 && is_select(tokens.get(at - 1));
-                read_hints(comment, at == 1, of_select, &mut aside);
+                read_hints(comment, at == start + 1, of_select, &mut aside);
             }
             Token::Word(word) if word.value.starts_with("@@") => {
                 let name = match &word.value[2..] {

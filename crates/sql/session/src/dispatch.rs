@@ -112,7 +112,9 @@ impl Session {
         self.ctx.engine.statements.fetch_add(1, Ordering::Relaxed);
         self.ctx.begin_statement(parsed, text);
         let unhinted = match &parsed.statement {
-            Statement::Query(_) | Statement::QueryInto { .. } if !parsed.settings.is_empty() => {
+            Statement::Query(_) | Statement::QueryInto { .. } | Statement::Explain(_)
+                if !parsed.settings.is_empty() =>
+            {
                 Some(Box::pin(variables::set_by_hints(&mut self.ctx, &parsed.settings)).await)
             }
             _ => None,
@@ -123,12 +125,10 @@ impl Session {
         if self.entry.killed().is_cancelled() {
             statement.stop(StopReason::Killed);
         }
-        let limit_ms = if kind == "select" {
-            parsed
-                .max_execution_time_ms
-                .unwrap_or(self.ctx.vars.max_execution_time_ms)
-        } else {
-            0
+        let limit_ms = match parsed.max_execution_time_ms {
+            Some(hinted) => hinted,
+            None if kind == "select" => self.ctx.vars.max_execution_time_ms,
+            None => 0,
         };
         let control = (limit_ms > 0).then(|| self.ctx.engine.control.clone());
         let result = {

@@ -243,19 +243,22 @@ impl Session {
         self.ctx.warnings.warn_all(&parsed.warnings);
         self.ctx.digest = parsed.digest.hash;
         self.swap_database(&mut prepared);
+        let unhinted = match &parsed.statement {
+            Statement::Query(_) | Statement::Explain(_) if !parsed.settings.is_empty() => {
+                Some(set_by_hints(&mut self.ctx, &parsed.settings).await)
+            }
+            _ => None,
+        };
         let result = match &parsed.statement {
             _ if params.len() != parsed.params => Err(Error::wrong_arguments("EXECUTE")),
             Statement::Query(query) => {
-                let unhinted = set_by_hints(&mut self.ctx, &parsed.settings).await;
-                let result =
-                    statement::run_prepared(&mut self.ctx, query, &mut prepared.plan, &params, sink).await;
-                if !parsed.settings.is_empty() {
-                    self.ctx.vars = *unhinted;
-                }
-                result
+                statement::run_prepared(&mut self.ctx, query, &mut prepared.plan, &params, sink).await
             }
             _ => Box::pin(self.dispatch(parsed, &params, sink)).await,
         };
+        if let Some(vars) = unhinted {
+            self.ctx.vars = *vars;
+        }
         self.ctx.param_collations.clear();
         self.swap_database(&mut prepared);
         self.prepared.by_name.insert(name.to_string(), prepared);
