@@ -225,9 +225,10 @@ fn is_full(bytes: u64) -> bool {
     })
 }
 
+/// For one who holds so much: its tables grow by doubling, between two looks.
 #[cold]
-fn is_crowded() -> bool {
-    limit().is_some_and(|limit| resident_over(limit / 100 * CROWDED_PERCENT).is_some())
+fn is_crowded(held: u64) -> bool {
+    limit().is_some_and(|limit| resident_over((limit / 100 * CROWDED_PERCENT).saturating_sub(held)).is_some())
 }
 
 /// Memory taken of a client's quota, given back when dropped.
@@ -249,9 +250,10 @@ impl Held {
     pub fn try_grow(&mut self, bytes: u64) -> bool {
         let (quota, before) = (self.tracker.quota_bytes(), self.tracker.used_bytes());
         let used = before.saturating_add(bytes);
-        let looks = used > SMALL_HOLDER_BYTES && used / LOOK_BYTES > before / LOOK_BYTES;
+        // It stays a small holder, with all else that its client holds: it is not ended where the store has filled the process.
+        let looks = used > SMALL_HOLDER_BYTES / 2 && used / LOOK_BYTES > before / LOOK_BYTES;
         quota.saturating_sub(used) >= quota / LEFT_SHARE
-            && !(looks && is_crowded())
+            && !(looks && is_crowded(used))
             && self.grow(bytes).is_ok()
     }
 

@@ -12,10 +12,11 @@ fn who_can_do_without_memory_is_refused_before_the_process_is_full() {
     let tracker = Arc::new(Tracker::default());
     let mut held = tracker.holder();
     set_limit(resident / 3 * 4, || {});
-    assert!(held.try_grow(SMALL_HOLDER_BYTES), "a small holder goes on");
-    assert!(!held.try_grow(4 << 20));
+    assert!(held.try_grow(SMALL_HOLDER_BYTES / 2), "who holds little goes on");
+    assert!(!held.try_grow(4 << 20), "it stays a small holder");
     assert!(held.grow(4 << 20).is_ok());
     set_limit(resident * 2, || {});
     assert!(held.try_grow(4 << 20));
+    assert!(!held.try_grow(resident / 2), "there is no room for it to double");
     black_box(&uncounted);
 }
