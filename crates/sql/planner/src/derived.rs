@@ -2,18 +2,19 @@
 //! asks of its rows, so that those conditions reach its tables and their indexes.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, Op, SubqueryId};
+use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
+use ilmenite_types::{FieldType, TypeCode};
 use sqlparser::ast::{
-    Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, Value,
+    Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, SetExpr, Value,
 };
 
-use crate::binder::{Binder, Joinable, Origin, SourceKind};
+use crate::binder::{Binder, Joinable, Origin, SourceKind, same_name};
 use crate::condition::{Needs, over_columns};
 use crate::copy::{copied, parts_up_to};
-use crate::query::Asked;
+use crate::query::{Asked, Tail, ordinal};
 use crate::select::is_one_select;
 use crate::switches::Optimization;
-use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted};
+use crate::{CteScan, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, Wanted};
 
 /// In one statement: planning one again plans all within it again, twice.
 pub(crate) const MAX_PLANNED_AGAIN: usize = 64;
@@ -28,6 +29,12 @@ fn assigns(root: &Node) -> bool {
         }
     });
     found
+}
+
+/// Do a branch's values keep their order as those of the whole? Members of an ENUM or a SET become texts.
+fn sort_alike(own: &FieldType, whole: &FieldType) -> bool {
+    let is_same = own.tp == whole.tp && Comparer::for_type(own) == Comparer::for_type(whole);
+    (own.is_integer() && whole.is_integer()) || (is_same && !matches!(own.tp, TypeCode::Enum | TypeCode::Set))
 }
 
 impl Binder<'_> {
@@ -148,6 +155,58 @@ impl Binder<'_> {
             });
             origin.is_changed = true;
         }
+    }
+
+    /// Of a branch of UNION ALL, planned as `whole`, only the rows that can be among those that `tail` wants of all `columns`: if it
+    /// can give them without sorting.
+    pub(crate) fn first_of_branch(
+        &mut self,
+        (branch, whole): (&SetExpr, &QueryPlan),
+        columns: &[ResultColumn],
+        tail: &Tail<'_>,
+    ) -> Result<Option<QueryPlan>> {
+        let Some(limit) = tail.limit.as_ref().and_then(Limit::without_offset) else {
+            return Ok(None);
+        };
+        if tail.order_by.is_empty()
+            || limit.known_rows.is_none_or(|rows| rows as f64 >= whole.root.rows)
+            || self.planned_again >= MAX_PLANNED_AGAIN
+            || !self.env.may(Optimization::DerivedPushdown)
+        {
+            return Ok(None);
+        }
+        let mut keys = Vec::with_capacity(tail.order_by.len());
+        for (key, descending) in &tail.order_by {
+            let at = match key {
+                Ast::Identifier(name) if !name.value.starts_with('@') => columns
+                    .iter()
+                    .position(|column| same_name(&column.name, &name.value)),
+                _ => ordinal(key, columns.len())?,
+            };
+            let Some(at) =
+                at.filter(|at| sort_alike(&whole.columns[*at].field_type, &columns[*at].field_type))
+            else {
+                return Ok(None);
+            };
+            keys.push((
+                Ast::value(Value::Number((at + 1).to_string(), false)),
+                *descending,
+            ));
+        }
+        let own = Tail {
+            order_by: keys.iter().map(|(key, descending)| (key, *descending)).collect(),
+            limit: Some(limit),
+            ..Tail::default()
+        };
+        self.planned_again += 1;
+        let warnings = self.env.eval.warnings.mark();
+        let plan = self.body(branch, None, own)?;
+        self.env.eval.warnings.back_to(&warnings);
+        let mut sorts = false;
+        crate::inputs::visit(&plan.root, &mut |node| {
+            sorts |= matches!(node.kind, NodeKind::Sort { .. })
+        });
+        Ok((!sorts).then_some(plan))
     }
 
     /// A plan of the source's query that may leave out rows which do not fulfil `filter`.

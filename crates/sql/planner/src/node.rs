@@ -289,12 +289,28 @@ pub struct Limit {
 impl Limit {
     /// LIMIT 1
     pub(crate) fn one() -> Limit {
-        let count = Expr::constant(Datum::Int(1), FieldType::new(ilmenite_types::TypeCode::LongLong));
+        Limit::of(1)
+    }
+
+    fn of(rows: u32) -> Limit {
+        let count = Expr::constant(
+            Datum::Int(rows.into()),
+            FieldType::new(ilmenite_types::TypeCode::LongLong),
+        );
         Limit {
             count: Some(count),
             offset: None,
-            known_rows: Some(1),
+            known_rows: Some(rows.into()),
             varies: false,
+        }
+    }
+
+    /// That which leaves the rows that this one skips, too.
+    pub(crate) fn without_offset(&self) -> Option<Limit> {
+        match self.offset {
+            None => Some(self.clone()),
+            Some(_) if self.varies => None,
+            Some(_) => u32::try_from(self.known_rows?).ok().map(Limit::of),
         }
     }
 }

@@ -154,6 +154,7 @@ impl Binder<'_> {
         };
         let parts = parts(body)?;
         let mut branches = Vec::with_capacity(parts.len() / 2 + 1);
+        let (volatile_before, first_within) = (self.volatile_calls, self.subqueries.len());
         self.enter()?;
         let last = parts.iter().rposition(|part| matches!(part, Part::Branch(_)));
         for (at, part) in parts.iter().enumerate() {
@@ -173,9 +174,25 @@ impl Binder<'_> {
                 });
             }
         }
-        self.leave();
         let calc_found_rows = branches.first().is_some_and(|first| first.calc_found_rows);
         let columns = common_columns(&branches)?;
+        // What has an effect has it for all rows.
+        let is_pure = self.volatile_calls == volatile_before && !self.locks_within(first_within);
+        let is_all = parts
+            .iter()
+            .all(|part| matches!(part, Part::Branch(_) | Part::Union(true)));
+        if is_pure && is_all && !calc_found_rows && parent.is_none() {
+            let written = parts.iter().filter_map(|part| match part {
+                Part::Branch(branch) => Some(*branch),
+                _ => None,
+            });
+            for (branch, plan) in written.zip(&mut branches) {
+                if let Some(first) = self.first_of_branch((branch, &*plan), &columns, tail)? {
+                    *plan = first;
+                }
+            }
+        }
+        self.leave();
         let keys: Vec<Comparer> = columns
             .iter()
             .map(|c| Comparer::for_type(&c.field_type))

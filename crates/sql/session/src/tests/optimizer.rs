@@ -38,6 +38,14 @@ const READ_FEW: &[(&str, usize)] = &[
     ("SELECT EXISTS (SELECT * FROM t)", 1),
     ("SELECT * FROM sums WHERE a = 5", 1),
     (
+        "SELECT a FROM t UNION ALL SELECT id FROM t ORDER BY a DESC LIMIT 2, 3",
+        3,
+    ),
+    (
+        "SELECT b FROM t UNION ALL SELECT id FROM t ORDER BY 1 LIMIT 12",
+        12,
+    ),
+    (
         "SELECT s FROM t LEFT JOIN sums ON sums.a = t.id WHERE t.id = 5",
         1,
     ),
@@ -251,6 +259,11 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
         2002,
     ),
     ("SELECT * FROM (SELECT DISTINCT a FROM few) d", 3),
+    (
+        "SELECT id FROM t UNION ALL SELECT name FROM t ORDER BY 1 LIMIT 4",
+        4,
+    ),
+    ("SELECT b FROM t UNION SELECT b FROM t ORDER BY 1 LIMIT 4", 4),
     ("SELECT id FROM few WHERE a IN (SELECT a FROM t FOR UPDATE)", 3),
     (
         "SELECT id FROM few LEFT JOIN ((SELECT a FROM t FOR UPDATE) UNION ALL SELECT b FROM t) d USING (a)",
