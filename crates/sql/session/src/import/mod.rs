@@ -65,6 +65,9 @@ pub(crate) async fn import_into(
         ImportSource::Query(_) => "SELECT".into(),
     };
     let job = job_of(ctx, import, table, uri, name).await?;
+    if matches!(import.source, ImportSource::Uri) {
+        check_found(ctx, &job)?;
+    }
     let id = submit(ctx, import, load, job, job_settings(ctx)?).await?;
     if !import.detached {
         wait_for_end(ctx, id, scratch.is_some()).await?;
@@ -94,6 +97,7 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     }
     check_uri(ctx, &load.file)?;
     let job = job_of(ctx, import, table, load.file.clone(), redact_uri(&load.file)).await?;
+    check_found(ctx, &job)?;
     let request = request_of(ctx, import, load, job, job_settings(ctx)?).await?;
     ctx.table_locks.check_ddl(&request.statement)?;
     let preview = look(ctx, &request).await?;
@@ -227,6 +231,16 @@ fn check_uri(ctx: &SessionContext, uri: &str) -> Result<()> {
     // Of object stores too: the server would ask any address, and with its own credentials.
     ctx.check(Privilege::File, "", "")?;
     local_path(uri)?.map_or(Ok(()), |path| check_file(ctx, &path))
+}
+
+/// In a directory that may be read, a file may still be one of the server's own, or a link that leads out.
+fn check_found(ctx: &SessionContext, job: &Import) -> Result<()> {
+    // Of an object store it is the file with the credentials.
+    let Some(directory) = local_path(&job.uri)?.filter(|path| path.is_dir()) else {
+        return Ok(());
+    };
+    let check = |file: &SourceFile| check_file(ctx, &directory.join(&file.name));
+    job.files.iter().try_for_each(check)
 }
 
 /// May the user import into the table? `load` names its database afterwards.

@@ -181,5 +181,11 @@ async fn explain_is_refused_to_whom_the_statement_is() {
     ] {
         assert_eq!(fails(root, &format!("EXPLAIN {outside}")).await, 1290);
     }
+    std::os::unix::fs::symlink("/etc/passwd", files.path().join("link")).unwrap();
+    for name in ["link", "*"] {
+        let linked = format!("IMPORT INTO t FROM {}", uri(files.path(), name));
+        assert_eq!(fails(root, &linked).await, 1290);
+        assert_eq!(fails(root, &format!("EXPLAIN {linked}")).await, 1290);
+    }
     node.stop().await;
 }
