@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_types::{Datum, FieldType, TypeCode};
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use crate::file::Content;
@@ -195,6 +196,7 @@ impl CsvWriter {
 pub(crate) struct SqlWriter {
     pub out: Vec<u8>,
     types: Vec<FieldType>,
+    zone: TimeZone,
     insert: String,
     /// Where the statement begins that is not ended.
     open: Option<usize>,
@@ -223,6 +225,7 @@ impl SqlWriter {
                 .iter()
                 .map(|column| column.field_type.clone())
                 .collect(),
+            zone: content.zone.0.clone(),
             insert: format!("INSERT INTO {}{columns} VALUES\n(", name(&content.table)),
             open: None,
             text: Vec::new(),
@@ -253,6 +256,9 @@ impl SqlWriter {
                 _ => {
                     self.text.clear();
                     value.write_text(field_type, &mut self.text);
+                    if let Some(offset) = needed_offset(value, field_type, &self.zone) {
+                        self.text.extend_from_slice(offset.as_bytes());
+                    }
                     write_string(&self.text, out);
                 }
             }
@@ -270,6 +276,18 @@ impl SqlWriter {
         }
         self.out
     }
+}
+
+/// Of a TIMESTAMP whose fields the zone's clocks show for the second time: alone they would mean the first.
+fn needed_offset(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<String> {
+    let time = match value {
+        Datum::Time(time) if field_type.tp == TypeCode::Timestamp && time.is_repeated() => time,
+        _ => return None,
+    };
+    let instant = jiff::Timestamp::from_microsecond(time.to_unix_micros(zone).ok()?).ok()?;
+    let east = zone.to_offset(instant).seconds();
+    let (sign, minutes) = (if east < 0 { '-' } else { '+' }, east.unsigned_abs() / 60);
+    Some(format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60))
 }
 
 fn write_string(text: &[u8], out: &mut Vec<u8>) {

@@ -120,17 +120,6 @@ impl<'p> Copying<'p> {
         if bytes < least_bytes(ctx)? as f64 || ctx.vars.sql_select_limit != u64::MAX {
             return Ok(None);
         }
-        // A literal does not say which is meant of an hour that the zone has twice.
-        let is_instant = |column: &ResultColumn| column.field_type.tp == TypeCode::Timestamp;
-        let shifts = ctx
-            .vars
-            .time_zone
-            .following(jiff::Timestamp::UNIX_EPOCH)
-            .next()
-            .is_some();
-        if shifts && query.columns.iter().any(is_instant) {
-            return Ok(None);
-        }
         let table = insert.table.info.clone();
         let name = |column: &usize| identifier(&table.columns[*column].name.original);
         let names: Vec<String> = insert.columns.iter().map(name).collect();

@@ -98,7 +98,10 @@ async fn values_errors_and_warnings_are_those_of_a_transaction() {
     // The second time that it is half past two.
     source(s, "TIMESTAMP NULL", &["'2020-10-25 03:30:00'"]).await;
     ok(s, "SET time_zone = 'Europe/Berlin'").await;
-    assert!(!is_imported(s, "id INT, v TIMESTAMP NULL", COPY).await);
+    assert!(is_imported(s, "id INT, v TIMESTAMP NULL", COPY).await);
+    ok(s, "IMPORT INTO t FROM (SELECT id, v FROM s)").await;
+    let instants = "SELECT UNIX_TIMESTAMP(v) FROM t WHERE v IS NOT NULL";
+    assert_eq!(rows(s, instants).await, ["1603589400"; 2]);
     node.stop().await;
 }
 
