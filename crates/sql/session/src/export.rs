@@ -8,7 +8,7 @@ use ilmenite_backup::{
     Backups, Error as BackupError, ExportSpec, Exported, ExportedFile, Files, Layout, Request, Work,
     delete_files, file_stem, write_sums,
 };
-use ilmenite_base::memory;
+use ilmenite_base::{memory, rng};
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
@@ -31,6 +31,8 @@ use crate::storage::{Purpose, open_storage};
 
 /// What the files of a query are called, and the table in its INSERTs.
 const RESULT: &str = "result";
+/// The object by which an export has its place for itself.
+const CLAIM: &str = "EXPORTING";
 /// Of the server's memory, a file takes at most one part in so many.
 const FILE_SHARE: u64 = 16;
 const MAX_FILE_BYTES: u64 = 1 << 30;
@@ -44,16 +46,20 @@ pub(crate) async fn run(
     ctx.check(Privilege::File, "", "")?;
     let layout = layout(export)?;
     let storage = open_storage(ctx, &export.uri, Purpose::ReadAndWrite, Error::export_failed).await?;
-    let there = storage.list("", &ctx.statement.cancel).await;
-    if let Some(object) = there.map_err(|error| export_failed(ctx, error))?.first() {
-        return Err(Error::export_failed(format!(
-            "the place is not empty: there is '{}'",
-            object.path
-        )));
-    }
+    claim(ctx, &storage).await?;
     let (snapshot, exported) = match &export.of {
-        ExportOf::Tables(of) => tables(ctx, export, of, layout, &storage).await?,
-        ExportOf::Query(text) => (None, query(ctx, text, &layout, &storage).await?),
+        ExportOf::Tables(of) => {
+            let spec = write_definitions(ctx, export, of, layout, &storage).await;
+            // These keep others out from now on: the task may outlive the session.
+            release(&storage).await;
+            let spec = spec?;
+            (Some(spec.snapshot), tables(ctx, export, spec).await?)
+        }
+        ExportOf::Query(text) => {
+            let exported = query(ctx, text, &layout, &storage).await;
+            release(&storage).await;
+            (None, exported?)
+        }
     };
     let mut answer = RowSet::new(vec![
         text_column("Destination", 255),
@@ -70,6 +76,32 @@ pub(crate) async fn run(
         snapshot.map_or(Datum::Null, |ts| Datum::UInt(ts.0)),
     ]);
     answer.send(sink).await
+}
+
+/// An error unless the place is empty. To look is not enough: another export may have found it so, and written nothing yet.
+async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
+    let cancel = &ctx.statement.cancel;
+    let taken = |name: &str| Error::export_failed(format!("the place is not empty: there is '{name}'"));
+    let is_own = storage.create(CLAIM, Bytes::from(rng::hex_id()), cancel).await;
+    if !is_own.map_err(|error| export_failed(ctx, error))? {
+        return Err(taken(CLAIM));
+    }
+    let refusal = match storage.list("", cancel).await {
+        Ok(there) => match there.iter().find(|object| object.path != CLAIM) {
+            Some(object) => taken(&object.path),
+            None => return Ok(()),
+        },
+        Err(error) => export_failed(ctx, error),
+    };
+    release(storage).await;
+    Err(refusal)
+}
+
+async fn release(storage: &ObjectStorage) {
+    let (names, never) = ([CLAIM.to_owned()], CancellationToken::new());
+    if let Err(error) = storage.delete(&names, &never).await {
+        tracing::warn!(%error, "the object by which an export had its place stays");
+    }
 }
 
 fn export_failed(ctx: &SessionContext, error: impl Into<BackupError>) -> Error {
@@ -114,13 +146,14 @@ fn layout(export: &Export) -> Result<Layout> {
     })
 }
 
-async fn tables(
+/// And says what is left for the task to write.
+async fn write_definitions(
     ctx: &SessionContext,
     export: &Export,
     of: &BackupOf,
     layout: Layout,
     storage: &ObjectStorage,
-) -> Result<(Option<Timestamp>, Exported)> {
+) -> Result<ExportSpec> {
     let scope = scope(ctx, of)?;
     if export.snapshot.is_none() {
         check_there(&ctx.engine.catalog.view(), &scope)?;
@@ -149,6 +182,10 @@ async fn tables(
             return Err(export_failed(ctx, error));
         }
     }
+    Ok(spec)
+}
+
+async fn tables(ctx: &SessionContext, export: &Export, spec: ExportSpec) -> Result<Exported> {
     let request = Request {
         work: Work::Export(spec),
         uri: export.uri.clone(),
@@ -157,10 +194,7 @@ async fn tables(
         connection: ctx.connection_id,
     };
     let done = async { Backups::exported(&ctx.engine.node.tasks, &wait_for(ctx, request).await?).await };
-    Ok((
-        Some(snapshot),
-        done.await.map_err(|error| export_failed(ctx, error))?,
-    ))
+    done.await.map_err(|error| export_failed(ctx, error))
 }
 
 /// The names and texts of the files that make them all again, if the user may read them all.

@@ -195,6 +195,33 @@ async fn an_export_is_whole_or_not_there() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_place_is_taken_before_there_is_a_row() {
+    let node = Node::open().await;
+    let (first, second) = (&mut node.session(), &mut node.session());
+    let dir = tempfile::tempdir().unwrap();
+    let export = |query: &str| format!("EXPORT QUERY '{query}' TO {}", uri(dir.path(), ""));
+    let (waiting, other) = (export("SELECT GET_LOCK(''gate'', 60)"), export("SELECT 2"));
+    ok(second, "DO GET_LOCK('gate', 0)").await;
+    let meanwhile = async {
+        let pause = |millis| tokio::time::sleep(std::time::Duration::from_millis(millis));
+        for _ in 0..600 {
+            if dir.path().join("EXPORTING").exists() {
+                break;
+            }
+            pause(50).await;
+        }
+        // The first is not to find the object with which the second tries the place.
+        pause(1000).await;
+        assert_eq!(fails(second, &other).await, 8124);
+        ok(second, "DO RELEASE_LOCK('gate')").await;
+    };
+    tokio::join!(ok(first, &waiting), meanwhile);
+    assert_eq!(names(dir.path()), ["SHA256SUMS", "result.0000000000.csv"]);
+    check_sums(dir.path());
+    node.stop().await;
+}
+
 /// Parquet has no checksum of all of a file: what cannot be noticed is another value, but nothing ends the process or hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parquet_that_is_cut_or_flipped() {
