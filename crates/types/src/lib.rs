@@ -11,6 +11,7 @@ mod default;
 mod error;
 mod field_type;
 pub mod json;
+mod shortest;
 mod text;
 pub mod time;
 pub mod uvarint;

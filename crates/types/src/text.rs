@@ -1,5 +1,6 @@
 //! Values as text, as the text protocol prints them, and back.
 
+use crate::shortest::{count_digits, has_few_fractions, shortest};
 use crate::{
     Collation, DateFlags, Datum, Decimal, Duration, Error, FieldFlags, FieldType, Json, Result, Time,
     TimeKind, TypeCode,
@@ -37,24 +38,10 @@ pub(crate) fn write_double(value: f64, out: &mut String) {
 
 /// The digits of a number without blanks and points, and where the point stands: 0.0123 is `123` at -1.
 fn digits_of(magnitude: f64, most: usize) -> (String, i32) {
-    let shortest = format!("{magnitude:e}");
-    let count = shortest
-        .bytes()
-        .take_while(|b| *b != b'e')
-        .filter(u8::is_ascii_digit)
-        .count();
-    let text = if count > most {
-        format!("{magnitude:.*e}", most.max(1) - 1)
-    } else if has_few_fractions(magnitude) {
-        // Halfway between two that both mean it, the last digit is even.
-        let even = format!("{magnitude:.*e}", count - 1);
-        match even.parse() == Ok(magnitude) {
-            true => even,
-            false => shortest,
-        }
-    } else {
-        shortest
-    };
+    let mut text = shortest(magnitude);
+    if count_digits(&text) > most {
+        text = format!("{magnitude:.*e}", most.max(1) - 1);
+    }
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let digits = digits.replace('.', "");
     let digits = match digits.trim_end_matches('0') {
@@ -64,20 +51,15 @@ fn digits_of(magnitude: f64, most: usize) -> (String, i32) {
     (digits.to_owned(), exponent.parse::<i32>().unwrap_or(0) + 1)
 }
 
-/// Large numbers and those that were a FLOAT have few bits behind the point, so that their digits may end in a 5 right behind those
-/// that it takes to mean them. With more than 25 such bits there are more than 18 digits.
-fn has_few_fractions(magnitude: f64) -> bool {
-    magnitude.fract() != 0.0 && (magnitude * f64::from(1u32 << 25)).fract() == 0.0
-}
-
 /// With so many digits behind the point. Zeros follow those that it takes to mean the number.
 fn with_decimals(value: f64, decimals: usize) -> String {
-    let shortest = value.to_string();
-    let (whole, fraction) = shortest.split_once('.').unwrap_or((&shortest, ""));
+    let sign = if value.is_sign_negative() { "-" } else { "" };
+    let text = fixed(&digits_of(value.abs(), usize::MAX));
+    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
     match decimals {
         _ if fraction.len() > decimals => format!("{value:.decimals$}"),
-        0 => whole.to_owned(),
-        _ => format!("{whole}.{fraction:0<decimals$}"),
+        0 => format!("{sign}{whole}"),
+        _ => format!("{sign}{whole}.{fraction:0<decimals$}"),
     }
 }
 

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use ethnum::{I256, U256};
 
 use super::{Decimal, MAX_PRECISION, MAX_SCALE, div_round, out_of_range, pow10};
+use crate::shortest::shortest;
 use crate::{Error, Result};
 
 /// What [`Decimal::parse_prefix`] made of a text.
@@ -130,7 +131,7 @@ impl Decimal {
                 value: value.to_string(),
             });
         }
-        Decimal::parse(&format!("{value:e}"))
+        Decimal::parse(&shortest(value))
     }
 
     /// The nearest double.
