@@ -139,3 +139,28 @@ async fn what_a_session_has_said_holds_for_what_it_was_said_of() {
     }
     assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM t").await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parameter_is_of_the_time_that_it_meets() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE times (d DATE, dt DATETIME, t TIME)").await;
+    run(
+        &mut conn,
+        "INSERT INTO times VALUES ('1999-12-31', '2020-01-01', '17:00:00')",
+    )
+    .await;
+    for (condition, given) in [
+        ("CASE dt WHEN ? THEN 1 END", "20200101"),
+        ("CASE ? WHEN dt THEN 1 END", "20200101"),
+        ("CASE ? WHEN dt THEN 1 END", "'2020-1-1'"),
+        ("CASE ? WHEN t THEN 1 END", "'17:00'"),
+        ("? IN (dt, d)", "19991231000000"),
+    ] {
+        let prepare = format!("PREPARE meets FROM 'SELECT COUNT(*) FROM times WHERE {condition}'");
+        run(&mut conn, &prepare).await;
+        run(&mut conn, &format!("SET @given = {given}")).await;
+        let found = number(&mut conn, "EXECUTE meets USING @given").await;
+        assert_eq!(found, 1, "{condition} with {given}");
+    }
+}

@@ -80,14 +80,12 @@ fn settle_among(
     if is_number(l) || is_number(r) {
         convert_both(l, r, |side| side.into_number().into_chosen_number());
     }
-    if (holder != Holder::Neither || !is_temporal(l))
+    if (holder != Holder::Neither || always_holds(l, r))
         && let Some(comparer) = as_column(l, r)
     {
         return Ok(comparer);
     }
-    // A parameter has the type of what it meets.
-    let is_time_as_text = r.ty.tp == TypeCode::Duration && cast::is_text_parameter(l);
-    if (holder == Holder::Either || !is_temporal(r) || is_time_as_text)
+    if (holder == Holder::Either || always_holds(r, l))
         && let Some(comparer) = as_column(r, l)
     {
         return Ok(comparer);
@@ -242,8 +240,12 @@ fn is_text(side: &Expr) -> bool {
     types::eval_type(&side.ty) == EvalType::String
 }
 
-fn is_temporal(side: &Expr) -> bool {
-    side.ty.is_time() || matches!(side.ty.tp, TypeCode::Duration | TypeCode::Year)
+/// Whether the second rule holds in every construct: for numbers, and for a parameter, which has the type of the time it meets.
+fn always_holds(column: &Expr, constant: &Expr) -> bool {
+    match types::eval_type(&column.ty) {
+        EvalType::Time | EvalType::Duration => matches!(constant.op, Op::Param(_)),
+        _ => column.ty.tp != TypeCode::Year,
+    }
 }
 
 fn is_column(side: &Expr) -> bool {
@@ -386,7 +388,9 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     let y = match kinds {
-        (EvalType::String, EvalType::Time | EvalType::Duration) => cast::to_text(y),
+        (EvalType::String, EvalType::Time | EvalType::Duration) if !cast::is_text_parameter(&x) => {
+            cast::to_text(y)
+        }
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),
         _ => y,
     };
