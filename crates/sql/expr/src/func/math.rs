@@ -136,27 +136,15 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> Typed {
 }
 
 /// As what GREATEST and LEAST compare where a date meets something else than times. Their result is the text of it.
-fn moments(args: &[Expr], ty: &FieldType) -> Option<(TimeKind, u8)> {
+fn moments(args: &[Expr], ty: &FieldType) -> Option<TimeKind> {
     let is_asked = types::eval_type(ty) == EvalType::String && args.iter().any(|arg| arg.ty.is_time());
     let has_clock = |arg: &Expr| {
         let codes = [TypeCode::DateTime, TypeCode::Timestamp, TypeCode::Duration];
         codes.contains(&arg.ty.tp)
     };
-    // A text that is no moment says nothing of its digits.
-    let digits = |arg: &Expr| match arg.const_value() {
-        Some(text @ Datum::Bytes(_))
-            if matches!(value::time_of_constant(text), value::TimeConstant::Invalid) =>
-        {
-            6
-        }
-        _ => fsp_of_arg(arg),
-    };
     is_asked.then(|| match args.iter().any(has_clock) {
-        true => {
-            let fsp = args.iter().map(digits).max().unwrap_or(0);
-            (TimeKind::DateTime, fsp.clamp(0, 6) as u8)
-        }
-        false => (TimeKind::Date, 0),
+        true => TimeKind::DateTime,
+        false => TimeKind::Date,
     })
 }
 
@@ -414,7 +402,22 @@ fn radians(a: &Args<'_>) -> Result<Datum> {
 }
 
 /// What is no date counts as none of the values.
-fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind, fsp: u8) -> Result<Datum> {
+fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datum> {
+    // To GREATEST a text that is no moment may have any digits; a hexadecimal literal has none.
+    let digits = |arg: &Expr| match arg.const_value() {
+        Some(text @ Datum::Bytes(_))
+            if wanted.is_gt()
+                && arg.hex_number().is_none()
+                && matches!(value::time_of_constant(text), value::TimeConstant::Invalid) =>
+        {
+            6
+        }
+        _ => fsp_of_arg(arg),
+    };
+    let fsp = match kind {
+        TimeKind::Date => 0,
+        _ => a.expr.args.iter().map(digits).max().unwrap_or(0).clamp(0, 6) as u8,
+    };
     let mut best: Option<Time> = None;
     for at in 0..a.len() {
         let value = arg!(a.by_name(at));
@@ -429,8 +432,8 @@ fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind, fsp: u8) -> Re
 }
 
 fn extreme(a: &Args<'_>, wanted: Ordering) -> Result<Datum> {
-    if let Some((kind, fsp)) = moments(&a.expr.args, &a.expr.ty) {
-        return extreme_moment(a, wanted, kind, fsp);
+    if let Some(kind) = moments(&a.expr.args, &a.expr.ty) {
+        return extreme_moment(a, wanted, kind);
     }
     let comparer = Comparer::for_type(&a.expr.ty);
     let mut best: Option<Datum> = None;
