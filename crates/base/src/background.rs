@@ -66,7 +66,8 @@ pub fn note_statement() {
     STATEMENTS.fetch_add(1, Ordering::Relaxed);
 }
 
-fn statements() -> u64 {
+/// How many have come so far.
+pub fn statements() -> u64 {
     STATEMENTS.load(Ordering::Relaxed)
 }
 

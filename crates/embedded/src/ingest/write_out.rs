@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 
 use fjall::{AbstractTree, Keyspace};
+use ilmenite_base::background;
 
 /// Of keys and values between two syncs. A commit waits behind no more.
 const AT_ONCE_BYTES: usize = 8 << 20;
@@ -21,6 +22,8 @@ pub(super) struct WriteOut<'a> {
     /// How long each table was when it was synced last.
     synced_bytes: BTreeMap<u64, u64>,
     pending_bytes: usize,
+    /// As many as had come at the last sync.
+    statements: u64,
 }
 
 impl<'a> WriteOut<'a> {
@@ -31,13 +34,18 @@ impl<'a> WriteOut<'a> {
             first_table: keyspace.tree.next_table_id(),
             synced_bytes: BTreeMap::new(),
             pending_bytes: 0,
+            statements: background::statements(),
         }
     }
 
     /// The ingestion has taken so much more.
     pub(super) fn wrote(&mut self, bytes: usize) -> io::Result<()> {
         self.pending_bytes += bytes;
-        self.sync_from(AT_ONCE_BYTES)
+        // Several syncs take longer than one: not where nobody would wait.
+        match background::statements() == self.statements {
+            true => Ok(()),
+            false => self.sync_from(AT_ONCE_BYTES),
+        }
     }
 
     /// Before the ingestion is finished.
@@ -50,7 +58,7 @@ impl<'a> WriteOut<'a> {
         if self.pending_bytes < bytes {
             return Ok(());
         }
-        self.pending_bytes = 0;
+        (self.pending_bytes, self.statements) = (0, background::statements());
         let folder = self.keyspace.path().join("tables");
         for table in self.first_table..self.keyspace.tree.next_table_id() {
             let path = folder.join(table.to_string());
