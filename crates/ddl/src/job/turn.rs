@@ -89,25 +89,7 @@ impl Job {
         let is_passed =
             self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
         let sleeps = is_passed || (is_still && self.involving == [Involved::everything()]);
-        is_first
-            && !sleeps
-            && self.conflicts_with(other)
-            && !self.copies_beside(other)
-            && !self.overtakes(other, view)
-    }
-
-    /// An import that is under way changes no definition: CREATE TABLE … LIKE may read that meanwhile.
-    fn copies_beside(&self, other: &Job) -> bool {
-        let DdlStatement::CreateTableLike { table, .. } = &self.statement else {
-            return false;
-        };
-        let new = Involved {
-            schema: table.schema.lower.clone(),
-            table: Some(table.table.lower.clone()),
-        };
-        other.statement.imports()
-            && other.stage != Stage::Begin
-            && !other.involving.iter().any(|name| name.conflicts_with(&new))
+        is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
     }
 
     /// A session that holds locks does not wait for jobs that wait for these locks: it would never come to let go of them.

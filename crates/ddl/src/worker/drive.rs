@@ -245,13 +245,6 @@ impl Worker {
     ) -> StepResult<Job> {
         crate::failpoint("ddl::step::before")?;
         let _versions = self.version_lock.lock().await;
-        if matches!(
-            job.statement,
-            crate::statement::DdlStatement::CreateTableLike { .. }
-        ) {
-            // An import may just have put another table under the name that it reads.
-            self.catalog.refresh().await?;
-        }
         if matches!(action, Action::StartValidation | Action::StartBuild) {
             self.take_snapshot(&mut job).await?;
         }

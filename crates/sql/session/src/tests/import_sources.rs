@@ -123,8 +123,6 @@ async fn nothing_cascades_into_a_table_that_is_being_filled() {
             1205,
             "{checks}"
         );
-        // Its definition is there to be read.
-        ok(s, &format!("CREATE TABLE like_{checks} LIKE child")).await;
         ok(s, &format!("CANCEL IMPORT JOB {id}")).await;
     }
     assert_eq!(ok(s, "SHOW IMPORT GROUP 'g'").await.column("Cancelled"), ["2"]);
