@@ -111,6 +111,12 @@ impl SessionContext {
         }
     }
 
+    /// One that may do everything, without a login.
+    pub(crate) fn internal(engine: &Arc<Engine>) -> Self {
+        let (id, privileges) = (engine.next_connection_id(), UserPrivileges::internal());
+        SessionContext::new(engine.clone(), id, "root".into(), "localhost".into(), privileges)
+    }
+
     /// From now on the session may do this.
     pub(crate) fn act_as(&mut self, privileges: UserPrivileges) {
         self.users = names(&self.user, &self.host, &privileges);

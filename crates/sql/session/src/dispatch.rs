@@ -312,7 +312,7 @@ impl Session {
         let ctx = &mut self.ctx;
         // What runs rarely is boxed: otherwise every statement has room for it.
         match &parsed.statement {
-            Statement::Query(query) => statement::run_query_or_dml(ctx, query, params, sink).await,
+            Statement::Query(query) => statement::run_or_copy(ctx, query, params, sink).await,
             Statement::QueryInto { query, variables } => {
                 Box::pin(statement::run_query_into(ctx, query, params, variables)).await
             }

@@ -147,9 +147,7 @@ impl Session {
 
     /// One that may do everything, without a login.
     pub(crate) fn internal(engine: &Arc<Engine>) -> Session {
-        let id = engine.next_connection_id();
-        let privileges = UserPrivileges::internal();
-        let ctx = SessionContext::new(engine.clone(), id, "root".into(), "localhost".into(), privileges);
+        let ctx = SessionContext::internal(engine);
         let entry = SessionEntry::new("root".into(), "localhost".into(), ctx.memory.clone());
         Session {
             ctx,

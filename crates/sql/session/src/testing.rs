@@ -151,7 +151,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
     }
     let done = |()| StatementOutcome::default();
     captured.outcome = match &parsed.statement {
-        Statement::Query(query) => statement::run_query_or_dml(ctx, query, &[], &mut captured).await?,
+        Statement::Query(query) => statement::run_or_copy(ctx, query, &[], &mut captured).await?,
         Statement::QueryInto { query, variables } => {
             statement::run_query_into(ctx, query, &[], variables).await?
         }

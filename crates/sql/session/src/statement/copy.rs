@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::FutureExt;
 use ilmenite_base::off_the_runtime;
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
@@ -17,18 +18,23 @@ use ilmenite_expr::{EvalContext, Expr, Op};
 use ilmenite_formats::{Column, Content, FileFormat, FileWriter};
 use ilmenite_parser::{DataFormat, LexMode, LoadData, Statement, parse_single};
 use ilmenite_planner::{
-    InsertPlan, InsertSource, Node, NodeKind, Planned, PlannedKind, QueryPlan, ResultColumn,
+    InsertPlan, InsertSource, Node, NodeKind, PlanMode, Planned, PlannedKind, QueryPlan, ResultColumn,
 };
 use ilmenite_store::StoreRef;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
+use sqlparser::ast::Statement as Ast;
 
-use super::eval_context::begin_run;
+use super::eval_context::{begin_run, eval_context};
 use super::load::{Files, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import};
+use super::plan::{access, plan};
 use super::run::until_stopped;
+use super::run_query_or_dml;
+use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::ddl_translate::job_settings;
 use crate::quote::identifier;
 use crate::scratch::{Scratch, no_room};
+use crate::summary::DigestedPlan;
 use crate::txn::StatementTxn;
 
 /// Each is read by one core.
@@ -37,6 +43,57 @@ const FILE_BYTES: u64 = 32 << 20;
 const PIECE_BYTES: usize = 1 << 20;
 /// No value is expected to be longer, whatever its column would take.
 const USUAL_BYTES: u32 = 64;
+
+/// Is it an INSERT … SELECT of one table, and a transaction by itself? Only such are planned to see whether they can be imports.
+pub(super) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) -> bool {
+    let Ast::Insert(insert) = statement else {
+        return false;
+    };
+    let select = insert.source.as_ref().and_then(|query| query.body.as_select());
+    select.is_some_and(|select| matches!(&select.from[..], [one] if one.joins.is_empty()))
+        && params.is_empty()
+        && ctx.txn.next_is_plain(&ctx.vars)
+}
+
+/// [`run_query_or_dml`] of a statement that a client has sent.
+pub(crate) async fn run_or_copy(
+    ctx: &mut SessionContext,
+    statement: &Ast,
+    params: &[Datum],
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    if may_copy(ctx, statement, params) {
+        // On the heap: few statements get so far.
+        let imported = try_copy(ctx, statement).boxed().await;
+        ctx.txn.statement_done();
+        if let Some(outcome) = imported? {
+            return Ok(outcome);
+        }
+        ctx.statement.progress.read_anew();
+    }
+    run_query_or_dml(ctx, statement, params, sink).await
+}
+
+/// `None`: nothing was done.
+async fn try_copy(ctx: &mut SessionContext, statement: &Ast) -> Result<Option<StatementOutcome>> {
+    ctx.txn.set_statement(ctx.statement.text.clone());
+    let tables = StatementTables::of(ctx, statement).await?;
+    ctx.check_writable()?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
+    let eval = eval_context(ctx, true, &[]);
+    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
+    let plan = DigestedPlan::new(planned);
+    let _shown = ctx.statement.show_plan(&plan, &[]);
+    let Some(copying) = Copying::of(ctx, &plan.planned).await? else {
+        return Ok(None);
+    };
+    let result = copying.run(ctx, &eval, work).await;
+    ctx.plan = Some(plan);
+    result
+}
 
 /// A statement that may be an import.
 pub(super) struct Copying<'p> {
@@ -50,7 +107,7 @@ pub(super) struct Copying<'p> {
 }
 
 /// The INSERT and its query, where that is all that the statement does.
-pub(super) fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
+fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
     let PlannedKind::Insert(insert) = &planned.kind else {
         return None;
     };
@@ -152,7 +209,7 @@ impl<'p> Copying<'p> {
     }
 
     /// `None`: nothing was done, and `eval` is used up.
-    pub(super) async fn run(
+    async fn run(
         self,
         ctx: &mut SessionContext,
         eval: &EvalContext,

@@ -7,7 +7,8 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use serde::Serialize;
 use sqlparser::ast::Statement;
 
-use super::copy::Copying;
+use super::copy::{Copying, may_copy};
+use super::discard::Discard;
 use super::eval_context::eval_context;
 use super::plan::{is_dml, plan};
 use super::run_query_or_dml;
@@ -15,7 +16,7 @@ use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, preview};
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{Measured, OkInfo, Profile, ResultSink, Row, StatementOutcome};
+use ilmenite_executor::{Measured, Profile, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Explain, ExplainFormat, ExplainTarget};
 use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
 
@@ -116,8 +117,7 @@ async fn explain_inner(
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     check_views_shown(ctx, &tables)?;
     let mut rows = ilmenite_planner::explain(&planned, &eval);
-    let is_alone = params.is_empty() && ctx.txn.next_is_plain(&ctx.vars);
-    if is_alone && Box::pin(Copying::of(ctx, &planned)).await?.is_some() {
+    if may_copy(ctx, statement, params) && Box::pin(Copying::of(ctx, &planned)).await?.is_some() {
         rows[0].info = "tried as an import".into();
     }
     let mut profile = None;
@@ -362,30 +362,4 @@ fn as_json(rows: &[ExplainRow], profile: Option<&(Arc<Profile>, u64)>) -> Result
 
 fn text_datum(text: impl Into<String>) -> Datum {
     Datum::Bytes(Bytes::from(text.into().into_bytes()))
-}
-
-/// Takes rows in and forgets them.
-pub(crate) struct Discard;
-
-#[async_trait::async_trait]
-impl ResultSink for Discard {
-    async fn columns(&mut self, _columns: &Arc<[ResultColumn]>) -> Result<()> {
-        Ok(())
-    }
-
-    async fn rows(&mut self, _rows: &[Row]) -> Result<()> {
-        Ok(())
-    }
-
-    async fn finish(&mut self, _info: OkInfo) -> Result<()> {
-        Ok(())
-    }
-
-    async fn request_file(&mut self, _name: &str) -> Result<()> {
-        Ok(())
-    }
-
-    async fn read_file(&mut self) -> Result<Bytes> {
-        Ok(Bytes::new())
-    }
 }

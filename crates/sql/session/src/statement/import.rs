@@ -17,7 +17,6 @@ use super::records::{Piece, Records};
 use crate::context::SessionContext;
 use crate::engine::Engine;
 use crate::privilege::UserPrivileges;
-use crate::session::Session;
 use crate::variables::Scope;
 
 /// What of a session decides what text means.
@@ -156,6 +155,15 @@ pub(crate) async fn first_rows(
     Ok(first)
 }
 
+/// A session of no client. Locks that its expressions have taken go with it, also when its work is dropped.
+struct Own(SessionContext);
+
+impl Drop for Own {
+    fn drop(&mut self) {
+        self.0.engine.user_locks.abandon_all(self.0.connection_id);
+    }
+}
+
 /// Makes rows of the text, in a session of their own.
 pub(crate) async fn make_rows(
     engine: &Arc<Engine>,
@@ -166,21 +174,23 @@ pub(crate) async fn make_rows(
     let reading = Reading::deserialize(&import.reading);
     let reading =
         reading.map_err(|error| Error::other(ErrorClass::Permanent, format!("damaged import: {error}")))?;
-    let mut session = Session::internal(engine);
+    let mut session = Own(SessionContext::internal(engine));
+    let Own(ctx) = &mut session;
     for (name, value) in &reading.variables {
-        session.ctx.vars.set_by_name(name, value);
+        ctx.vars.set_by_name(name, value);
     }
     // All else was looked at when the job was submitted; rights on sequences only are when a value is taken.
     let (user, host) = reading.users[1].rsplit_once('@').unwrap_or_default();
     let rights = UserPrivileges::of_definer(engine, user, host).unwrap_or_else(UserPrivileges::none);
-    session.ctx.sequences.act_as(Arc::new(rights));
-    session.ctx.database = Some(import.table.schema.original.clone());
+    ctx.sequences.act_as(Arc::new(rights));
+    ctx.database = Some(import.table.schema.original.clone());
     let place = match text.part().start {
         0 => format!("file '{}'", text.file().name),
         start => format!("the part of file '{}' from byte {start} on", text.file().name),
     };
-    let made = make(&mut session.ctx, import, reading, text, wanted).await;
-    session.close().await;
+    let made = make(ctx, import, reading, text, wanted).await;
+    ctx.release_user_locks().await;
+    ctx.txn.rollback().await?;
     let mut remarks = made.map_err(|mut error| {
         if error.class() == ErrorClass::User && error.code != ilmenite_error::code::import_cannot_read {
             error.message = format!("{}, in {place}", error.message);

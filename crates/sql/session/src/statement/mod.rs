@@ -8,6 +8,7 @@
 mod binding;
 mod copy;
 mod definitions;
+mod discard;
 mod eval_context;
 mod evaluate;
 mod explain;
@@ -24,9 +25,8 @@ mod tables;
 mod trial;
 mod views;
 
-use futures::FutureExt;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{Profile, ResultSink, StatementOutcome};
+use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::UserVariable;
 use ilmenite_planner::PlanMode;
 use ilmenite_types::Datum;
@@ -34,7 +34,6 @@ use sqlparser::ast::Statement;
 
 use crate::context::SessionContext;
 use crate::summary::DigestedPlan;
-use copy::{Copying, plain_insert};
 use eval_context::eval_context;
 pub(crate) use kept::Kept;
 use plan::{access, is_dml, plan};
@@ -42,9 +41,11 @@ use run::run_planned;
 use tables::StatementTables;
 
 pub(crate) use binding::binding;
+pub(crate) use copy::run_or_copy;
 pub(crate) use definitions::column_definitions;
+pub(crate) use discard::Discard;
 pub(crate) use evaluate::{evaluate, evaluate_variable};
-pub(crate) use explain::{Discard, explain};
+pub(crate) use explain::explain;
 pub(crate) use import::{Reading, Wanted, first_rows, make_rows, prepare_import};
 pub(crate) use load::{explain_load, load_data};
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
@@ -70,42 +71,23 @@ async fn run_fresh(
     params: &[Datum],
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    // EXPLAIN ANALYZE measures operators that write in a transaction.
-    let mut may_import =
-        params.is_empty() && ctx.txn.next_is_plain(&ctx.vars) && Profile::current().is_none();
-    loop {
-        ctx.txn.set_statement(ctx.statement.text.clone());
-        // The tables first: who had to wait for one reads it as it is after that.
-        let tables = StatementTables::of(ctx, statement).await?;
-        if is_dml(statement) {
-            ctx.check_writable()?;
-        }
-        let work = ctx
-            .txn
-            .statement(&ctx.vars, access(ctx, statement, &tables))
-            .await?;
-        let eval = eval_context(ctx, is_dml(statement), params);
-        let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
-        let plan = DigestedPlan::new(planned);
-        let _shown = ctx.statement.show_plan(&plan, params);
-        let result = {
-            // On the heap: few statements get so far.
-            let copying = match may_import && plain_insert(&plan.planned).is_some() {
-                true => Copying::of(ctx, &plan.planned).boxed().await?,
-                false => None,
-            };
-            match copying {
-                Some(copying) => copying.run(ctx, &eval, work).boxed().await.transpose(),
-                None => Some(run_planned(ctx, &plan.planned, &eval, work, sink).await),
-            }
-        };
-        if let Some(result) = result {
-            ctx.plan = Some(plan);
-            return result;
-        }
-        may_import = false;
-        ctx.statement.progress.read_anew();
+    ctx.txn.set_statement(ctx.statement.text.clone());
+    // The tables first: who had to wait for one reads it as it is after that.
+    let tables = StatementTables::of(ctx, statement).await?;
+    if is_dml(statement) {
+        ctx.check_writable()?;
     }
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
+    let eval = eval_context(ctx, is_dml(statement), params);
+    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
+    let plan = DigestedPlan::new(planned);
+    let _shown = ctx.statement.show_plan(&plan, params);
+    let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
+    ctx.plan = Some(plan);
+    result
 }
 
 /// SELECT … INTO @a, @b: the one row's values become the variables'.

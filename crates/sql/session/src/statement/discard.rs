@@ -1,0 +1,34 @@
+//! For statements whose rows nobody reads.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ilmenite_error::Result;
+use ilmenite_executor::{OkInfo, ResultSink, Row};
+use ilmenite_planner::ResultColumn;
+
+/// Takes rows in and forgets them.
+pub(crate) struct Discard;
+
+#[async_trait::async_trait]
+impl ResultSink for Discard {
+    async fn columns(&mut self, _columns: &Arc<[ResultColumn]>) -> Result<()> {
+        Ok(())
+    }
+
+    async fn rows(&mut self, _rows: &[Row]) -> Result<()> {
+        Ok(())
+    }
+
+    async fn finish(&mut self, _info: OkInfo) -> Result<()> {
+        Ok(())
+    }
+
+    async fn request_file(&mut self, _name: &str) -> Result<()> {
+        Ok(())
+    }
+
+    async fn read_file(&mut self) -> Result<Bytes> {
+        Ok(Bytes::new())
+    }
+}
