@@ -449,20 +449,24 @@ impl SessionTxn {
         error
     }
 
-    async fn commit_one(&self, txn: Transaction) -> Result<()> {
+    async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
         if txn.is_read_only() {
             return Ok(txn.rollback().await?);
         }
-        let options = self.commit_options()?;
         let start = txn.start_ts();
         let written = self.written_rows.before_commit(&txn);
+        let failed = |error| match error {
+            // An optimistic transaction found the key free, and another took it since.
+            ilmenite_store::Error::KeyExists { .. } => Error::write_conflict(start, "unknown"),
+            error => error.into(),
+        };
+        txn.before_commit().await.map_err(failed)?;
+        let options = self.commit_options()?;
         match txn.commit(options).await {
             Ok(_) => {
                 self.written_rows.add(&written);
                 Ok(())
             }
-            // An optimistic transaction found the key free, and another took it since.
-            Err(ilmenite_store::Error::KeyExists { .. }) => Err(Error::write_conflict(start, "unknown")),
             Err(e) => {
                 match &e {
                     ilmenite_store::Error::CommitTooLate { .. } => self.catalog.lease_refused(),
@@ -472,7 +476,7 @@ impl SessionTxn {
                     }
                     _ => {}
                 }
-                Err(e.into())
+                Err(failed(e))
             }
         }
     }

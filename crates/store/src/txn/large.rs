@@ -159,9 +159,11 @@ impl Transaction {
         self.stage_all().await
     }
 
-    /// What is still in memory and large is put down first: a commit holds up all others while it is written.
-    pub(super) async fn before_commit(&mut self) -> Result<()> {
-        if self.bytes >= *STAGE_AT && !self.large.in_memory {
+    /// What is still in memory and large is put down first: a commit holds up all others while it is written. That may take longer
+    /// than a lease lasts, so who bounds the commit's timestamp does this before it takes the bound. Nothing is written afterwards.
+    pub async fn before_commit(&mut self) -> Result<()> {
+        let large_bytes = if self.has_pieces() { ROOM_BYTES } else { *STAGE_AT };
+        if self.bytes >= large_bytes && !self.large.in_memory {
             self.stage_all().await?;
         }
         self.check_whole()

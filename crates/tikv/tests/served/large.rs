@@ -116,7 +116,15 @@ async fn a_transaction_above_the_limit_is_all_or_nothing() {
     assert_eq!(count().await, 1);
     assert_eq!(value(&*s, "pA0007").await, Some(b("old")));
 
-    let txn = write_rows(&s, ROWS).await;
+    let mut txn = write_rows(&s, ROWS).await;
+    assert!(txn.buffered_bytes() > ROW_BYTES);
+    txn.before_commit().await.unwrap();
+    assert_eq!(
+        txn.buffered_bytes(),
+        0,
+        "nothing that takes long is left for the commit"
+    );
+    assert_eq!(count().await, 1);
     txn.commit(CommitOptions::default()).await.unwrap();
     assert_eq!(count().await, ROWS);
     let last = value(&*s, "pA0199").await.unwrap();
