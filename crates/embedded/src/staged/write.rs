@@ -139,9 +139,10 @@ impl Stage for EmbeddedStage {
 
         let of_one =
             |a: &Mutation, b: &Mutation| keyspaces.partition_of(&a.key) == keyspaces.partition_of(&b.key);
+        // Copies: a piece is known long after its commit, and a key is a part of all that was encoded with it.
         let partitions: Vec<Bytes> = mutations
             .chunk_by(of_one)
-            .map(|of| of[0].key.slice(..keyspaces.partition_of(&of[0].key).len()))
+            .map(|of| Bytes::copy_from_slice(keyspaces.partition_of(&of[0].key)))
             .collect();
         let writing = Arc::new(());
         let ts = self.begin_piece(&partitions, &writing).await?;

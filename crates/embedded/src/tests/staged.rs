@@ -44,6 +44,23 @@ async fn lock(
 }
 
 #[tokio::test]
+async fn nothing_is_kept_of_the_memory_that_a_piece_came_in() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    let batch = Bytes::from(b"pA1value".to_vec());
+    let written = Mutation {
+        key: batch.slice(..3),
+        value: Some(batch.slice(3..)),
+        check: Check::Unchanged,
+    };
+    let large = s.begin_timestamp().await.unwrap();
+    s.stage(large, true).unwrap().write(vec![written]).await.unwrap();
+    let committed = commit(&s, large).await;
+    assert_eq!(s.get(b"pA1", committed).await.unwrap(), Some(b("value")));
+    assert!(batch.is_unique());
+}
+
+#[tokio::test]
 async fn whoever_wants_a_staged_key_waits_for_the_end() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
