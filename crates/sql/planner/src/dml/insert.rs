@@ -203,20 +203,21 @@ impl NewRow<'_> {
         let level = row_block(binder, self.table, self.alias)?;
         let mut rows = Vec::with_capacity(values.rows.len());
         let mut literals = None;
+        // `()`: all defaults. The first row says how many values each has.
+        let are_empty = !self.explicit && values.rows.first().is_some_and(|row| row.is_empty());
+        let width = if are_empty { 0 } else { self.columns.len() };
         for (at, row) in values.rows.iter().enumerate() {
             if let Some(packed) = packed_rows(row) {
                 literals = Some(Box::new(literal_rows(packed, binder.env.options.collation)));
                 break;
             }
-            // `()`: all defaults.
-            if row.is_empty() && !self.explicit {
-                rows.push(vec![None; self.columns.len()]);
-                continue;
-            }
-            if row.len() != self.columns.len() {
+            if row.len() != width {
                 return Err(Error::column_count_mismatch(at + 1));
             }
-            rows.push(self.values(binder, level, row.iter())?);
+            rows.push(match are_empty {
+                true => vec![None; self.columns.len()],
+                false => self.values(binder, level, row.iter())?,
+            });
         }
         binder.close_block()?;
         Ok(InsertSource::Values(rows, literals))
