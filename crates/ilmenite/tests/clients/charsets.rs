@@ -30,6 +30,10 @@ async fn clients_write_and_read_in_their_character_sets() {
         conn.exec_drop("INSERT INTO raw VALUES (3, ?), (4, ?)", params).await.expect("in gbk");
         let stored: Vec<String> = conn.query("SELECT HEX(b) FROM raw ORDER BY id").await.expect("rows");
         assert_eq!(stored, ["A15C", "BF27", "A3A0", "E48080"]);
+        // They are strings all the same, and no numbers as `x'…'` is.
+        let select = b"SELECT CONCAT_WS(' ', '12\xff' + 0, '\xff' = 255, '12\xff' | 0, HEX('a' '\xff' 'b'), _binary'1\xff' + 0)";
+        let computed: Vec<String> = conn.query(&select[..]).await.expect("in gbk");
+        assert_eq!(computed, ["12 0 12 61FF62 1"]);
 
         let bytes = |parts: [&[u8]; 3]| parts.map(Value::from).to_vec();
         let expected: [(&str, [[&[u8]; 3]; 4]); 4] = [

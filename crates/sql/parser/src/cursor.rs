@@ -10,7 +10,7 @@ use super::column_names::{self, SelectList};
 use super::depth;
 use super::dialect::Mysql;
 use super::features;
-use super::lexer::LexMode;
+use super::lexer::{LexMode, NotText};
 use super::reserved::is_reserved;
 use ilmenite_error::Error;
 
@@ -285,7 +285,7 @@ impl Cursor {
 
     /// A string where bytes that are no text may stand, as hex or bit literals.
     pub(crate) fn string_or_hex(&mut self) -> Parse<String> {
-        if let Token::HexStringLiteral(digits) = &self.parser.peek_token_ref().token {
+        if let Token::HexStringLiteral(digits) | NotText(digits) = &self.parser.peek_token_ref().token {
             let bytes = hex::decode(digits).map_err(|_| Stop::At(self.offset()))?;
             let text = String::from_utf8(bytes).map_err(|_| Stop::At(self.offset()))?;
             self.parser.advance_token();

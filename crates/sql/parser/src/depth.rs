@@ -15,6 +15,7 @@ use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::{Parse, Stop};
+use super::lexer::NotText;
 
 /// Trees up to this depth need no care.
 const SHALLOW: usize = 64;
@@ -53,6 +54,7 @@ pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
             Token::Comma => *before = (*before).max(std::mem::take(here)),
             Token::Number(..)
             | Token::SingleQuotedString(_)
+            | NotText(_)
             | Token::HexStringLiteral(_)
             | Token::Placeholder(_)
             | Token::Period => {}

@@ -9,6 +9,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use super::forms;
+use super::lexer::NotText;
 use super::reserved::is_reserved;
 
 /// Signs and BINARY bind tighter than any operator of two sides.
@@ -20,6 +21,22 @@ const ARROW: u8 = 60;
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Mysql {
     base: MySqlDialect,
+}
+
+/// The literal so many tokens `ahead`, as `_binary x'…'` or with the introducer that it has: that is a string wherever it stands.
+fn not_text(parser: &mut Parser, introducer: String, ahead: usize) -> Option<sql::Expr> {
+    let literal = parser.peek_nth_token(ahead);
+    let NotText(digits) = literal.token else {
+        return None;
+    };
+    for _ in 0..=ahead {
+        parser.advance_token();
+    }
+    let value = sql::Value::HexStringLiteral(digits).with_span(literal.span);
+    Some(sql::Expr::Prefixed {
+        prefix: sql::Ident::with_span(literal.span, introducer),
+        value: Box::new(sql::Expr::Value(value)),
+    })
 }
 
 macro_rules! as_base {
@@ -106,6 +123,15 @@ impl Dialect for Mysql {
             Token::Plus => sql::UnaryOperator::Plus,
             Token::Tilde => sql::UnaryOperator::BitwiseNot,
             Token::ExclamationMark => sql::UnaryOperator::BangNot,
+            NotText(_) => return not_text(parser, "_binary".to_owned(), 0).map(Ok),
+            Token::Word(word)
+                if word.quote_style.is_none()
+                    && word.value.starts_with('_')
+                    && matches!(parser.peek_nth_token_ref(1).token, NotText(_)) =>
+            {
+                let introducer = word.value.clone();
+                return not_text(parser, introducer, 1).map(Ok);
+            }
             Token::Word(word) if word.quote_style.is_none() => return forms::parse(parser, word.keyword),
             _ => return None,
         };

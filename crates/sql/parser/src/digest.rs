@@ -8,7 +8,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::lexer::lossy;
+use crate::lexer::{NotText, lossy};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Digest {
@@ -84,6 +84,7 @@ fn is_value(token: &Token) -> bool {
         token,
         Token::Number(..)
             | Token::SingleQuotedString(_)
+            | NotText(_)
             | Token::HexStringLiteral(_)
             | Token::SingleQuotedByteStringLiteral(_)
             | Token::Placeholder(_)

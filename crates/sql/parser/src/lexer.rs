@@ -11,6 +11,10 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace, Wor
 
 use crate::keywords::keyword_of;
 
+/// A string literal whose bytes are no text, in hexadecimal digits: unlike `x'…'` it is no number. It is a token that MySQL has no
+/// other use for.
+pub(crate) use sqlparser::tokenizer::Token::TripleSingleQuotedByteStringLiteral as NotText;
+
 /// The parts of `sql_mode` that change how text is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct LexMode {
@@ -79,6 +83,10 @@ pub(crate) fn tokenize(
 
 fn is_word_byte(b: u8) -> bool {
     b.is_ascii_alphanumeric() || b == b'_' || b == b'$' || b >= 0x80
+}
+
+fn is_string(token: &Token) -> bool {
+    matches!(token, Token::SingleQuotedString(_) | NotText(_))
 }
 
 impl Lexer<'_> {
@@ -288,39 +296,51 @@ impl Lexer<'_> {
                 let sent = charset.sent_bytes(&bytes);
                 // It is a text after all where a backslash stood before a character.
                 let Some(text) = charset.exact_text(&sent) else {
-                    self.push(Token::HexStringLiteral(hex::encode(&sent)), start, line);
+                    self.push_string(NotText(hex::encode(&sent)), start, line);
                     return Ok(());
                 };
                 bytes = text.into_owned();
             }
         }
-        // Adjacent literals are one.
-        if let Some(TokenWithSpan {
-            token: Token::SingleQuotedString(before),
-            span,
-        }) = self.tokens.last_mut()
-            && let Ok(more) = std::str::from_utf8(&bytes)
-        {
-            before.push_str(more);
-            span.end = Location {
-                line: self.line,
-                column: self.at as u64 + 1,
-            };
-            return Ok(());
-        }
         let token = match String::from_utf8(bytes) {
             Ok(text) => Token::SingleQuotedString(text),
-            Err(not_text) => Token::HexStringLiteral(hex::encode(not_text.as_bytes())),
+            Err(not_text) => NotText(hex::encode(not_text.as_bytes())),
         };
-        self.push(token, start, line);
+        self.push_string(token, start, line);
         Ok(())
+    }
+
+    /// Adjacent literals are one.
+    fn push_string(&mut self, token: Token, start: usize, line: u64) {
+        let Some(TokenWithSpan { token: before, span }) = self.tokens.pop_if(|last| is_string(&last.token))
+        else {
+            return self.push(token, start, line);
+        };
+        let joined = match (before, token) {
+            (Token::SingleQuotedString(text), Token::SingleQuotedString(more)) => {
+                Token::SingleQuotedString(text + more.as_str())
+            }
+            (before, more) => NotText(self.sent_digits(before) + self.sent_digits(more).as_str()),
+        };
+        self.push(joined, span.start.column as usize - 1, span.start.line);
+    }
+
+    /// The bytes that the client sent for a string literal, in hexadecimal digits.
+    fn sent_digits(&self, literal: Token) -> String {
+        match (literal, self.mode.charset) {
+            (Token::SingleQuotedString(text), Some(charset)) if !self.is_introduced() => {
+                hex::encode(charset.sent_bytes(text.as_bytes()))
+            }
+            (Token::SingleQuotedString(text), _) => hex::encode(text),
+            (NotText(digits), _) => digits,
+            _ => String::new(),
+        }
     }
 
     /// Does the literal that ends here, or is about to begin, stand behind `_charset`?
     fn is_introduced(&self) -> bool {
-        let is_literal = |token: &Token| matches!(token, Token::SingleQuotedString(_));
         let mut before = self.tokens.iter().rev().map(|token| &token.token);
-        match before.find(|token| !is_literal(token)) {
+        match before.find(|token| !is_string(token)) {
             Some(Token::Word(word)) if word.quote_style.is_none() => word
                 .value
                 .strip_prefix('_')

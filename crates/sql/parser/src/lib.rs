@@ -264,7 +264,12 @@ fn parse_one(
     let params = number_placeholders(&mut tokens);
     let strings: Vec<(usize, usize)> = tokens
         .iter()
-        .filter(|t| matches!(t.token, Token::SingleQuotedString(_) | Token::HexStringLiteral(_)))
+        .filter(|t| {
+            matches!(
+                t.token,
+                Token::SingleQuotedString(_) | lexer::NotText(_) | Token::HexStringLiteral(_)
+            )
+        })
         .map(|t| (t.span.start.column as usize - 1, t.span.end.column as usize - 1))
         .collect();
     let rows = values::take_rows(&mut tokens);

@@ -5,8 +5,12 @@ fn tokens(text: &str) -> Vec<String> {
 }
 
 fn with(text: &[u8], mode: LexMode) -> Vec<String> {
+    let shown = |token: Token| match token {
+        NotText(digits) => format!("<{digits}>"),
+        other => other.to_string(),
+    };
     tokenize(text, mode, &mut || true)
-        .map(|tokens| tokens.into_iter().map(|t| t.token.to_string()).collect())
+        .map(|tokens| tokens.into_iter().map(|t| shown(t.token)).collect())
         .unwrap_or_else(|e| vec![format!("error at {}", e.offset)])
 }
 
@@ -27,7 +31,8 @@ fn strings_escapes_and_adjacency() {
         [r"'a\'"]
     );
     assert_eq!(tokens("'open"), ["error at 0"]);
-    assert_eq!(with(b"'\xff\x00'", LexMode::default()), ["X'ff00'"]);
+    assert_eq!(with(b"'\xff\x00'", LexMode::default()), ["<ff00>"]);
+    assert_eq!(with(b"'a' '\xff' 'b'", LexMode::default()), ["<61ff62>"]);
     // Behind an introducer are the bytes that the client sent.
     let of_latin1 = LexMode {
         charset: ilmenite_types::Charset::by_name("latin1"),
@@ -35,7 +40,7 @@ fn strings_escapes_and_adjacency() {
     };
     assert_eq!(
         with("_binary'é', 'é'".as_bytes(), of_latin1),
-        ["_binary", "X'e9'", ",", "'é'"]
+        ["_binary", "<e9>", ",", "'é'"]
     );
     assert_eq!(
         with(
@@ -120,19 +125,20 @@ fn literals_in_gbk_are_texts_or_the_bytes_that_were_sent() {
         };
         with(&gbk.decode_statement(sent, !no_backslash_escapes), mode).join(" ")
     };
-    let cases: [(&[u8], &str); 9] = [
+    let cases: [(&[u8], &str); 10] = [
         (b"'\xd6\xd0\x95\x5c'", "'中昞'"),
         (b"'\\\xd6\xd0\xd6\xd0'", "'中中'"),
         // As clients escape 0xbf and a quote: 0xbf5c is a character, but not here.
-        (b"'\\\xbf\\' OR 1'", "X'bf27204f522031'"),
+        (b"'\\\xbf\\' OR 1'", "<bf27204f522031>"),
         // Codes that gbk leaves open.
-        (b"'\xa1\x5c'", "X'a15c'"),
-        (b"'\xa2\xe3'", "X'a2e3'"),
-        (b"'\xa3\xa0'", "X'a3a0'"),
-        (b"_binary'\xa1\x40'", "_binary X'a140'"),
+        (b"'\xa1\x5c'", "<a15c>"),
+        (b"'\xa2\xe3'", "<a2e3>"),
+        (b"'\xa3\xa0'", "<a3a0>"),
+        (b"_binary'\xa1\x40'", "_binary <a140>"),
+        (b"'\xd6\xd0' '\xff'", "<d6d0ff>"),
         // A character of UTF-8.
-        (b"'\xe4\x80\x80'", "X'e48080'"),
-        (b"'\xff\xd6\xd0\xf8'", "X'ffd6d0f8'"),
+        (b"'\xe4\x80\x80'", "<e48080>"),
+        (b"'\xff\xd6\xd0\xf8'", "<ffd6d0f8>"),
     ];
     for (sent, expected) in cases {
         assert_eq!(read(sent, false), expected);
