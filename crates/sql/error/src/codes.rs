@@ -291,6 +291,10 @@ codes! {
         "Add COLLATE to one side.";
     cannot_revoke_all() = 1269 b"HY000" User "Can't revoke all privileges for one or more of the requested users",
         "Check which accounts there are.";
+    illegal_mix_3(first, second, third, operation) = 1270 b"HY000" User "Illegal mix of collations {first}, {second}, {third} for operation '{operation}'",
+        "Add COLLATE to one of them.";
+    illegal_mix(operation) = 1271 b"HY000" User "Illegal mix of collations for operation '{operation}'",
+        "Add COLLATE to one of them.";
     unknown_collation(collation) = 1273 b"HY000" User "Unknown collation: '{collation}'",
         "SHOW COLLATION names those there are.";
     wrong_index_name(name) = 1280 b"42000" User "Incorrect index name '{name}'",

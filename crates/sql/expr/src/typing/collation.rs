@@ -13,9 +13,9 @@ struct Derived {
     coercibility: Coercibility,
 }
 
-/// As error 1267 names it.
-fn describe(derived: Derived) -> String {
-    let strength = match derived.coercibility {
+/// As errors name it.
+fn describe(arg: &Expr) -> String {
+    let strength = match arg.coercibility {
         Coercibility::Explicit => "EXPLICIT",
         Coercibility::None => "NONE",
         Coercibility::Implicit => "IMPLICIT",
@@ -24,15 +24,25 @@ fn describe(derived: Derived) -> String {
         Coercibility::Numeric => "NUMERIC",
         Coercibility::Ignorable => "IGNORABLE",
     };
-    format!("({},{strength})", derived.collation)
+    format!("({},{strength})", arg.ty.collation)
+}
+
+/// The error of `args` that agree on no collation: it names up to three of them.
+pub(super) fn illegal_mix(args: &[&Expr], operation: &str) -> Error {
+    match args {
+        [a, b] => Error::illegal_mix_2(describe(a), describe(b), operation),
+        [a, b, c] => Error::illegal_mix_3(describe(a), describe(b), describe(c), operation),
+        _ => Error::illegal_mix(operation),
+    }
 }
 
 /// MySQL's rules: the stronger side wins; of equals, binary beats text, `_bin` beats the others, and else there is no telling.
 /// That is an error only where they are compared (`to_compare`).
 fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> {
     let mut best: Option<Derived> = None;
-    let mut undecided = None;
-    for arg in args {
+    // The queries of a UNION meet two at a time.
+    let is_union = operation == "UNION";
+    for (at, arg) in args.iter().enumerate() {
         let text = types::eval_type(&arg.ty) == types::EvalType::String && !types::is_null_type(&arg.ty);
         let json = types::eval_type(&arg.ty) == types::EvalType::Json;
         // Numbers and times become ASCII text, which agrees with everything.
@@ -63,7 +73,10 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
             }
             continue;
         }
-        let mix = || Error::illegal_mix_2(describe(current), describe(candidate), operation);
+        let mix = || match is_union {
+            true => illegal_mix(&args[at - 1..=at], operation),
+            false => illegal_mix(args, operation),
+        };
         if candidate.coercibility == Coercibility::Explicit {
             return Err(mix());
         }
@@ -83,7 +96,6 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
                 _ => {
                     let collation =
                         Collation::by_name(&format!("{}_bin", ours.charset().name)).ok_or_else(mix)?;
-                    undecided.get_or_insert_with(mix);
                     best = Some(Derived {
                         collation,
                         coercibility: Coercibility::None,
@@ -108,15 +120,11 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
             best = Some(candidate);
         }
     }
-    if let Some(best) = best.filter(|best| to_compare && best.coercibility == Coercibility::None) {
-        let other = args.iter().find(|arg| arg.coercibility != Coercibility::None);
-        let other = other.map_or(best, |arg| Derived {
-            collation: arg.ty.collation,
-            coercibility: arg.coercibility,
+    if to_compare && best.is_some_and(|best| best.coercibility == Coercibility::None) {
+        return Err(match is_union {
+            true => Error::illegal_mix(operation),
+            false => illegal_mix(args, operation),
         });
-        return Err(
-            undecided.unwrap_or_else(|| Error::illegal_mix_2(describe(best), describe(other), operation))
-        );
     }
     Ok(best.unwrap_or(Derived {
         collation: types::DEFAULT_COLLATION,
@@ -152,7 +160,10 @@ pub fn common_type(args: &[&Expr], operation: &str) -> Result<(FieldType, Coerci
                 .copied()
                 .filter(|a| !types::is_null_type(&a.ty))
                 .collect();
-            let derived = derive(&known, operation, operation == "UNION")?;
+            let derived = match operation {
+                "UNION" => derive(&known, operation, true)?,
+                _ => derive(&known, operation, false).map_err(|_| illegal_mix(args, operation))?,
+            };
             ty.collation = derived.collation;
             Ok((ty, derived.coercibility))
         }

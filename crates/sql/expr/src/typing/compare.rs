@@ -38,17 +38,20 @@ pub(crate) fn collation_among<'e>(
     sides: impl IntoIterator<Item = &'e Expr>,
     operation: &str,
 ) -> Result<Option<Collation>> {
-    let mut texts: Vec<&Expr> = sides.into_iter().collect();
-    if texts.first().copied().is_some_and(is_number) {
+    let sides: Vec<&Expr> = sides.into_iter().collect();
+    if sides.first().copied().is_some_and(is_number) {
         return Ok(None);
     }
+    let mut texts = sides.clone();
     texts.retain(|side| {
         matches!(types::eval_type(&side.ty), EvalType::String | EvalType::Json)
             && !types::is_null_type(&side.ty)
     });
     match texts.len() {
         0..3 => Ok(None),
-        _ => collation::of_operands(&texts, operation).map(Some),
+        _ => collation::of_operands(&texts, operation)
+            .map(Some)
+            .map_err(|_| collation::illegal_mix(&sides, operation)),
     }
 }
 
