@@ -150,7 +150,11 @@ impl Expr {
         rows: &[u32],
         ctx: &EvalContext,
     ) -> Result<Option<Truths>> {
-        if !self.args[1..].iter().all(Expr::is_constant) {
+        // Texts among which a TIME is looked for have a rule of their own.
+        let is_plain = |(item, comparer): (&Expr, &Comparer)| {
+            item.is_constant() && !(*comparer == Comparer::Duration && item.ty.is_string())
+        };
+        if !self.args[1..].iter().zip(comparers).all(is_plain) {
             return Ok(None);
         }
         let value = self.args[0].values(batch, rows, ctx)?;

@@ -1,7 +1,7 @@
 //! Evaluation as a condition: true, false or UNKNOWN.
 
 use ilmenite_error::Result;
-use ilmenite_types::{Collation, Datum};
+use ilmenite_types::{Collation, Datum, Duration};
 
 use crate::context::EvalContext;
 use crate::kernel::compare::{self, CmpOp, Comparer, InSet};
@@ -129,7 +129,17 @@ impl Expr {
         }
         let mut unknown = false;
         for (arg, comparer) in self.args[1..].iter().zip(comparers) {
-            match compare::compare(CmpOp::Eq, comparer, &value, &*arg.eval_ref(row, ctx)?, ctx)? {
+            let item = arg.eval_ref(row, ctx)?;
+            let equal = match (comparer, &*value, &*item) {
+                // A text that is no TIME is not 00:00:00 here, and a row's text of a moment is not its time of day.
+                (Comparer::Duration, Datum::Duration(time), Datum::Bytes(text)) => {
+                    let listed = value::to_duration(&item, ctx)?;
+                    let is_equal = listed.is_some_and(|listed| listed.micros() == time.micros());
+                    Some(is_equal && (!Duration::is_in_moment(text) || arg.is_constant()))
+                }
+                _ => compare::compare(CmpOp::Eq, comparer, &value, &item, ctx)?,
+            };
+            match equal {
                 Some(true) => return Ok(Some(true)),
                 None => unknown = true,
                 Some(false) => {}

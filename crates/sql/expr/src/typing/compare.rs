@@ -127,9 +127,15 @@ pub(crate) fn settle_listed(
     of_all: Option<Collation>,
     all_constant: bool,
 ) -> Result<Comparer> {
-    let holder = match all_constant || (x.ty.tp == TypeCode::Duration && is_text(item)) {
-        true => Holder::Left,
-        false => Holder::Neither,
+    let is_time_and_text = x.ty.tp == TypeCode::Duration && is_text(item) && !types::is_null_type(&item.ty);
+    if is_time_and_text && !all_constant {
+        convert(item, |item| to_duration(cast::members_to_text(item)));
+        return Ok(Comparer::Duration);
+    }
+    let holder = if all_constant {
+        Holder::Left
+    } else {
+        Holder::Neither
     };
     settle_among(x, item, of_all, holder, "IN")
 }
