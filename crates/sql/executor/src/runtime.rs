@@ -1,9 +1,10 @@
 //! What executors share: the snapshot they read, the statement's context, its subqueries; and how they are driven.
 
+mod runs;
+
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use ahash::AHashMap;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -22,8 +23,10 @@ use crate::profile::{Counted, operator_of};
 use crate::result::Row;
 use crate::statement::{LONG_BYTES, compute_aside};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, Expr, Subqueries, SubqueryId};
+use ilmenite_expr::{Calls, EvalContext, Expr, Subqueries, SubqueryId};
 use ilmenite_planner::{Needs, Node, NodeKind, SubqueryPlan, Wanted};
+pub use runs::SubqueryRows;
+use runs::{CACHED_ROWS, Run, RunCache};
 
 /// Rows handed on at once, about.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -81,6 +84,9 @@ impl Runtime<'_> {
         row: &[Datum],
         eval: impl Fn() -> Result<T>,
     ) -> Result<T> {
+        if !needs.if_reached.is_empty() {
+            return Box::pin(self.evaluate_in_steps(needs, row, eval)).await;
+        }
         if !needs.subqueries.is_empty() {
             self.subqueries.prepare(self, &needs.subqueries, row).await?;
         }
@@ -99,6 +105,47 @@ impl Runtime<'_> {
             return self.evaluate_long(row, eval).await;
         }
         eval()
+    }
+
+    /// Where subqueries run only if they are reached: the evaluation ends at such a one, and begins again when that has run.
+    async fn evaluate_in_steps<T>(
+        &self,
+        needs: &Needs,
+        row: &[Datum],
+        eval: impl Fn() -> Result<T>,
+    ) -> Result<T> {
+        let (runner, mut not_run) = (self.subqueries, needs.if_reached.clone());
+        for id in &needs.subqueries {
+            match not_run.contains(id) {
+                true => runner.rows.set(id.0, None),
+                false => runner.prepare(self, std::slice::from_ref(id), row).await?,
+            }
+        }
+        let eval = || {
+            if needs.long {
+                off_the_runtime(&eval)
+            } else {
+                eval()
+            }
+        };
+        let mut calls = Calls::default();
+        loop {
+            let warned = self.eval.warnings.mark();
+            let at = {
+                let result = self.eval.waiting_after(calls, eval).await;
+                let missed = runner.rows.take_missed();
+                let Some(at) = not_run.iter().position(|id| Some(*id) == missed) else {
+                    return result;
+                };
+                at
+            };
+            // They come again.
+            self.eval.warnings.back_to(&warned);
+            // The subquery makes calls of its own.
+            calls = self.eval.take_calls();
+            let id = not_run.swap_remove(at);
+            runner.prepare(self, &[id], row).await?;
+        }
     }
 
     /// Long values are computed with off the runtime, and without a table nobody knows how long they are to become.
@@ -259,80 +306,6 @@ impl DerefMut for MemoryGuard {
     }
 }
 
-/// The rows of each subquery for the row that is being evaluated: run before the expression that asks for them, since
-/// running them waits, and evaluating does not.
-pub struct SubqueryRows {
-    current: Mutex<Vec<Option<Run>>>,
-}
-
-/// What a run of a subquery gave.
-#[derive(Clone)]
-struct Run {
-    rows: Result<Arc<Vec<Row>>>,
-    /// Where they are wanted so.
-    members: Option<Arc<Members>>,
-    /// What the rows take, as long as anybody may ask for them.
-    memory: Option<Arc<MemoryGuard>>,
-}
-
-impl Run {
-    fn of(rows: Result<Arc<Vec<Row>>>) -> Run {
-        Run {
-            rows,
-            members: None,
-            memory: None,
-        }
-    }
-}
-
-impl SubqueryRows {
-    fn members(&self, id: SubqueryId) -> Option<Arc<Members>> {
-        self.current.lock().get(id.0)?.as_ref()?.members.clone()
-    }
-
-    pub fn new(count: usize) -> Arc<Self> {
-        Arc::new(SubqueryRows {
-            current: Mutex::new(vec![None; count]),
-        })
-    }
-}
-
-impl Subqueries for SubqueryRows {
-    fn contains(&self, id: SubqueryId, left: &[Datum], eval: &EvalContext) -> Option<Result<Option<bool>>> {
-        Some(self.members(id)?.has(left, eval))
-    }
-
-    fn rows(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
-        match self.current.lock().get(id.0) {
-            Some(Some(run)) => run.rows.clone(),
-            _ => Err(Error::bug(format!("subquery {} was not run", id.0))),
-        }
-    }
-}
-
-/// Runs of correlated subqueries kept, by the outer values they read.
-const CACHED_RUNS: usize = 1024;
-/// Runs with more rows are not kept.
-const CACHED_ROWS: usize = 1024;
-/// What all that are kept of a subquery may take.
-const CACHED_BYTES: u64 = 16 << 20;
-
-#[derive(Default)]
-struct RunCache {
-    runs: AHashMap<Vec<u8>, Run>,
-    bytes: u64,
-}
-
-impl RunCache {
-    fn keep(&mut self, key: Vec<u8>, run: Run) {
-        if self.runs.len() >= CACHED_RUNS || self.bytes >= CACHED_BYTES {
-            *self = RunCache::default();
-        }
-        self.bytes += run.memory.as_ref().map_or(0, |memory| memory.bytes());
-        self.runs.insert(key, run);
-    }
-}
-
 /// Runs subqueries.
 pub(crate) struct SubqueryRunner<'a> {
     plans: &'a [SubqueryPlan],
@@ -451,14 +424,16 @@ impl<'a> SubqueryRunner<'a> {
             None => {
                 rt.env.statement.turn().await?;
                 if let Some(rows) = self.by_key(rt, id, &outer).await? {
-                    self.set_current(id, Run::of(Ok(rows)));
+                    self.rows.set(id, Some(Run::of(Ok(rows))));
                     return Ok(());
                 }
                 // An error counts only if the expression really asks for the rows.
-                let run = self
+                let warned = rt.eval.warnings.mark();
+                let mut run = self
                     .run(rt, plan, &outer)
                     .await
                     .unwrap_or_else(|e| Run::of(Err(e)));
+                run.warnings = rt.eval.warnings.withhold(&warned).map(Arc::new);
                 if rt.env.statement.cancel.is_cancelled() {
                     return Err(rt.env.statement.stop_error());
                 }
@@ -472,14 +447,8 @@ impl<'a> SubqueryRunner<'a> {
                 run
             }
         };
-        self.set_current(id, run);
+        self.rows.set(id, Some(run));
         Ok(())
-    }
-
-    fn set_current(&self, id: usize, run: Run) {
-        if let Some(current) = self.rows.current.lock().get_mut(id) {
-            *current = Some(run);
-        }
     }
 
     /// The rows for an outer row, where those for all are there.
@@ -549,6 +518,7 @@ async fn members_of(node: &Node, mut members: Members, rt: &Runtime<'_>) -> Resu
         rows: Ok(members.rows.clone()),
         members: Some(Arc::new(members)),
         memory: Some(Arc::new(memory)),
+        warnings: None,
     })
 }
 

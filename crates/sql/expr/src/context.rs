@@ -60,6 +60,17 @@ impl WarningSink {
         self.total.store(*total, Ordering::Relaxed);
     }
 
+    /// Takes out what came after, if anything did.
+    pub fn withhold(self: &Arc<Self>, mark: &(usize, u64)) -> Option<Withheld> {
+        let count = self.count().checked_sub(mark.1).filter(|count| *count > 0)?;
+        let list: Vec<Warning> = self.kept.lock().iter().skip(mark.0).cloned().collect();
+        self.back_to(mark);
+        Some(Withheld {
+            sink: self.clone(),
+            warnings: Mutex::new((list, count)),
+        })
+    }
+
     fn clear(&self) {
         self.kept.lock().clear();
         self.total.store(0, Ordering::Relaxed);
@@ -78,6 +89,31 @@ impl WarningSink {
 impl Default for WarningSink {
     fn default() -> Self {
         WarningSink::new(1024)
+    }
+}
+
+/// Warnings of something that was computed before it is known to be wanted.
+pub struct Withheld {
+    sink: Arc<WarningSink>,
+    /// Those that are kept, and how many there were.
+    warnings: Mutex<(Vec<Warning>, u64)>,
+}
+
+impl Withheld {
+    /// They are the statement's after all; once, however often that is said.
+    pub fn give(&self) {
+        let (list, count) = std::mem::take(&mut *self.warnings.lock());
+        self.sink.total.fetch_add(count, Ordering::Relaxed);
+        let mut kept = self.sink.kept.lock();
+        let room = self.sink.max_kept.saturating_sub(kept.len());
+        kept.extend(list.into_iter().take(room));
+    }
+
+    /// What they take, about.
+    pub fn bytes(&self) -> u64 {
+        let warnings = self.warnings.lock();
+        let each = |warning: &Warning| (size_of::<Warning>() + warning.message.len()) as u64;
+        warnings.0.iter().map(each).sum()
     }
 }
 

@@ -49,7 +49,7 @@ pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, s
 pub use build::ExprBuilder;
 pub use context::{
     EvalContext, LockWait, SequenceValue, Sequences, StatementFacts, Subqueries, SubqueryId, UserLocks,
-    UserNames, UserVariable, Variables,
+    UserNames, UserVariable, Variables, Withheld,
 };
 pub use elements::ElementsAsked;
 pub use json_table::JsonTable;
@@ -63,4 +63,5 @@ pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
 pub use value::text_of;
+pub use wait::Calls;
 pub use window::{Bound, Frame, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};

@@ -3,6 +3,7 @@
 //! Such a call ends the evaluation and leaves a [`Wait`]. Whoever evaluates ([`EvalContext::waiting`]) awaits it and evaluates
 //! the same once more, where the call finds what the wait gave. Calls that give something else each time or have an effect give
 //! what they gave before, so the evaluation comes the same way to the same place. A call is known by its place in the plan.
+//! An evaluation that ends at a subquery which has not run yet begins again in the same way ([`EvalContext::waiting_after`]).
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +34,10 @@ struct State {
     wait: Option<(usize, Wait)>,
 }
 
+/// The calls that an evaluation has made, while others evaluate.
+#[derive(Default)]
+pub struct Calls(Vec<(usize, Made)>);
+
 enum Made {
     Value(Datum),
     /// So many rounds of a BENCHMARK.
@@ -47,9 +52,19 @@ impl EvalContext {
     /// Evaluates what may wait, over one row. `eval` runs again after each wait and must do the same each time. What the calls
     /// gave is there for whoever evaluates them over this row afterwards.
     pub async fn waiting<T>(&self, eval: impl Fn() -> Result<T>) -> Result<T> {
+        self.waiting_after(Calls::default(), eval).await
+    }
+
+    /// Those of the last evaluation, for [`EvalContext::waiting_after`].
+    pub fn take_calls(&self) -> Calls {
+        Calls(std::mem::take(&mut self.waits.state.lock().made))
+    }
+
+    /// [`EvalContext::waiting`] for what was begun before, and has made these calls.
+    pub async fn waiting_after<T>(&self, calls: Calls, eval: impl Fn() -> Result<T>) -> Result<T> {
         let waits = &self.waits;
         waits.any.store(true, Ordering::Relaxed);
-        waits.state.lock().made.clear();
+        waits.state.lock().made = calls.0;
         let warned = self.warnings.mark();
         loop {
             waits.state.lock().resumable = true;

@@ -152,7 +152,9 @@ pub(crate) fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
 pub struct Needs {
     /// Run before.
     pub subqueries: Vec<SubqueryId>,
-    /// A call in them may wait.
+    /// But for these of them, which have an effect, and stand where the evaluation may not come.
+    pub if_reached: Vec<SubqueryId>,
+    /// A call in them may wait, or a subquery be waited for.
     pub waits: bool,
     /// They may take long over one row.
     pub long: bool,
@@ -163,7 +165,10 @@ impl Needs {
         let mut needs = Needs::default();
         for expr in exprs {
             subqueries(expr, &mut needs.subqueries);
-            needs.waits |= expr.may_wait();
+            if !needs.subqueries.is_empty() {
+                effects_in_branches(expr, false, &mut needs.if_reached);
+            }
+            needs.waits |= expr.may_wait() || !needs.if_reached.is_empty();
             needs.long |= expr.may_be_long();
         }
         needs
@@ -184,6 +189,22 @@ fn subqueries(expr: &Expr, into: &mut Vec<SubqueryId>) {
             into.push(*id);
         }
     });
+}
+
+/// The subqueries with an effect that are evaluated only if what stands before them says so.
+fn effects_in_branches(expr: &Expr, is_branch: bool, into: &mut Vec<SubqueryId>) {
+    if let Op::Subquery {
+        id, has_effect: true, ..
+    } = &expr.op
+        && is_branch
+        && !into.contains(id)
+    {
+        into.push(*id);
+    }
+    let chooses = matches!(expr.op, Op::Case | Op::Coalesce | Op::And | Op::Or);
+    for (at, arg) in expr.args.iter().enumerate() {
+        effects_in_branches(arg, is_branch || (chooses && at > 0), into);
+    }
 }
 
 /// Does it read nothing of the row, and give the same value throughout the statement (or the run of the subquery it is in)?

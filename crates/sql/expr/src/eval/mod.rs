@@ -87,7 +87,9 @@ impl Expr {
                 name,
                 assigned: false,
             } => Ok(user_variable(name, ctx)),
-            Op::UserVariable { name, .. } => self.assigned_variable(name, ctx),
+            Op::UserVariable { name, .. } => {
+                ctx.waits.once(self.place(), || self.assigned_variable(name, ctx))
+            }
             Op::Assign(name) => ctx.waits.once(self.place(), || {
                 let value = self.args[0].eval(row, ctx)?;
                 let variables = ctx.variables.get();

@@ -420,3 +420,20 @@ async fn results_are_marked_not_null_where_no_row_can_have_one() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subquery_warns_only_where_its_rows_are_asked_for() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE t (a INT PRIMARY KEY)").await;
+    ok(s, "INSERT INTO t VALUES (1), (2), (3)").await;
+    for (chosen, warnings) in [
+        ("IF(a > 0, 1, (SELECT MAX(x.a / 0) FROM t x))", 0),
+        ("COALESCE(a, (SELECT x.a / 0 FROM t x WHERE x.a = t.a))", 0),
+        ("IF(a < 2, 1, (SELECT x.a / 0 FROM t x WHERE x.a = 1))", 1),
+    ] {
+        ok(s, &format!("SELECT {chosen} FROM t")).await;
+        assert_eq!(s.warnings.count(), warnings, "{chosen}");
+    }
+    node.stop().await;
+}
