@@ -3,6 +3,7 @@
 //!
 //! - `gather` reads a table, each range of it at a snapshot of its own, on all cores, and never all of its values at once:
 //!   `part` is what is gathered of a range, and `sample` the rows that are kept of it;
+//! - `passing` gathers the same of rows that somebody else reads;
 //! - `shape` makes frequent values and buckets of a sample;
 //! - `model`: what comes of it, and how many rows ranges of values have;
 //! - `stored`: where it lies in the store.
@@ -16,6 +17,7 @@
 mod gather;
 mod model;
 mod part;
+mod passing;
 mod sample;
 mod shape;
 mod stored;
@@ -24,5 +26,6 @@ pub mod written;
 pub use gather::{Gathering, SAMPLE_BYTES};
 pub use model::{Bucket, ColumnStatistics, Frequent, IndexStatistics, KeptRow, TableStatistics, ValueRange};
 pub use part::PREFIX_CHARS;
+pub use passing::Passing;
 pub use shape::Detail;
 pub use stored::{add_index, read, remove, remove_orphans, write};

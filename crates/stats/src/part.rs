@@ -12,7 +12,7 @@ use ilmenite_types::TypeCode;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::sample::Sample;
+use crate::sample::{PackedSample, Sample};
 use crate::shape::{Detail, Values};
 use crate::{ColumnStatistics, IndexStatistics, KeptRow, TableStatistics};
 
@@ -53,6 +53,32 @@ struct Index {
     distinct: Vec<HllSketch>,
 }
 
+/// A part on its way to another node.
+#[derive(Message)]
+pub(crate) struct PackedPart {
+    #[prost(uint64, tag = "1")]
+    rows: u64,
+    #[prost(message, repeated, tag = "2")]
+    columns: Vec<PackedColumn>,
+    /// The sketches of all indexes, one after the other.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    together: Vec<Vec<u8>>,
+    #[prost(message, optional, tag = "4")]
+    sample: Option<PackedSample>,
+    #[prost(message, optional, tag = "5")]
+    kept: Option<PackedSample>,
+}
+
+#[derive(Message)]
+struct PackedColumn {
+    #[prost(bytes = "vec", tag = "1")]
+    distinct: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    nulls: u64,
+    #[prost(uint64, tag = "3")]
+    bytes: u64,
+}
+
 /// Adds rows to a part. It has buffers of its own.
 pub(crate) struct Reader {
     keys: KeyParts,
@@ -74,6 +100,11 @@ fn unite(sketch: &mut HllSketch, other: &HllSketch) -> Result<()> {
     union.update(other);
     *sketch = union.to_sketch(HllType::Hll8);
     Ok(())
+}
+
+fn unite_packed(sketch: &mut HllSketch, other: &[u8]) -> Result<()> {
+    let other = HllSketch::deserialize(other).map_err(|e| Error::Damaged(format!("a sketch: {e}")))?;
+    unite(sketch, &other)
 }
 
 /// Those that something can be said of: arrays and documents have no order that conditions ask for, and what is computed for
@@ -197,6 +228,43 @@ impl Part {
         }
         self.sample.merge(other.sample);
         self.kept.merge(other.kept);
+        Ok(())
+    }
+
+    pub(crate) fn pack(self) -> PackedPart {
+        let columns = self.columns.iter().map(|column| PackedColumn {
+            distinct: column.distinct.serialize(),
+            nulls: column.nulls,
+            bytes: column.bytes,
+        });
+        let together = self.indexes.iter().flat_map(|index| &index.distinct);
+        PackedPart {
+            rows: self.rows,
+            columns: columns.collect(),
+            together: together.map(HllSketch::serialize).collect(),
+            sample: Some(self.sample.pack()),
+            kept: Some(self.kept.pack()),
+        }
+    }
+
+    pub(crate) fn merge_packed(&mut self, other: PackedPart) -> Result<()> {
+        let together: usize = self.indexes.iter().map(|index| index.distinct.len()).sum();
+        let fits = other.columns.len() == self.columns.len() && other.together.len() == together;
+        let (true, Some(sample), Some(kept)) = (fits, other.sample, other.kept) else {
+            return Err(Error::Damaged("a piece of statistics has other columns".into()));
+        };
+        self.rows += other.rows;
+        for (column, other) in self.columns.iter_mut().zip(other.columns) {
+            unite_packed(&mut column.distinct, &other.distinct)?;
+            column.nulls += other.nulls;
+            column.bytes += other.bytes;
+        }
+        let together = self.indexes.iter_mut().flat_map(|index| &mut index.distinct);
+        for (distinct, other) in together.zip(other.together) {
+            unite_packed(distinct, &other)?;
+        }
+        self.sample.merge_packed(sample);
+        self.kept.merge_packed(kept);
         Ok(())
     }
 

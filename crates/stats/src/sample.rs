@@ -1,5 +1,7 @@
 //! Rows drawn evenly from a table, in bounded memory.
 
+use prost::Message;
+
 /// Whether a row is in it hangs on a hash of the row's key alone: so the same table gives the same sample, in however many parts
 /// it is read and in whatever order.
 pub(crate) struct Sample {
@@ -17,6 +19,25 @@ pub(crate) struct SampledRow {
     values: Box<[u8]>,
     /// Where each ends.
     ends: Box<[u32]>,
+}
+
+/// A sample on its way to another node.
+#[derive(Message)]
+pub(crate) struct PackedSample {
+    #[prost(uint64, tag = "1")]
+    most: u64,
+    #[prost(message, repeated, tag = "2")]
+    rows: Vec<PackedRow>,
+}
+
+#[derive(Message)]
+struct PackedRow {
+    #[prost(fixed64, tag = "1")]
+    hash: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    values: Vec<u8>,
+    #[prost(uint32, repeated, tag = "3")]
+    ends: Vec<u32>,
 }
 
 impl SampledRow {
@@ -72,6 +93,28 @@ impl Sample {
         self.shrink();
     }
 
+    pub(crate) fn pack(self) -> PackedSample {
+        let rows = self.rows.into_iter().map(|row| PackedRow {
+            hash: row.hash,
+            values: row.values.into_vec(),
+            ends: row.ends.into_vec(),
+        });
+        PackedSample {
+            most: self.most,
+            rows: rows.collect(),
+        }
+    }
+
+    pub(crate) fn merge_packed(&mut self, other: PackedSample) {
+        if other.most < self.most {
+            self.most = other.most;
+            self.keep_to_most();
+        }
+        for row in other.rows {
+            self.add(row.hash, &row.values, &row.ends);
+        }
+    }
+
     /// Leaves out every other row as long as there are too many.
     fn shrink(&mut self) {
         while self.rows.len() > self.max_rows || (self.bytes > self.max_bytes && self.rows.len() > 1) {
@@ -120,6 +163,9 @@ mod tests {
         let mut parts = drawn(7_000..10_000, 1000, usize::MAX);
         parts.merge(drawn((0..7_000).rev(), 1000, usize::MAX));
         assert_eq!(values(&whole), values(&parts));
+        let mut packed = drawn(7_000..10_000, 1000, usize::MAX);
+        packed.merge_packed(drawn(0..7_000, 1000, usize::MAX).pack());
+        assert_eq!(values(&whole), values(&packed));
         // As many of the lower half as of the upper, but for chance.
         let low = values(&whole)
             .iter()

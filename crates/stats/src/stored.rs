@@ -4,7 +4,9 @@
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
 use ilmenite_store::rows::Change;
-use ilmenite_store::{Check, CommitOptions, KeyRange, KvBatch, Result, ScanOptions, StoreRef, run_txn};
+use ilmenite_store::{
+    Check, CommitOptions, KeyRange, KvBatch, Result, ScanOptions, StoreRef, Transaction, run_txn,
+};
 use prost::Message;
 
 use crate::{IndexStatistics, TableStatistics};
@@ -67,7 +69,7 @@ pub async fn add_index(
     run_txn(store, options, |txn| {
         let index = index.clone();
         Box::pin(async move {
-            let known = txn.get(&key(table)).await?.and_then(|value| decode(&value));
+            let known = read_in(txn, table).await?;
             let mut known = known.unwrap_or_else(|| TableStatistics {
                 version: txn.start_ts().0,
                 rows,
@@ -78,6 +80,19 @@ pub async fn add_index(
         })
     })
     .await
+}
+
+pub(crate) async fn read_in(txn: &mut Transaction, table: TableId) -> Result<Option<TableStatistics>> {
+    Ok(txn.get(&key(table)).await?.and_then(|value| decode(&value)))
+}
+
+/// `to` has those of `from`, or none as that has none.
+pub(crate) async fn hand_on(txn: &mut Transaction, from: TableId, to: TableId) -> Result<()> {
+    let value = txn.get(&key(from)).await?;
+    match value {
+        Some(value) => txn.put(key(to), value, Check::None),
+        None => txn.delete(key(to), Check::None),
+    }
 }
 
 pub async fn remove(store: &StoreRef, table: TableId, options: CommitOptions) -> Result<()> {

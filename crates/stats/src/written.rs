@@ -7,6 +7,8 @@ use ilmenite_store::rows::{self, decode, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange, Result, ScanOptions, StoreRef, Transaction, run_txn};
 use serde::{Deserialize, Serialize};
 
+use crate::stored;
+
 const PREFIX: &[u8] = b"i/rows/";
 
 /// Of one table, by all nodes.
@@ -65,12 +67,31 @@ fn key(table: TableId) -> Bytes {
     [PREFIX, &table.to_be_bytes()].concat().into()
 }
 
-/// Of a table that appears with `txn`, and has so many rows from the start.
-pub fn begin_with(txn: &mut Transaction, table: TableId, rows: u64) -> Result<()> {
-    let written = Written {
-        rows,
-        ..Written::default()
-    };
+/// Of a table that appears with `txn`, and has so many rows from the start. Statistics that lie ready for it are of these; but where
+/// it comes `instead_of` one whose statistics are locked, it has those.
+pub async fn begin_with(
+    txn: &mut Transaction,
+    table: TableId,
+    rows: u64,
+    instead_of: Option<TableId>,
+) -> Result<()> {
+    let mut written = Written::default();
+    if let Some(old) = instead_of {
+        let raw = txn.get(&key(old)).await?;
+        let before = raw.and_then(|raw| decode::<Written>(&key(old), &raw).ok());
+        if let Some(locked) = before.filter(|before| before.locked) {
+            stored::hand_on(txn, old, table).await?;
+            written = locked;
+        }
+    }
+    written.rows += rows;
+    if !written.locked {
+        let gathered = stored::read_in(txn, table).await?;
+        written.analyzed = gathered.map(|gathered| Analyzed {
+            written: rows,
+            rows: gathered.rows,
+        });
+    }
     txn.put(key(table), encode(&written)?, Check::None)
 }
 

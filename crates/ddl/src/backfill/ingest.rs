@@ -19,7 +19,7 @@ use super::meta::{
     store_error, value,
 };
 use super::sizing::{BATCH_BYTES, merge_budget_bytes};
-use super::{Backfill, LiveSettings};
+use super::{Backfill, LiveSettings, statistics};
 
 /// Shows in the subtask's row what is being retried on the object storage.
 struct ShowRetries(SubtaskHandle);
@@ -90,6 +90,9 @@ pub(super) async fn run(
     let part: IngestMeta = parse(&context.subtask.meta)?;
     let meta = &meta.clone().of_partition(part.partition);
     let storage = observed(engine.storage(meta).await?, context);
+    if !part.gathered.is_empty() {
+        return statistics::keep(engine, context, meta, &storage, &part.gathered).await;
+    }
     let budget = engine.slot_budget_bytes();
     let _memory = engine.take_memory(budget, context).await?;
     let options = MergeOptions {

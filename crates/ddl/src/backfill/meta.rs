@@ -232,6 +232,16 @@ pub(crate) struct ReadOutput {
     /// Rows that were left out for others with their keys.
     #[serde(default)]
     pub conflicting: u64,
+    /// Of an import's rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gathered: Option<Gathered>,
+}
+
+/// An object with a piece of a table's statistics.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Gathered {
+    pub path: String,
+    pub bytes: u64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -339,6 +349,9 @@ pub(crate) struct IngestMeta {
     pub index_id: IndexId,
     pub range: PlannedRange,
     pub runs: Vec<RunMeta>,
+    /// It has no runs, and adds these up instead.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gathered: Vec<Gathered>,
 }
 
 /// Notes on one index, to be worked off by one subtask.

@@ -43,6 +43,7 @@ mod read;
 mod reconcile;
 mod resolve;
 pub mod sizing;
+mod statistics;
 mod verify;
 
 use std::collections::HashMap;

@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::meta::{
-    BuildMeta, IngestMeta, MERGE_STEP, MergeMeta, MergeOutput, READ_STEP, ReadMeta, ReadOutput, Source,
-    parse, value,
+    BuildMeta, COPIES, Gathered, IngestMeta, MERGE_STEP, MergeMeta, MergeOutput, READ_STEP, ReadMeta,
+    ReadOutput, Source, parse, value,
 };
 use super::sizing::{ingest_target_bytes, merge_budget_bytes};
 use crate::error::DdlError;
@@ -234,8 +234,12 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
                 index_id,
                 range,
                 runs: of_range,
+                gathered: Vec::new(),
             })?);
         }
+    }
+    if let Some(adding_up) = statistics_of(&reads) {
+        subtasks.push(value(&adding_up)?);
     }
     if reasons.is_empty() {
         reasons.push("no runs".into());
@@ -243,6 +247,23 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan {
         subtasks,
         reason: reasons.join("; "),
+    })
+}
+
+/// The subtask that keeps the table's statistics, where these were gathered of all its rows.
+fn statistics_of(reads: &[ReadOutput]) -> Option<IngestMeta> {
+    let gathered: Option<Vec<Gathered>> = reads.iter().map(|read| read.gathered.clone()).collect();
+    Some(IngestMeta {
+        gathered: gathered.filter(|pieces| !pieces.is_empty())?,
+        partition: None,
+        index_id: COPIES,
+        range: PlannedRange {
+            start: Bytes::new(),
+            end: Bytes::new(),
+            bytes: 0,
+            entries: 0,
+        },
+        runs: Vec::new(),
     })
 }
 

@@ -8,12 +8,12 @@ use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle};
 use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions, least_merge_bytes};
+use ilmenite_stats::Passing;
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use ilmenite_table::Extension;
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
-use super::Backfill;
 use super::conflict::add_duplicates;
 use super::distinct::Distinct;
 use super::ingest::{Ingesting, observed};
@@ -22,6 +22,7 @@ use super::meta::{
     sort_error, store_error, value,
 };
 use super::sizing::{BATCH_BYTES, SCAN_BYTES, sorters};
+use super::{Backfill, statistics};
 use crate::error::DdlError;
 use crate::import::READING_BYTES;
 use crate::validate::Look;
@@ -46,6 +47,8 @@ pub(super) async fn run(
             .max(least_merge_bytes(&as_read.runs) as u64),
     };
     let slot_bytes = engine.slot_budget_bytes().saturating_sub(source_bytes);
+    let statistics_bytes = statistics::memory_bytes(meta, slot_bytes.saturating_sub(SCAN_BYTES + least));
+    let slot_bytes = slot_bytes - statistics_bytes;
     let (at_once, per_index) = match meta.import {
         // Files are read once.
         Some(_) => (
@@ -54,7 +57,7 @@ pub(super) async fn run(
         ),
         None => sorters(slot_bytes, meta.index_ids.len(), least),
     };
-    let needed = per_index * at_once as u64 + SCAN_BYTES + source_bytes;
+    let needed = per_index * at_once as u64 + SCAN_BYTES + source_bytes + statistics_bytes;
     let _memory = engine.take_memory(needed, context).await?;
 
     let reading = Reading {
@@ -78,8 +81,15 @@ pub(super) async fn run(
     if let Some(import) = &meta.import {
         // What is sorted is one thing: whole rows.
         let mut pass = ReadPass::new(&reading, 0, &meta.index_ids)?;
+        if statistics_bytes > 0 {
+            let piece = Passing::new(&meta.table, context.subtask.ordinal, statistics_bytes);
+            pass.statistics = statistics::or_none(meta, piece);
+        }
         pass.read_for_import(import, source_bytes as usize, &mut output, &mut progress)
             .await?;
+        if let Some(piece) = pass.statistics.take() {
+            output.gathered = statistics::leave(engine, context, meta, &reading.storage, piece).await?;
+        }
         output.indexes = pass.finish(&mut progress).await?;
         return Ok(value(&output)?);
     }
@@ -121,6 +131,8 @@ struct ReadPass<'a> {
     sorters: Vec<RunSorter>,
     /// Where rows are copied, and nothing else is made of them.
     copying: Option<Copying<'a>>,
+    /// Of an import, as long as nothing went wrong with them.
+    statistics: Option<Passing>,
     buffers: [Vec<u8>; 3],
 }
 
@@ -155,6 +167,7 @@ impl<'a> ReadPass<'a> {
                     .map(|copier| Copying::new(copier, subtask.ordinal)),
                 _ => None,
             },
+            statistics: None,
             buffers: Default::default(),
             sorters,
         })
@@ -204,6 +217,11 @@ impl<'a> ReadPass<'a> {
 
     /// Takes rows under their records' keys.
     async fn sort(&mut self, rows: &KvBatch) -> Result<(), TaskError> {
+        if let Some(piece) = &mut self.statistics
+            && statistics::or_none(self.of.meta, piece.add(rows)).is_none()
+        {
+            self.statistics = None;
+        }
         if let Some(copying) = &mut self.copying {
             return copying.take(rows, &mut self.sorters).await;
         }

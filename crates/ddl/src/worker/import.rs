@@ -224,7 +224,7 @@ impl Step<'_> {
         self.adopt(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;
         self.number_on(&schema, &new).await?;
-        // So that it is analysed.
+        // So that it is analysed, should the task have left no statistics.
         let entries = self
             .job
             .statement
@@ -235,7 +235,7 @@ impl Step<'_> {
                 .maintained_indexes()
                 .filter(|index| !new.is_clustered(index))
                 .count() as u64);
-        ilmenite_stats::written::begin_with(self.txn, new.id, rows)?;
+        ilmenite_stats::written::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
         self.job.table_id = new.id;
         self.done(SchemaState::Public);
         Ok(())

@@ -144,7 +144,13 @@ impl Worker {
     pub(crate) async fn scrub(&self) -> Result<()> {
         self.scrub_scratch().await?;
         doomed::forget_old(&self.store).await?;
-        let is_there = |table| self.catalog.view().table_by_id(table).is_some();
+        // An import's table has its statistics before any schema has it, and before this node knows of that.
+        let live = self.rows.jobs().await?;
+        let successors = live.iter().filter_map(|job| job.value.successor.as_ref());
+        let mut coming: Vec<i64> = successors.map(|successor| successor.id).collect();
+        coming.extend(live.iter().map(|job| job.value.table_id));
+        let is_there =
+            |table: i64| coming.contains(&table) || self.catalog.view().table_by_id(table).is_some();
         ilmenite_stats::remove_orphans(&self.store, is_there).await?;
         let notes = self.noted_indexes().await?;
         let jobs = self.rows.jobs().await?;

@@ -201,11 +201,6 @@ async fn a_key_is_not_there_twice_unnoticed_where_rows_go_past_the_sort() {
     let found = "SELECT COUNT(*), SUM(id = pad + 0), MAX(pad) FROM t";
     assert_eq!(rows(s, found).await, ["6000|5999|again"]);
     ok(s, "ADMIN CHECK TABLE t").await;
-    // It is due for statistics.
-    let stop = tokio_util::sync::CancellationToken::new();
-    crate::auto_analyze::analyze_next(&node.engine, &stop)
-        .await
-        .unwrap();
     assert_eq!(ok(s, "SHOW STATS_META").await.column("Row_count"), ["6000"]);
     node.stop().await;
 }

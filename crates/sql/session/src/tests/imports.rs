@@ -317,3 +317,48 @@ async fn a_table_whose_rows_end_with_their_transaction_gets_none() {
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["0"]);
     node.stop().await;
 }
+
+/// What is known of the values of `t`.
+async fn statistics(s: &mut SessionContext) -> Vec<Vec<String>> {
+    let histograms = ok(s, "SHOW STATS_HISTOGRAMS").await;
+    let of_columns = ["Column_name", "Distinct_count", "Null_count", "Avg_col_size"];
+    let mut all = Vec::from(of_columns.map(|name| histograms.column(name)));
+    all.push(rows(s, "SHOW STATS_TOPN").await);
+    all.push(rows(s, "SHOW STATS_BUCKETS").await);
+    all
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_leaves_the_statistics_that_analyze_would() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    let text: String = (1..=600).map(|n| format!("{n},{},x{}\n", n % 7, n % 3)).collect();
+    write(files.path(), "f.csv", &text);
+    ok(
+        s,
+        "CREATE TABLE t (id INT PRIMARY KEY, k INT, c VARCHAR(9), KEY kc (k, c))",
+    )
+    .await;
+    ok(s, "INSERT INTO t VALUES (0, NULL, 'there')").await;
+    let import = format!(
+        "IMPORT INTO t FROM {} WITH split_file = '1KiB'",
+        uri(files.path(), "f.csv")
+    );
+    // The second time all rows are read twice, and stay once.
+    let replacing = format!("{import}, on_duplicate_key = 'replace'");
+    for import in [&import, &replacing] {
+        ok(s, import).await;
+        assert_eq!(ok(s, "SHOW STATS_HEALTHY").await.column("Healthy"), ["100"]);
+        let gathered = statistics(s).await;
+        assert_eq!(gathered[1][..3], ["601", "7", "4"]);
+        ok(s, "ANALYZE TABLE t").await;
+        assert_eq!(gathered, statistics(s).await);
+    }
+    let locked = statistics(s).await;
+    ok(s, "LOCK STATS t").await;
+    write(files.path(), "f.csv", "1000,1000,new\n");
+    ok(s, &import).await;
+    assert_eq!(statistics(s).await, locked);
+    assert_eq!(rows(s, "SHOW STATS_LOCKED").await.len(), 1);
+    node.stop().await;
+}
