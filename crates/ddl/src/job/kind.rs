@@ -5,6 +5,7 @@ use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
 use super::Involved;
+use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, DdlStatement, PartitionChange, Reversible, TableName};
 
 macro_rules! job_types {
@@ -202,6 +203,12 @@ impl DdlStatement {
             DdlStatement::ImportInto(import) => Some(import),
             _ => None,
         }
+    }
+
+    /// For who knows that it is one.
+    pub fn as_import(&self) -> Result<&crate::ImportInto> {
+        self.import()
+            .ok_or_else(|| DdlError::bug("an import that is none"))
     }
 
     pub(crate) fn import_mut(&mut self) -> Option<&mut crate::ImportInto> {

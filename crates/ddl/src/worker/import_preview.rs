@@ -73,8 +73,7 @@ impl Worker {
         step.begin().await?;
         let mut table = step.own_table().await?.1;
         let with_rows = step.with_rows(&table).await?;
-        let import = job.statement.import();
-        let import = import.ok_or_else(|| DdlError::bug("an import that is none"))?;
+        let import = job.statement.as_import()?;
         check_replacing(import, &table, &with_rows)?;
         // Others may be gone by the time that the import has its turn.
         table.indexes.retain(|index| index.state == SchemaState::Public);

@@ -102,14 +102,19 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     ctx.table_locks.check_ddl(&request.statement)?;
     let preview = look(ctx, &request).await?;
     let why = "rows are sorted and ingested; others read the table as it was, and writers wait";
-    let mut rows = explained(ctx, ("import into", why), import_of(&request)?, &preview);
+    let mut rows = explained(
+        ctx,
+        ("import into", why),
+        request.statement.as_import()?,
+        &preview,
+    );
     rows.extend(in_the_way(ctx, vec![preview.table]).await?);
     Ok(rows)
 }
 
 /// What is wrong with the first rows is among its refusals.
 pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
-    let (first, wrong) = match first_rows(ctx, import_of(request)?, false).await {
+    let (first, wrong) = match first_rows(ctx, request.statement.as_import()?, false).await {
         Ok(first) => (first, None),
         Err(error) if error.class() == ErrorClass::User => (FirstRows::default(), Some(error)),
         Err(error) => return Err(error),
@@ -172,7 +177,7 @@ pub(crate) async fn submit(
 
 /// What the first rows show to be wrong needs no job to be found.
 async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
-    let job = import_of(request)?;
+    let job = request.statement.as_import()?;
     let first = first_rows(ctx, job, true).await?;
     // What stands for a LOAD DATA is refused to nobody: it is given up.
     if job.load_into.is_some() {
@@ -183,11 +188,6 @@ async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
         Some(refusal) => Err(refusal.into()),
         None => Ok(()),
     }
-}
-
-pub(crate) fn import_of(request: &JobRequest) -> Result<&Import> {
-    let job = request.statement.import();
-    job.ok_or_else(|| Error::bug("an import that is none"))
 }
 
 /// It asks the store, which may be slow or away.

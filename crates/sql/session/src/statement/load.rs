@@ -30,7 +30,7 @@ use super::run::until_stopped;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, job_settings, wait_for_end};
-use crate::import::{explain_import, explained, import_of, job_of, look, receive, request_of, submit};
+use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
 use crate::server_files::check_file;
 use crate::txn::Access;
 use crate::txn::StatementTxn;
@@ -505,5 +505,10 @@ async fn as_imported(
         return Err(refusal.clone().into());
     }
     let why = "the table is empty and the file large; at the first warning, error or duplicate a transaction takes over";
-    Ok(explained(ctx, ("load data", why), import_of(&request)?, &preview))
+    Ok(explained(
+        ctx,
+        ("load data", why),
+        request.statement.as_import()?,
+        &preview,
+    ))
 }
