@@ -176,7 +176,11 @@ impl BuildMeta {
     /// Where what is copied comes to lie.
     pub(crate) fn ranges_copied(&self) -> Vec<KeyRange> {
         match (&self.import, self.table.divided_anew()) {
-            (Some(_), _) => whole_tables(self.table.ids_in_keys()),
+            (Some(import), _) => {
+                let mut ids = self.table.ids_in_keys();
+                ids.extend(import.found.conflicts_id);
+                whole_tables(ids)
+            }
             (None, Some(new)) => ranges_only_in(&new, &self.table),
             (None, None) => Vec::new(),
         }

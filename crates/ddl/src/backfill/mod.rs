@@ -31,6 +31,7 @@
 //! Two kinds of task: `backfill` (read-index → merge-sort → write&ingest), and, behind the barrier, `finish` (reconcile →
 //! verify). Planning looks at durable rows alone; zero subtasks are an ordinary plan of every step.
 
+pub(crate) mod captured;
 mod conflict;
 pub(crate) mod distinct;
 mod finish;

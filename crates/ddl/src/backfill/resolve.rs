@@ -10,6 +10,7 @@
 //!
 //! REPLACE deletes a row as soon as a later one has any of its keys, whatever becomes of that: so this is exactly what it does. IGNORE
 //! leaves a row out only for one that *stays*. That is the same unless a row has won one key and lost another, which is refused.
+//! Where rows are captured nobody wins, and read-index passes over the marks of rows that the table had.
 
 use ilmenite_error::Error;
 use ilmenite_sort::{
@@ -20,6 +21,7 @@ use ilmenite_task::{Plan, PlanInput, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
+use super::captured::Capturing;
 use super::ingest::{observed, report};
 use super::meta::{
     AS_READ, AsRead, BuildMeta, INGEST_STEP, IngestMeta, READ_STEP, ReadMeta, ReadOutput, Source, parse,
@@ -92,10 +94,7 @@ pub(super) async fn collect(
         in_memory_allowed: false,
     };
     let mut contest = Contest {
-        last_wins: meta
-            .import
-            .as_ref()
-            .is_some_and(|import| import.on_duplicate == OnDuplicate::Replace),
+        rule: rule_of(meta),
         marks: RunSorter::new(&storage, options, &context.cancel).map_err(sort_error)?,
         key: Vec::new(),
         winner: Place::default(),
@@ -117,6 +116,11 @@ pub(super) async fn collect(
     }
 }
 
+fn rule_of(meta: &BuildMeta) -> OnDuplicate {
+    let import = meta.import.as_ref();
+    import.map(|import| import.on_duplicate).unwrap_or_default()
+}
+
 fn merging(budget_bytes: usize) -> MergeOptions {
     MergeOptions {
         budget_bytes,
@@ -127,7 +131,7 @@ fn merging(budget_bytes: usize) -> MergeOptions {
 
 /// Among the rows that have one key, which come in any order.
 struct Contest {
-    last_wins: bool,
+    rule: OnDuplicate,
     marks: RunSorter,
     key: Vec<u8>,
     winner: Place,
@@ -141,7 +145,7 @@ impl Contest {
             key.clone_into(&mut self.key);
             self.winner = place;
         } else if place != self.winner {
-            let wins = (place > self.winner) == self.last_wins;
+            let wins = (place > self.winner) == (self.rule == OnDuplicate::Replace);
             let loser = if wins {
                 std::mem::replace(&mut self.winner, place)
             } else {
@@ -154,9 +158,10 @@ impl Contest {
     }
 
     async fn end_key(&mut self) -> Result<(), TaskError> {
-        match std::mem::take(&mut self.is_contested) && !self.last_wins {
-            true => self.mark(self.winner, WON).await,
-            false => Ok(()),
+        match (std::mem::take(&mut self.is_contested), self.rule) {
+            (true, OnDuplicate::Ignore) => self.mark(self.winner, WON).await,
+            (true, OnDuplicate::Capture) => self.mark(self.winner, LOST).await,
+            _ => Ok(()),
         }
     }
 
@@ -208,6 +213,11 @@ pub(super) struct Remaining<'a> {
     /// Of the row that comes next.
     has_won: bool,
     has_lost: bool,
+    /// All stay, whatever their marks are.
+    keeps_all: bool,
+    capturing: Option<Capturing>,
+    /// Those that were left out of the last batch, as rows of the table that captures them.
+    pub captured: KvBatch,
     pub left_out: u64,
 }
 
@@ -216,17 +226,30 @@ impl<'a> Remaining<'a> {
         storage: &ObjectStorage,
         context: &SubtaskContext,
         meta: &'a BuildMeta,
-        runs: &[RunMeta],
+        as_read: &AsRead,
         budget_bytes: usize,
     ) -> Result<Self, TaskError> {
         let places = places_of(context.subtask.ordinal);
-        let merge = Merge::new(storage, runs, places, &merging(budget_bytes), &context.cancel);
+        let merge = Merge::new(
+            storage,
+            &as_read.runs,
+            places,
+            &merging(budget_bytes),
+            &context.cancel,
+        );
+        let capturing = match &meta.import {
+            Some(import) => Capturing::new(import, &meta.table, context.subtask.ordinal)?,
+            None => None,
+        };
         Ok(Remaining {
             meta,
             merge: merge.map_err(sort_error)?,
             batch: KvBatch::new(),
             has_won: false,
             has_lost: false,
+            keeps_all: capturing.is_some() && !as_read.is_new,
+            capturing,
+            captured: KvBatch::new(),
             left_out: 0,
         })
     }
@@ -234,14 +257,20 @@ impl<'a> Remaining<'a> {
     /// Replaces what `rows` has with the next ones, if any, each under its record's key; `false` means the end.
     pub(super) async fn next_batch(&mut self, rows: &mut KvBatch) -> Result<bool, TaskError> {
         rows.clear();
+        self.captured.clear();
         let has_more = self.merge.next_batch(&mut self.batch).await.map_err(sort_error)?;
         for (key, row) in self.batch.iter() {
             match key.get(PLACE_BYTES..).ok_or_else(damaged)? {
                 [WON] => self.has_won = true,
-                [LOST] => self.has_lost = true,
+                [LOST] => self.has_lost = !self.keeps_all,
                 [ROW, record @ ..] => match [&mut self.has_won, &mut self.has_lost].map(std::mem::take) {
                     [_, false] => rows.push(record, row),
-                    [false, true] => self.left_out += 1,
+                    [false, true] => {
+                        self.left_out += 1;
+                        if let Some(capturing) = &mut self.capturing {
+                            capturing.add(record, row, &mut self.captured)?;
+                        }
+                    }
                     [true, true] => {
                         let chained = Error::import_conflicts_chained(&self.meta.table.name);
                         return Err(DdlError::from(chained).into());

@@ -33,6 +33,9 @@ pub(crate) use text::READING_BYTES;
 use crate::error::Result;
 use crate::statement::{JobWarning, TableName};
 
+/// Of a table's name, what leaves room for `_conflicts` in another.
+const STEM_CHARS: usize = 54;
+
 /// What is imported. The URI, secrets and all, is in a row of its own that nobody shows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ImportInto {
@@ -76,6 +79,8 @@ pub enum OnDuplicate {
     Ignore,
     /// The last stays.
     Replace,
+    /// None of the files' stays: they go to a table of their own, see [`ImportInto::conflicts_name`].
+    Capture,
 }
 
 /// What the job finds out as it goes.
@@ -94,6 +99,10 @@ pub struct Found {
     pub(crate) made: EntryDigest,
     /// The first AUTO_INCREMENT value that a row was given.
     pub first_auto_id: Option<u64>,
+    /// The table that rows are captured in. Each successor has another, and no schema has it before the switch, or without rows.
+    pub(crate) conflicts_id: Option<TableId>,
+    /// Its rows: they are among those that were made.
+    pub captured: u64,
 }
 
 impl ImportInto {
@@ -104,6 +113,14 @@ impl ImportInto {
     /// The file whose first rows are looked at before there is a job.
     pub fn first_file(&self) -> Option<&SourceFile> {
         self.files.iter().find(|file| file.bytes > 0)
+    }
+
+    /// Of the table that captured rows are in, should there be any. `None`: none are captured.
+    pub fn conflicts_name(&self) -> Option<TableName> {
+        (self.on_duplicate == OnDuplicate::Capture).then(|| {
+            let stem: String = self.table.table.original.chars().take(STEM_CHARS).collect();
+            TableName::new(self.table.schema.original.clone(), stem + "_conflicts")
+        })
     }
 
     /// Are rows left out that have the keys of others?

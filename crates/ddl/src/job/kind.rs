@@ -321,7 +321,11 @@ impl DdlStatement {
                 change: PartitionChange::Exchange { with, .. },
                 ..
             } => vec![table(name), table(with)],
-            DdlStatement::ImportInto(import) => vec![table(&import.table)],
+            DdlStatement::ImportInto(import) => {
+                let mut involved = vec![table(&import.table)];
+                involved.extend(import.conflicts_name().as_ref().map(table));
+                involved
+            }
             DdlStatement::TruncateTable { table: name }
             | DdlStatement::AlterPartitions { table: name, .. }
             | DdlStatement::CreateSequence { sequence: name, .. }

@@ -7,6 +7,7 @@ use ilmenite_table::row_handles;
 use super::Worker;
 use super::outcome::{StepError, StepResult};
 use super::step::Step;
+use crate::backfill::captured::conflicts_table;
 use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
 use crate::import::{ImportInto, OnDuplicate, Remarks};
@@ -40,9 +41,13 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
         let reason = "some rows have AUTO_INCREMENT values, which others may have been given meanwhile; with thread = 1 they are numbered in their order";
         return Err(Error::import_cannot_read(reason).into());
     }
-    let fate = match import.on_duplicate {
-        OnDuplicate::Replace => "replaced by later",
-        _ => "left out for earlier",
+    let fate = match (import.conflicts_name(), import.on_duplicate) {
+        (Some(name), _) => {
+            import.found.captured = conflicting;
+            format!("put aside in {name} for other")
+        }
+        (None, OnDuplicate::Replace) => "replaced by later".into(),
+        (None, _) => "left out for earlier".into(),
     };
     let counts = [
         (skipped > 0).then(|| Error::import_records_skipped(skipped)),
@@ -124,6 +129,7 @@ impl Step<'_> {
         if table.ends_with_transaction {
             return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
         }
+        self.check_conflicts_name(&schema).await?;
         self.names.locks.need(table.id, LockMode::Read);
         let checks = !self.job.loose_foreign_keys;
         for key in &table.foreign_keys.own {
@@ -149,6 +155,18 @@ impl Step<'_> {
         self.job.table_id = table.id;
         self.job.schema_state = SchemaState::WriteReorganization;
         self.job.stage = Stage::WriteOnly;
+        Ok(())
+    }
+
+    /// Rows that an earlier import has captured are not lost, nor mixed with others.
+    async fn check_conflicts_name(&mut self, schema: &SchemaInfo) -> Result<()> {
+        let Some(name) = self.job.statement.import().and_then(ImportInto::conflicts_name) else {
+            return Ok(());
+        };
+        if self.names.table(self.txn, schema, &name.table).await?.is_some() {
+            let said = format!("captured rows would go to {name}, which is there already: drop or rename it");
+            return Err(Error::import_precheck_failed(said).into());
+        }
         Ok(())
     }
 
@@ -183,6 +201,9 @@ impl Step<'_> {
             }
             import.found.last_auto_id = last_auto_id;
             import.found.with_rows = with_rows;
+            if import.on_duplicate == OnDuplicate::Capture {
+                import.found.conflicts_id = Some(self.names.new_id(self.txn).await?);
+            }
         }
         self.job.successor = Some(Box::new(new.clone()));
         self.job.stage = Stage::Backfill;
@@ -194,7 +215,12 @@ impl Step<'_> {
         let Some(given_up) = self.job.successor.take() else {
             return Ok(());
         };
-        self.delete_tables(given_up.ids_in_keys())?;
+        let mut ids = given_up.ids_in_keys();
+        if let Some(import) = self.job.statement.import_mut() {
+            ids.extend(import.found.conflicts_id.take());
+            import.found.captured = 0;
+        }
+        self.delete_tables(ids)?;
         let (schema, table) = self.own_table().await?;
         // By that nodes know to forget the numbers that they hold.
         self.names.update_table(self.txn, &schema, &table).await?;
@@ -224,13 +250,14 @@ impl Step<'_> {
         self.adopt(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;
         self.number_on(&schema, &new).await?;
+        let captured = self.show_captured(&schema, &new).await?;
         // So that it is analysed, should the task have left no statistics.
         let entries = self
             .job
             .statement
             .import()
             .map_or(0, |import| import.found.made.entries);
-        let rows = entries
+        let rows = entries.saturating_sub(captured)
             / (1 + new
                 .maintained_indexes()
                 .filter(|index| !new.is_clustered(index))
@@ -239,6 +266,21 @@ impl Step<'_> {
         self.job.table_id = new.id;
         self.done(SchemaState::Public);
         Ok(())
+    }
+
+    /// The rows that were captured get their table, if there are any: how many.
+    async fn show_captured(&mut self, schema: &SchemaInfo, filled: &TableInfo) -> Result<u64> {
+        let import = self.job.statement.as_import()?;
+        let captured = import.found.captured;
+        let Some(mut table) = conflicts_table(import, filled).filter(|_| captured > 0) else {
+            return Ok(0);
+        };
+        self.check_conflicts_name(schema).await?;
+        table.comment = format!("Rows that import job {} has left out", self.job.id);
+        self.names.create_table(self.txn, schema, &table).await?;
+        self.names.follow_rows(self.txn, schema, &table, table.id).await?;
+        ilmenite_stats::written::begin_with(self.txn, table.id, captured, None).await?;
+        Ok(captured)
     }
 
     /// Further rows get numbers behind those there are, and behind those that the table had given out before.

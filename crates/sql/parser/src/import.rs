@@ -56,9 +56,10 @@ fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
         // Large files are divided anyway.
         "split_file" => import.part_bytes = with.value.as_ref().map(|_| with.bytes()).transpose()?,
         "on_duplicate_key" => {
-            import.on_duplicate = match with.one_of(&["error", "ignore", "replace"])? {
+            import.on_duplicate = match with.one_of(&["error", "ignore", "replace", "capture"])? {
                 "ignore" => OnDuplicate::Ignore,
                 "replace" => OnDuplicate::Replace,
+                "capture" => OnDuplicate::Capture,
                 _ => OnDuplicate::Default,
             }
         }

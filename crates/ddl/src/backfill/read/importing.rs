@@ -8,7 +8,7 @@ use ilmenite_task::{Progress, TaskError};
 
 use super::{ReadPass, Reading};
 use crate::backfill::in_order::InOrder;
-use crate::backfill::meta::{ReadOutput, Source, cancelled};
+use crate::backfill::meta::{ReadOutput, Source, cancelled, sort_error};
 use crate::backfill::resolve::Remaining;
 use crate::error::DdlError;
 use crate::import::{ImportInto, Remarks, TakeRows};
@@ -35,11 +35,13 @@ impl ReadPass<'_> {
             }
             Source::AsRead(as_read) => {
                 self.expect(as_read.bytes).await?;
-                let mut remaining =
-                    Remaining::new(&of.storage, of.context, of.meta, &as_read.runs, budget_bytes)?;
+                let mut remaining = Remaining::new(&of.storage, of.context, of.meta, as_read, budget_bytes)?;
                 let mut rows = KvBatch::new();
                 while remaining.next_batch(&mut rows).await? {
                     self.sort(&rows).await?;
+                    for (key, row) in remaining.captured.iter() {
+                        self.sorters[0].add(key, row).await.map_err(sort_error)?;
+                    }
                     output.rows += u64::from(as_read.is_new) * rows.len() as u64;
                     progress.rows += rows.len() as u64;
                     progress.bytes += rows.bytes() as u64;

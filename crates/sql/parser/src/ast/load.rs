@@ -57,6 +57,8 @@ pub enum OnDuplicate {
     Default,
     Replace,
     Ignore,
+    /// Of IMPORT INTO alone.
+    Capture,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

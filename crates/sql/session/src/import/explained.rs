@@ -62,6 +62,7 @@ pub(crate) fn explained(
         OnDuplicate::Error => "refused",
         OnDuplicate::Ignore => "ignored",
         OnDuplicate::Replace => "replaced",
+        OnDuplicate::Capture => "captured",
     };
     let info =
         format!("of the first {sampled} rows, with the table: {with_table}, with earlier ones: {among}");

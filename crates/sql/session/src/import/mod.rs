@@ -136,7 +136,7 @@ pub(crate) async fn job_of(
     let files = find_files(&uri, &ctx.statement.cancel).await;
     ctx.statement.check()?;
     let local_id = || ctx.engine.catalog.local_id().to_owned();
-    Ok(Import {
+    let job = Import {
         table,
         source,
         files: files?,
@@ -150,10 +150,18 @@ pub(crate) async fn job_of(
             OnDuplicate::Default => ilmenite_ddl::OnDuplicate::Error,
             OnDuplicate::Ignore => ilmenite_ddl::OnDuplicate::Ignore,
             OnDuplicate::Replace => ilmenite_ddl::OnDuplicate::Replace,
+            OnDuplicate::Capture => ilmenite_ddl::OnDuplicate::Capture,
         },
         load_into: None,
         found: Default::default(),
-    })
+    };
+    if let Some(name) = job.conflicts_name() {
+        // As CREATE TABLE … SELECT would ask for them.
+        for privilege in [Privilege::Create, Privilege::Insert] {
+            ctx.check(privilege, &name.schema.original, &name.table.original)?;
+        }
+    }
+    Ok(job)
 }
 
 /// Looks at the files, and queues the job. `load`: with its database.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_ddl::{DdlError, ImportInto as Import, Job, JobId, JobRow};
+use ilmenite_ddl::{DdlError, ImportInto as Import, Job, JobId, JobRow, TableName};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, StatementOutcome};
 use ilmenite_planner::Privilege;
@@ -99,6 +99,32 @@ impl Seen {
             .unwrap_or(self.row.create_time)
     }
 
+    /// How many rows it has captured, and the table that it has made of them.
+    fn captured(&self) -> Option<(u64, TableName)> {
+        let rows = self.import.found.captured;
+        let name = self.import.conflicts_name()?;
+        (self.status == "finished" && rows > 0).then_some((rows, name))
+    }
+
+    fn message(&self) -> String {
+        match self.captured() {
+            Some((rows, name)) => format!(
+                "{rows} conflicting rows are in `{}`.`{}`",
+                name.schema, name.table
+            ),
+            None => self.row.error.clone().unwrap_or_default(),
+        }
+    }
+
+    fn summary(&self) -> serde_json::Value {
+        let mut summary = serde_json::json!({ "row-count": self.row.row_count });
+        if let Some((rows, name)) = self.captured() {
+            summary["conflict-row-count"] = rows.into();
+            summary["conflict-table"] = name.table.original.into();
+        }
+        summary
+    }
+
     fn rows(&self) -> Datum {
         Datum::Int(i64::try_from(self.row.row_count).unwrap_or(i64::MAX))
     }
@@ -148,7 +174,7 @@ pub(crate) async fn jobs(ctx: &SessionContext, id: Option<JobId>) -> Result<RowS
             Datum::text(seen.status),
             Datum::text(size(import.bytes())),
             seen.rows(),
-            Datum::text(row.error.clone().unwrap_or_default()),
+            Datum::text(seen.message()),
             datetime(row.create_time, zone)?,
             maybe_datetime(row.start_time, zone)?,
             maybe_datetime(row.end_time, zone)?,
@@ -220,7 +246,7 @@ pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
             Datum::Int(i64::try_from(import.bytes()).unwrap_or(i64::MAX)),
             Datum::text(seen.status),
             Datum::text(seen.phase()),
-            json(serde_json::json!({ "row-count": row.row_count }))?,
+            json(seen.summary())?,
             row.error.clone().map_or(Datum::Null, Datum::text),
         ])
     };

@@ -126,7 +126,7 @@ async fn fill(
     let insert = match on_duplicate {
         Some(OnDuplicate::Ignore) => "INSERT IGNORE",
         Some(OnDuplicate::Replace) => "REPLACE",
-        Some(OnDuplicate::Default) | None => "INSERT",
+        Some(OnDuplicate::Default | OnDuplicate::Capture) | None => "INSERT",
     };
     let text = format!(
         "{insert} INTO {}.{} ({}) SELECT 1",

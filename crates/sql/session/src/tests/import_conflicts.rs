@@ -2,11 +2,13 @@
 
 use std::fmt::Write;
 
+use ilmenite_planner::Privilege;
 use rand::Rng;
 
 use super::imports::{chance, uri, write};
 use super::{fails, ok, rows};
 use crate::context::SessionContext;
+use crate::privilege::{Grants, PrivilegeSet};
 use crate::testing::{Node, run};
 
 const KEYS: [&str; 6] = [
@@ -99,7 +101,7 @@ async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
     // The third has the name of a row that does not stay.
     write(files.path(), "chain", "1,a\n1,b\n2,b\n");
     assert_eq!(fails(s, &import("chain", "ignore")).await, 8167);
-    assert_eq!(fails(s, &import("chain", "capture")).await, 8164);
+    assert_eq!(fails(s, &import("chain", "merge")).await, 8164);
     write(files.path(), "twice", "1,a\n2,b\n1,a\n3,b\n");
     assert_eq!(
         ok(s, &import("twice", "ignore")).await.column("Imported_Rows"),
@@ -124,6 +126,76 @@ async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
         ["2"]
     );
     assert_eq!(rows(s, "SELECT * FROM t ORDER BY id").await, ["1|a", "3|b"]);
+    node.stop().await;
+}
+
+/// Whatever rows lie by: the table's own stay, and of the files' every one that has a key of any other is in the second table.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_rows_of_a_conflict_are_captured() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    write(files.path(), "f-1", "1,a\n2,b\n3,c\n9,x\n");
+    write(files.path(), "f-2", "1,d\n4,B\n5,e\n1,a\n");
+    let from = uri(files.path(), "f-*");
+    let import = format!("IMPORT INTO t (n, c) FROM {from} WITH on_duplicate_key = 'capture'");
+    for keys in [
+        "PRIMARY KEY (n), UNIQUE KEY (c), KEY (v))",
+        "PRIMARY KEY (c), UNIQUE KEY (v))",
+        "UNIQUE KEY ((n + 1)), UNIQUE KEY (c))",
+        "PRIMARY KEY (n), UNIQUE KEY (c) GLOBAL) PARTITION BY HASH (n) PARTITIONS 3",
+    ] {
+        let columns = "n INT, c VARCHAR(9) COLLATE utf8mb4_general_ci, v INT AS (n * 2)";
+        ok(s, &format!("CREATE TABLE t ({columns}, {keys}")).await;
+        ok(s, "INSERT INTO t (n, c) VALUES (9, 'there')").await;
+        let answer = ok(s, &import).await;
+        assert_eq!(answer.column("Imported_Rows"), ["2"], "{keys}");
+        assert_eq!(
+            answer.column("Result_Message"),
+            ["6 conflicting rows are in `test`.`t_conflicts`"]
+        );
+        assert_eq!(
+            rows(s, "SELECT n, c FROM t ORDER BY n").await,
+            ["3|c", "5|e", "9|there"]
+        );
+        // It is a table as any other.
+        ok(s, "INSERT INTO t_conflicts (n) VALUES (0)").await;
+        assert_eq!(
+            rows(s, "SELECT * FROM t_conflicts").await,
+            [
+                "1|a|2",
+                "2|b|4",
+                "9|x|18",
+                "1|d|2",
+                "4|B|8",
+                "1|a|2",
+                "0|NULL|NULL"
+            ],
+            "{keys}"
+        );
+        ok(s, "ADMIN CHECK TABLE t").await;
+        assert_eq!(fails(s, &import).await, 8173);
+        ok(s, "DROP TABLE t, t_conflicts").await;
+    }
+    let counts = "SELECT summary->>'$.\"conflict-row-count\"' FROM mysql.tidb_import_jobs";
+    assert_eq!(rows(s, counts).await, ["6"; 4]);
+
+    ok(s, "CREATE TABLE t (n INT, c CHAR(1))").await;
+    let global = PrivilegeSet::of([
+        Privilege::File,
+        Privilege::Select,
+        Privilege::Insert,
+        Privilege::Update,
+        Privilege::Delete,
+        Privilege::Alter,
+    ]);
+    let grants = Grants {
+        global,
+        ..Grants::default()
+    };
+    assert_eq!(fails(&mut node.session_of(grants), &import).await, 1142);
+    // Without conflicts there is no second table.
+    assert_eq!(ok(s, &import).await.column("Result_Message"), [""]);
+    assert_eq!(fails(s, "SELECT * FROM t_conflicts").await, 1146);
     node.stop().await;
 }
 
