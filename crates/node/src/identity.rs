@@ -50,6 +50,13 @@ pub fn local_id(dir: &Path) -> Result<String, Error> {
     Ok(format!("{}@{}", directory_id(dir)?, boot_id.trim()))
 }
 
+/// Of a [`local_id`], what stays when the machine starts again.
+pub fn directory_of(local_id: &str) -> &str {
+    local_id
+        .split_once('@')
+        .map_or(local_id, |(directory, _)| directory)
+}
+
 /// Names the directory, once and for all.
 fn directory_id(dir: &Path) -> Result<String, Error> {
     let path = dir.join("node-id");

@@ -10,15 +10,18 @@ use ilmenite_backup::{
 };
 use ilmenite_base::{memory, rng};
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
+use ilmenite_ddl::DdlError;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, Content, Csv, FileFormat};
+use ilmenite_node::directory_of;
 use ilmenite_parser::{BackupOf, DataFormat, Export, ExportOf, Statement, Transfer, parse_single};
 use ilmenite_planner::{Privilege, ResultColumn};
 use ilmenite_sort::ObjectStorage;
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::{check_there, failed, scope, snapshot_of, wait_for};
@@ -33,6 +36,8 @@ use crate::storage::{Purpose, open_storage};
 const RESULT: &str = "result";
 /// The object by which an export has its place for itself.
 const CLAIM: &str = "EXPORTING";
+/// No claim is longer.
+const CLAIM_BYTES: u64 = 4 << 10;
 /// Of the server's memory, a file takes at most one part in so many.
 const FILE_SHARE: u64 = 16;
 const MAX_FILE_BYTES: u64 = 1 << 30;
@@ -78,14 +83,79 @@ pub(crate) async fn run(
     answer.send(sink).await
 }
 
+/// What the object `CLAIM` has in it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Claim {
+    /// Of the server: what stays when it starts again, what does not, and what people know it by.
+    directory: String,
+    node: String,
+    address: String,
+    connection: u64,
+    /// No two claims are alike.
+    token: String,
+}
+
+/// Only a server itself takes over what it has claimed before its last start: so this is all that keeps two from doing it at once.
+static TAKING_OVER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Puts `own` in the place of the claim that is there, if that is of this server before its last start. Of another server the end of
+/// its lease proves nothing: it may wake up, and write on.
+async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) -> Result<()> {
+    let (catalog, cancel) = (&ctx.engine.catalog, &ctx.statement.cancel);
+    let turn = cancel.run_until_cancelled(TAKING_OVER.lock()).await;
+    let _turn = turn.ok_or_else(|| ctx.statement.stop_error())?;
+    let read = storage
+        .get_tail(CLAIM, CLAIM_BYTES, |text, _| Ok(text), cancel)
+        .await;
+    ctx.statement.check()?;
+    let holder = read
+        .ok()
+        .and_then(|text| serde_json::from_slice::<Claim>(&text).ok());
+    let mut whose = String::new();
+    if let Some(holder) = holder {
+        let is_earlier =
+            holder.directory == directory_of(catalog.local_id()) && holder.node != catalog.node_id();
+        if is_earlier && (catalog.is_alone() || !is_live(ctx, &holder.node).await?) {
+            let put = storage.put(CLAIM, own, cancel).await;
+            return put.map_err(|error| export_failed(ctx, error));
+        }
+        whose = format!(
+            ", of connection {} to the server at '{}'",
+            holder.connection, holder.address
+        );
+    }
+    Err(Error::export_failed(format!(
+        "another export has the place{whose}; if it is at work no more, delete the object '{CLAIM}' and its files"
+    )))
+}
+
+async fn is_live(ctx: &SessionContext, node: &str) -> Result<bool> {
+    let nodes = ctx.engine.catalog.live_nodes().await.map_err(DdlError::from)?;
+    Ok(nodes.iter().any(|live| live.id == node))
+}
+
 /// An error unless the place is empty. To look is not enough: another export may have found it so, and written nothing yet.
 async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
-    let cancel = &ctx.statement.cancel;
-    let taken = |name: &str| Error::export_failed(format!("the place is not empty: there is '{name}'"));
-    let is_own = storage.create(CLAIM, Bytes::from(rng::hex_id()), cancel).await;
+    let (catalog, cancel) = (&ctx.engine.catalog, &ctx.statement.cancel);
+    let own = Claim {
+        directory: directory_of(catalog.local_id()).to_owned(),
+        node: catalog.node_id().to_owned(),
+        address: catalog.node_info().address,
+        connection: ctx.connection_id,
+        token: rng::hex_id(),
+    };
+    let own = Bytes::from(serde_json::to_vec(&own).map_err(|error| Error::bug(error.to_string()))?);
+    let is_own = storage.create(CLAIM, own.clone(), cancel).await;
     if !is_own.map_err(|error| export_failed(ctx, error))? {
-        return Err(taken(CLAIM));
+        take_over(ctx, storage, own).await?;
     }
+    // Files are never deleted here: that a claim was left beside them does not say that they are of its export.
+    let taken = |name: &str| {
+        Error::export_failed(format!(
+            "the place is not empty: there is '{name}'; empty it, or name another"
+        ))
+    };
     let refusal = match storage.list("", cancel).await {
         Ok(there) => match there.iter().find(|object| object.path != CLAIM) {
             Some(object) => taken(&object.path),

@@ -222,6 +222,40 @@ async fn a_place_is_taken_before_there_is_a_row() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_takes_over_the_place_that_it_had_before_it_died() {
+    let node = Node::open().await;
+    let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
+    let export = format!("EXPORT QUERY 'SELECT 1' TO {}", uri(dir.path(), ""));
+    let catalog = &node.engine.catalog;
+    let here = ilmenite_node::directory_of(catalog.local_id());
+    let claim =
+        |directory: &str, node: &str| serde_json::json!({ "directory": directory, "node": node }).to_string();
+    let leave = |claim: String| std::fs::write(dir.path().join("EXPORTING"), claim).unwrap();
+    for others in [
+        claim("elsewhere", "gone"),
+        claim(here, catalog.node_id()),
+        "0a1b".to_owned(),
+    ] {
+        leave(others);
+        let error = run(s, &export).await.map(drop).unwrap_err();
+        assert!(
+            error.message.contains("delete the object 'EXPORTING'"),
+            "{error:?}"
+        );
+        assert_eq!(names(dir.path()), ["EXPORTING"]);
+    }
+    leave(claim(here, "gone"));
+    ok(s, &export).await;
+    let whole = ["SHA256SUMS", "result.0000000000.csv"];
+    assert_eq!(names(dir.path()), whole);
+    // It has died when all was written.
+    leave(claim(here, "gone"));
+    assert_eq!(fails(s, &export).await, 8124);
+    assert_eq!(names(dir.path()), whole);
+    node.stop().await;
+}
+
 /// Parquet has no checksum of all of a file: what cannot be noticed is another value, but nothing ends the process or hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parquet_that_is_cut_or_flipped() {
