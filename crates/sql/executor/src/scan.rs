@@ -14,7 +14,7 @@ use crate::intersect::Candidates;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{BytesRange, EntryReader, Path, TableScan};
+use ilmenite_planner::{BytesRange, EntryReader, Path, Skip, TableScan};
 use ilmenite_table::Extension;
 
 /// Keys of an index entry's batch are fetched so many at first, and more as the scan goes on: a LIMIT often ends it early.
@@ -419,11 +419,11 @@ impl Position {
         }
     }
 
-    /// Takes the range's first entry, and leaves of the range what differs from it in the first `columns`.
+    /// Takes the range's first entry, and leaves of the range what is not to be skipped behind that.
     async fn first_of_group(
         &mut self,
         mut range: BytesRange,
-        columns: usize,
+        skip: Skip,
         access: &mut TableAccess<'_>,
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
@@ -441,7 +441,8 @@ impl Position {
         let Some((key, _)) = batch.iter().next() else {
             return Ok(());
         };
-        let group = access.scan.readers.keys.beginning(key, columns)?;
+        let keys = &access.scan.readers.keys;
+        let group = keys.beginning(key, skip.columns, skip.past_nulls)?;
         match options.reverse {
             true => range.end = group.to_vec(),
             false => range.start = ilmenite_codec::prefix_next(group),
@@ -500,8 +501,8 @@ impl Position {
                 let Some(range) = self.ranges.pop_front() else {
                     return Ok(false);
                 };
-                if let Some(columns) = access.scan.skip {
-                    Box::pin(self.first_of_group(range, columns, access, rt, out)).await?;
+                if let Some(skip) = access.scan.skip {
+                    Box::pin(self.first_of_group(range, skip, access, rt, out)).await?;
                     continue;
                 }
                 let options = ScanOptions {

@@ -111,6 +111,7 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
     let is_whole = scan.path.bounds().is_empty();
     let operator = match scan.path {
         Path::Table { point: true, .. } | Path::Index { point: true, .. } => "Point_Get",
+        Path::Table { .. } if scan.skip.is_some() => "TableSkipScan",
         Path::Table { .. } if is_whole => "TableFullScan",
         Path::Table { .. } => "TableRangeScan",
         Path::Index { .. } if scan.skip.is_some() => "IndexSkipScan",

@@ -130,11 +130,14 @@ impl KeyBuilder {
         })
     }
 
-    /// An entry's key up to the end of its first `columns`, which are ascending.
-    pub fn beginning<'k>(&self, key: &'k [u8], columns: usize) -> Result<&'k [u8]> {
+    /// A key up to the end of its first `columns`, which are ascending; `with_null`: and of the next, if that is NULL.
+    pub fn beginning<'k>(&self, key: &'k [u8], columns: usize, with_null: bool) -> Result<&'k [u8]> {
         let mut len = self.prefix.len();
         for column in &self.columns[..columns] {
             len += column.codec.decode_key(&key[len..], None)?.1;
+        }
+        if with_null && let (Datum::Null, null) = self.columns[columns].codec.decode_key(&key[len..], None)? {
+            len += null;
         }
         Ok(&key[..len])
     }

@@ -10,7 +10,7 @@ use ilmenite_types::{Datum, FieldType};
 
 use crate::context::VirtualTable;
 use crate::lock_mode::LockMode;
-pub use scan::{Path, TableScan};
+pub use scan::{Path, Skip, TableScan};
 
 /// One column of a result set, with all that the protocol's column definition carries.
 #[derive(Debug, Clone, PartialEq)]

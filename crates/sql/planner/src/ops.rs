@@ -5,7 +5,7 @@ use ilmenite_types::{FieldType, TypeCode};
 
 use crate::condition::same_expr;
 use crate::text::expr_text;
-use crate::{Limit, Node, NodeKind, SortKey, cost};
+use crate::{Limit, Node, NodeKind, SortKey, Union, cost};
 
 /// Only rows that fulfil all of the conditions.
 pub(crate) fn filter(input: Node, conditions: Vec<Expr>) -> Node {
@@ -53,6 +53,20 @@ pub(crate) fn few_wanted(node: &mut Node) {
         }
         _ => {}
     }
+}
+
+/// The rows of all of them; `None`: there are none to be read.
+pub(crate) fn one_after_another(mut inputs: Vec<Node>) -> Option<Node> {
+    if inputs.len() < 2 {
+        return inputs.pop();
+    }
+    let rows: f64 = inputs.iter().map(|input| input.rows).sum();
+    let union = Union {
+        inputs,
+        distinct: 0,
+        keys: Vec::new(),
+    };
+    Some(Node::new(rows, NodeKind::Union(Box::new(union))))
 }
 
 /// Rows of their first `width` datums.

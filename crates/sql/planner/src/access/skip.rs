@@ -1,102 +1,197 @@
-//! Loose index scans: where one row of each group will do, and an index has the groups one after another, the rest of each is skipped.
+//! Loose scans: where one row of each group will do, or its two ends, and a key has the groups one after another, the rest of each is
+//! skipped.
 
 use std::sync::Arc;
 
-use ilmenite_catalog::IndexInfo;
+use ilmenite_catalog::{ColumnId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
-use ilmenite_types::FieldFlags;
 
 use super::Request;
+use super::key::Key;
 use crate::binder::Binder;
 use crate::condition::{Needs, keeps_groups};
-use crate::{Node, NodeKind, Path, cost};
+use crate::ops::one_after_another;
+use crate::switches::Optimization;
+use crate::{Node, NodeKind, Path, Skip, cost};
+
+/// What a query tells a table's rows apart by. Columns are positions in the table.
+struct Groups {
+    /// Those of GROUP BY or DISTINCT and of aggregates of different values, then those that only conditions read; each once.
+    columns: Vec<usize>,
+    /// How many are of the first kind.
+    shown: usize,
+    /// One more, of which only MIN and MAX are asked.
+    extreme: Option<usize>,
+    /// The table is read once for each: backwards, for the last row of each group, or not.
+    ends: Vec<bool>,
+}
+
+impl Groups {
+    fn add(&mut self, columns: Vec<usize>) {
+        for column in columns {
+            if !self.columns.contains(&column) {
+                self.columns.push(column);
+            }
+        }
+    }
+
+    /// Does the index begin with their columns, and go on with that of MIN and MAX? `extended`: as for [`Key::of_index`].
+    fn follow(&self, info: &TableInfo, index: &IndexInfo, extended: bool) -> bool {
+        // Rows have nothing behind their key, and unsigned handles are not in the order of their values.
+        let extended =
+            extended && !info.is_clustered(index) && !Key::of_index(info, index, true).ends_unsigned;
+        let key = Key::of_index(info, index, extended);
+        let plain = key
+            .columns
+            .iter()
+            .take_while(|part| part.whole && !part.descending);
+        let plain: Vec<usize> = plain.map(|part| part.at).collect();
+        let count = self.columns.len();
+        count <= index.columns.len().min(plain.len())
+            && self.columns.iter().all(|column| plain[..count].contains(column))
+            && self.extreme.is_none_or(|next| plain.get(count) == Some(&next))
+            && !index.is_global()
+            && !index.multi_valued
+            && !(index.primary && info.pk_is_handle)
+    }
+}
 
 impl Binder<'_> {
-    /// Enough of a table's rows for its groups by `keys` and their aggregates, where that costs less than all.
-    pub(crate) fn skip_scan(&mut self, request: &Request<'_>, keys: &[&Expr]) -> Result<Option<Node>> {
-        let Request { level, source, .. } = *request;
-        let Some((index, reverse)) = self.index_of_groups(request, keys) else {
+    /// Enough of a table's rows for its groups by `keys` and their aggregates, where that costs less than all, and than `most`.
+    pub(crate) fn skip_scan(
+        &mut self,
+        request: &Request<'_>,
+        keys: &[&Expr],
+        most: f64,
+    ) -> Result<Option<Node>> {
+        let source = &self.blocks[request.level].sources[request.source];
+        let Some(table) = source.table().filter(|table| table.statistics.is_some()) else {
             return Ok(None);
         };
-        let Some(groups) = self.distinct(level, keys.iter().copied()) else {
+        let Some(groups) = self.groups_of(request, keys) else {
             return Ok(None);
         };
-        if cost::skipped(groups) >= self.choose_path(request)?.cost {
-            return Ok(None);
+        let (info, only) = (table.info.clone(), source.hints.only.clone());
+        let extended = self.env.may(Optimization::IndexExtensions);
+        for index in &info.indexes {
+            let is_allowed = only.as_ref().is_none_or(|only| only.contains(&index.name.lower));
+            if !is_allowed || !groups.follow(&info, index, extended) {
+                continue;
+            }
+            let most = most.min(self.choose_path(request)?.cost) / groups.ends.len() as f64;
+            let mut scans = Vec::new();
+            for reverse in &groups.ends {
+                scans.extend(self.one_of_each(request, &groups, (index, *reverse), most)?);
+            }
+            if scans.len() == groups.ends.len() {
+                return Ok(one_after_another(scans));
+            }
         }
-        let hinted = self.blocks[level].sources[source].hints.only.replace(vec![index]);
+        Ok(None)
+    }
+
+    /// The first row of each group, or the last, by that index. `None`: it cannot be read so, or not for less than `most`.
+    fn one_of_each(
+        &mut self,
+        request: &Request<'_>,
+        groups: &Groups,
+        (index, reverse): (&IndexInfo, bool),
+        most: f64,
+    ) -> Result<Option<Node>> {
+        let Request { level, source, .. } = *request;
+        let only = vec![index.name.lower.clone()];
+        let hinted = self.blocks[level].sources[source].hints.only.replace(only);
         let choice = self.choose_path(request);
         self.blocks[level].sources[source].hints.only = hinted;
         let choice = choice?;
-        if !matches!(
-            choice.path,
-            Path::Index {
-                covering: true,
-                point: false,
-                ..
+        let Some(table) = self.blocks[level].sources[source].table() else {
+            return Ok(None);
+        };
+        let is_by_it = match choice.path {
+            Path::Index { covering, .. } => covering,
+            // The rows also answer for an index that cannot be read.
+            Path::Table { .. } => {
+                let primary = table.info.primary_index();
+                table.info.is_common_handle && primary.is_some_and(|key| key.id == index.id)
             }
-        ) {
+        };
+        let values = |columns: &[usize]| {
+            let ids: Vec<ColumnId> = columns.iter().map(|at| table.info.columns[*at].id).collect();
+            table.statistics.as_ref()?.distinct(&ids)
+        };
+        let (Some(shown), Some(all)) = (values(&groups.columns[..groups.shown]), values(&groups.columns))
+        else {
+            return Ok(None);
+        };
+        // However small the ranges are, they may have each value that is asked for.
+        let count = shown.max(all * (choice.scan_rows / table.rows.max(1.0)).min(1.0));
+        if !is_by_it || choice.path.is_point() || cost::skipped(count) >= most {
             return Ok(None);
         }
-        let rows = choice.rows.min(groups);
+        let may_be_null = |at: usize| !table.info.columns[at].field_type.is_not_null();
+        let skip = Skip {
+            columns: groups.columns.len(),
+            past_nulls: !reverse && groups.extreme.is_some_and(may_be_null),
+        };
+        let rows = choice.rows.min(count);
         let mut scan = self.table_scan(level, source, choice)?;
-        (scan.skip, scan.reverse, scan.scan_rows) = (Some(keys.len()), reverse, scan.scan_rows.min(groups));
+        (scan.skip, scan.reverse, scan.scan_rows) = (Some(skip), reverse, scan.scan_rows.min(count));
         Ok(Some(Node::new(rows, NodeKind::Table(Arc::new(scan)))))
     }
 
-    /// The name of an index that begins with the keys, and whether it is the last entry of each group that counts.
-    fn index_of_groups(&self, request: &Request<'_>, keys: &[&Expr]) -> Option<(String, bool)> {
+    /// `None`: each row counts, or there is but one group.
+    fn groups_of(&self, request: &Request<'_>, keys: &[&Expr]) -> Option<Groups> {
         let block = &self.blocks[request.level];
-        let source = &block.sources[request.source];
-        let info = &source.table()?.info;
         let column_of = |expr: &Expr| match expr.op {
-            Op::Column { slot, .. } => source.column_at(slot),
+            Op::Column { slot, .. } => block.sources[request.source].column_at(slot),
             _ => None,
         };
-        let grouped: Vec<usize> = keys.iter().map(|key| column_of(key)).collect::<Option<_>>()?;
-        // NULLs come first, and are no minimum.
-        let (next, reverse) = match &block.aggregates[..] {
-            [] => (None, false),
-            [call] => {
-                let arg = call.args.first().filter(|arg| arg.is_ordered_as_key())?;
-                let has_values = arg.field_type().flags.has(FieldFlags::NOT_NULL);
-                match call.kind {
-                    AggregateKind::Max => (Some(column_of(arg)?), true),
-                    AggregateKind::Min if has_values => (Some(column_of(arg)?), false),
-                    _ => return None,
-                }
-            }
-            _ => return None,
+        let mut groups = Groups {
+            columns: Vec::new(),
+            shown: 0,
+            extreme: None,
+            ends: Vec::new(),
         };
-        let mut read = Vec::new();
+        groups.add(keys.iter().map(|key| column_of(key)).collect::<Option<_>>()?);
+        let mut extremes = Vec::new();
+        for call in &block.aggregates {
+            let columns: Vec<usize> = call.args.iter().map(column_of).collect::<Option<_>>()?;
+            match call.kind {
+                AggregateKind::Min | AggregateKind::Max if call.args.iter().all(Expr::is_ordered_as_key) => {
+                    extremes.push((*columns.first()?, call.kind == AggregateKind::Max));
+                }
+                AggregateKind::Count if call.distinct => groups.add(columns),
+                // Texts that are equal may be different numbers.
+                AggregateKind::Sum | AggregateKind::Avg
+                    if call.distinct && call.args.iter().all(keeps_groups) =>
+                {
+                    groups.add(columns);
+                }
+                _ => return None,
+            }
+        }
+        groups.shown = groups.columns.len();
         for condition in request.conditions {
             if condition.is_volatile() || !keeps_groups(condition) || !Needs::of([condition]).nothing() {
                 return None;
             }
+            let mut read = Vec::new();
             self.columns_read(request.level, request.source, condition, &mut read);
+            groups.add(read);
         }
-        if !read.iter().all(|column| grouped.contains(column)) {
-            return None;
-        }
-        let fits = |index: &&IndexInfo| {
-            let plain = index
-                .columns
-                .iter()
-                .take_while(|part| part.length < 0 && !part.descending);
-            let columns: Vec<usize> = plain.map(|part| part.offset).collect();
-            columns
-                .get(..keys.len())
-                .is_some_and(|first| first.iter().all(|column| grouped.contains(column)))
-                && next.is_none_or(|next| columns.get(keys.len()) == Some(&next))
-                && !index.is_global()
-                && !index.multi_valued
-                && source
-                    .hints
-                    .only
-                    .as_ref()
-                    .is_none_or(|only| only.contains(&index.name.lower))
+        extremes.retain(|(column, _)| !groups.columns.contains(column));
+        extremes.sort_unstable();
+        extremes.dedup();
+        groups.extreme = extremes.first().map(|(column, _)| *column);
+        groups.ends = match groups.extreme {
+            Some(_) => extremes.iter().map(|(_, is_last)| *is_last).collect(),
+            None => vec![false],
         };
-        Some((info.indexes.iter().find(fits)?.name.lower.clone(), reverse))
+        // No second column has its ends where the first has, and what else is selected would come from other rows than without this.
+        let is_known =
+            |(column, _): &(usize, usize)| groups.columns.contains(column) || groups.extreme == Some(*column);
+        let is_all = block.used_columns(request.source).iter().all(is_known);
+        (is_all && !groups.columns.is_empty()).then_some(groups)
     }
 }

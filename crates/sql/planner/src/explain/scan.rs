@@ -152,12 +152,11 @@ fn by_index(scan: &TableScan, table: &str) -> String {
 }
 
 fn kind_of(scan: &TableScan, full: &'static str, range: &'static str) -> &'static str {
-    if scan.skip.is_some() {
-        "IndexSkipScan"
-    } else if scan.path.bounds().is_empty() {
-        full
-    } else {
-        range
+    match scan.path {
+        Path::Table { .. } if scan.skip.is_some() => "TableSkipScan",
+        Path::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
+        _ if scan.path.bounds().is_empty() => full,
+        _ => range,
     }
 }
 

@@ -37,11 +37,18 @@ pub struct TableScan {
     pub keep_order: bool,
     /// So many are enough, if this is all that is asked of the table.
     pub limit: Option<u64>,
-    /// Of the entries that are equal in so many of the index's first columns only the first is read.
-    pub skip: Option<usize>,
+    pub skip: Option<Skip>,
     /// Rows in the ranges, before filters.
     pub scan_rows: f64,
     pub readers: Readers,
+}
+
+/// Of the rows that are equal in the first columns of the path's key only the first is read.
+#[derive(Debug, Clone, Copy)]
+pub struct Skip {
+    pub columns: usize,
+    /// Where that has NULL in the next column, also the first that has not: NULL is no minimum.
+    pub past_nulls: bool,
 }
 
 impl TableScan {

@@ -7,11 +7,11 @@ use ilmenite_types::{FieldType, TypeCode};
 use super::clauses::Clauses;
 use crate::access::Request;
 use crate::binder::Binder;
-use crate::ops::{few_wanted, filter, limited, sort_key};
+use crate::ops::{few_wanted, filter, limited, one_after_another, sort_key};
 use crate::query::Tail;
 use crate::switches::Optimization;
 use crate::tree::FromTree;
-use crate::{Limit, Needs, Node, NodeKind, SortKey, Union, cost};
+use crate::{Limit, Needs, Node, NodeKind, SortKey, cost};
 
 /// No key has more.
 const MAX_COLUMNS: usize = 17;
@@ -38,23 +38,24 @@ impl Binder<'_> {
             let dual = Node::new(1.0, NodeKind::Dual { width: 0 });
             return Ok((filter(dual, conditions), false));
         };
+        let may_stop = clauses.having.is_empty() && !clauses.calc_found_rows;
+        let limit = tail.limit.as_ref().filter(|_| may_stop && !tail.skips_locked());
+        let beginning = match limit {
+            Some(limit) => self.beginning(level, clauses, &conditions, limit)?,
+            None => None,
+        };
         if let FromTree::Source(source) = tree
             && self.blocks[level].sources[source].table().is_some()
         {
             let request = Request::alone(level, source, &conditions);
-            let node = match clauses.one_row_of() {
-                Some(keys) if self.env.may(Optimization::SkipScan) => self.skip_scan(&request, &keys)?,
-                Some(_) => None,
-                None => self.ends(&request, clauses)?,
-            };
-            if let Some(node) = node {
+            let most = beginning
+                .as_ref()
+                .map_or(f64::INFINITY, |first| first.rows as f64);
+            if let Some(node) = self.few_of_each(&request, clauses, most)? {
                 return Ok((node, false));
             }
         }
-        let may_stop = clauses.having.is_empty() && !clauses.calc_found_rows;
-        if let Some(limit) = tail.limit.as_ref().filter(|_| may_stop && !tail.skips_locked())
-            && let Some(beginning) = self.beginning(level, clauses, &conditions, limit)?
-        {
+        if let (Some(limit), Some(beginning)) = (limit, beginning) {
             self.blocks[level].may_lose_rows = true;
             let joined = self.plan_from(level, tree, conditions, &beginning.order, Some(beginning.rows))?;
             return Ok((
@@ -169,6 +170,22 @@ impl Binder<'_> {
         Ok(None)
     }
 
+    /// Where few rows of each group are enough. `most`: what it costs to read the first groups whole, if no others are wanted.
+    fn few_of_each(&mut self, request: &Request<'_>, clauses: &Clauses, most: f64) -> Result<Option<Node>> {
+        let keys = match clauses.one_row_of() {
+            Some(keys) => keys,
+            None if !clauses.grouped => return Ok(None),
+            None => match self.ends(request, clauses)? {
+                Some(ends) => return Ok(Some(ends)),
+                None => Vec::new(),
+            },
+        };
+        match self.env.may(Optimization::SkipScan) {
+            true => self.skip_scan(request, &keys, most),
+            false => Ok(None),
+        }
+    }
+
     /// Where MIN and MAX are all that is read of a table: for each the first row that has a value, in the order of an index.
     fn ends(&mut self, request: &Request<'_>, clauses: &Clauses) -> Result<Option<Node>> {
         let Request {
@@ -178,10 +195,7 @@ impl Binder<'_> {
             ..
         } = *request;
         let mut after = clauses.items.iter().map(|item| &item.expr).chain(&clauses.having);
-        if !clauses.grouped
-            || !clauses.windows.is_empty()
-            || after.any(|expr| self.sources_of(level, expr) != 0)
-        {
+        if !clauses.windows.is_empty() || after.any(|expr| self.sources_of(level, expr) != 0) {
             return Ok(None);
         }
         let block = &self.blocks[level];
@@ -220,18 +234,7 @@ impl Binder<'_> {
             }
             inputs.push(limited(joined.node, Limit::one()));
         }
-        if inputs.len() < 2 {
-            return Ok(inputs.pop());
-        }
-        let rows = inputs.len() as f64;
-        Ok(Some(Node::new(
-            rows,
-            NodeKind::Union(Box::new(Union {
-                inputs,
-                distinct: 0,
-                keys: Vec::new(),
-            })),
-        )))
+        Ok(one_after_another(inputs))
     }
 
     /// ORDER BY as columns of one table, which is noted.

@@ -26,6 +26,7 @@ mod previews;
 mod pruning;
 mod random;
 mod select;
+mod skipping;
 mod slt;
 mod snapshots;
 mod still;
