@@ -143,7 +143,53 @@ impl Binder<'_> {
             self.inner_first(level, left);
             self.inner_first(level, right);
             self.sink(level, tree);
+            self.unnest(level, tree);
         }
+    }
+
+    /// `a LEFT JOIN (b LEFT JOIN c)` is `(a LEFT JOIN b) LEFT JOIN c` where the first join reads nothing of `c`, and the second finds
+    /// nothing for a `b` that is missing: so both can be looked up for the rows of `a`.
+    fn unnest(&self, level: usize, tree: &mut FromTree) {
+        let FromTree::Join {
+            kind: JoinKind::Left,
+            right,
+            on,
+            ..
+        } = tree
+        else {
+            return;
+        };
+        let FromTree::Join {
+            kind: JoinKind::Left,
+            left: middle,
+            right: last,
+            on: within,
+            ..
+        } = &**right
+        else {
+            return;
+        };
+        let (middle, last) = (mask(middle), mask(last));
+        let sources = |expr: &Expr| self.sources_of(level, expr);
+        // Without an equality each of more rows would be held against all of `c`.
+        let ties = |condition: &Expr| {
+            equality(condition, middle, last, sources).is_some()
+                && rejects_null(&self.blocks[level], condition, middle)
+        };
+        let counts_runs = |condition: &Expr| has_subquery(condition) || condition.is_volatile();
+        if on.iter().any(|condition| sources(condition) & last != 0)
+            || !within.iter().any(ties)
+            || within.iter().any(counts_runs)
+        {
+            return;
+        }
+        let mut outer = std::mem::replace(&mut **right, FromTree::Source(0));
+        if let FromTree::Join { left: kept, .. } = &mut outer {
+            std::mem::swap(right, kept);
+            std::mem::swap(tree, kept);
+            self.unnest(level, kept);
+        }
+        *tree = outer;
     }
 
     /// Moves an inner join below the outer joins that are its sides.

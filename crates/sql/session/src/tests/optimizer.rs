@@ -137,6 +137,10 @@ const READ_FEW: &[(&str, usize)] = &[
         "SELECT x.name FROM few LEFT JOIN (t JOIN t x ON x.id = t.b AND x.id > 300) ON t.a = few.a",
         19,
     ),
+    (
+        "SELECT y.name FROM few LEFT JOIN (t LEFT JOIN t x ON x.id = t.b AND x.id > 300 LEFT JOIN t y ON y.id = x.a) ON t.a = few.a",
+        31,
+    ),
     ("SELECT t.name FROM few JOIN t ON t.a = few.a OR t.b = few.id", 70),
     (
         "SELECT x.name FROM few JOIN t ON t.a = few.a OR t.b = few.id JOIN t x ON x.id = t.b",
@@ -250,6 +254,14 @@ const LOOK_ALIKE: &[(&str, usize)] = &[
         1,
     ),
     ("SELECT few.id FROM few LEFT JOIN t ON t.a = few.a", 31),
+    (
+        "SELECT y.id FROM few LEFT JOIN (few x LEFT JOIN few y ON y.a = COALESCE(x.a, 5)) ON x.id = few.a",
+        4,
+    ),
+    (
+        "SELECT x.id FROM few LEFT JOIN (few x LEFT JOIN few y ON y.id = x.id + 1) ON x.a = few.a AND y.a IS NULL",
+        4,
+    ),
     (
         "SELECT id FROM u FORCE INDEX (room) WHERE room IN (0, 1) ORDER BY room, id LIMIT 3",
         3,
