@@ -1,7 +1,7 @@
 //! A CTE that is named more than once: its rows are made for the first who reads them, and kept for the others.
 
 use async_trait::async_trait;
-use ilmenite_planner::{CteScan, Node};
+use ilmenite_planner::Node;
 
 use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, build, row_bytes};
 use super::spill::{SpillReader, SpillWriter, SpilledRows};
@@ -44,17 +44,18 @@ impl KeptRows {
     }
 }
 
-pub(crate) struct CteExecutor<'p> {
-    scan: &'p CteScan,
+pub(crate) struct CteExecutor {
+    /// Whose rows are kept.
+    subquery: usize,
     /// How many were read.
     read: usize,
     file: Option<SpillReader>,
 }
 
-impl<'p> CteExecutor<'p> {
-    pub(crate) fn new(scan: &'p CteScan) -> Self {
+impl CteExecutor {
+    pub(crate) fn new(subquery: usize) -> Self {
         CteExecutor {
-            scan,
+            subquery,
             read: 0,
             file: None,
         }
@@ -62,10 +63,10 @@ impl<'p> CteExecutor<'p> {
 }
 
 #[async_trait]
-impl Executor for CteExecutor<'_> {
+impl Executor for CteExecutor {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        match rt.subqueries.kept(rt, self.scan.subquery).await? {
+        match rt.subqueries.kept(rt, self.subquery).await? {
             KeptRows::Memory(rows, _) => {
                 let end = rows.len().min(self.read + BATCH_ROWS);
                 out.extend_from_slice(&rows[self.read..end]);

@@ -13,11 +13,12 @@ use ilmenite_types::Datum;
 use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
 use super::simple::{group_key, values};
 use crate::aside::Merged;
+use crate::cte::CteExecutor;
 use crate::members::Members;
 use crate::once::Distinct;
 use crate::result::Row;
 use hash::HashJoin;
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SubqueryId};
 use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, SemiJoin, Slot, Wanted};
 use index::IndexJoin;
@@ -149,20 +150,18 @@ impl<'p> SemiJoinExecutor<'p> {
         })
     }
 
-    /// Runs the subquery again, and joins part by part. `full`: what kept its rows from memory, which stands where that cannot be done.
-    async fn by_parts(&mut self, full: Error, rt: &Runtime<'_>) -> Result<Merged> {
-        let (join, subquery) = (self.join, rt.subqueries.plan(self.join.subquery)?);
-        // A row that is NULL in part may equal one of any part.
-        let may_be_parted = !subquery.volatile && (!join.negated || join.left.len() == 1);
-        let (Wanted::Members(comparers), true) = (&subquery.wanted, may_be_parted) else {
-            return Err(full);
+    /// Joins part by part, with the subquery's rows that did not fit.
+    async fn by_parts(&mut self, rt: &Runtime<'_>) -> Result<Merged> {
+        let join = self.join;
+        let Wanted::Members(comparers) = &rt.subqueries.plan(join.subquery)?.wanted else {
+            return Err(Error::bug("a semi join without members"));
         };
         let key_of = |row: &[Datum]| match row.contains(&Datum::Null) {
             true => Ok(None),
             false => group_key(row, comparers, &rt.eval).map(Some),
         };
         let (mut sides, mut is_empty) = (Sides::new(0, rt)?, true);
-        let mut members = Distinct::new(build_node(&subquery.plan.root)?, comparers);
+        let mut members = Distinct::new(Box::new(CteExecutor::new(join.subquery)), comparers);
         while members.next(rt, &mut self.batch).await? {
             is_empty = false;
             for (at, row) in self.batch.drain(..).enumerate() {
@@ -208,15 +207,10 @@ impl Executor for SemiJoinExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.members.is_none() && self.joined.is_none() {
-            match rt.subqueries.members(rt, self.join.subquery).await {
-                Ok(members) => self.members = Some(members),
-                Err(e)
-                    if e.code == code::query_memory_exceeded && !rt.env.statement.cancel.is_cancelled() =>
-                {
-                    let joined = self.by_parts(e, rt).await?;
-                    self.joined = Some(joined);
-                }
-                Err(e) => return Err(e),
+            self.members = rt.subqueries.members_that_fit(rt, self.join).await?;
+            if self.members.is_none() {
+                let joined = self.by_parts(rt).await?;
+                self.joined = Some(joined);
             }
         }
         if let Some(joined) = &mut self.joined {

@@ -49,6 +49,11 @@ impl Members {
         Ok(rows.last_mut())
     }
 
+    /// Is an equal row kept? NULLs are equal here.
+    pub(crate) fn keeps(&self, row: &[Datum], eval: &EvalContext) -> Result<bool> {
+        Ok(self.keys.contains(&self.key(row, eval)?))
+    }
+
     /// IN, with SQL's three values.
     pub(crate) fn has(&self, left: &[Datum], eval: &EvalContext) -> Result<Option<bool>> {
         if left.contains(&Datum::Null) {

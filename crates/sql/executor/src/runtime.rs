@@ -1,5 +1,6 @@
 //! What executors share: the snapshot they read, the statement's context, its subqueries; and how they are driven.
 
+mod gather;
 mod runs;
 
 use std::ops::{Deref, DerefMut};
@@ -205,7 +206,7 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
         NodeKind::Table(table) => Box::new(scan::TableExecutor::new(table)),
         NodeKind::Virtual(table) => Box::new(simple::Virtual::new(table)),
         NodeKind::Derived(derived) => Box::new(simple::Derived::new(derived)?),
-        NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan)),
+        NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan.subquery)),
         NodeKind::Recursive(node) => Box::new(RecursiveExecutor::new(node)?),
         NodeKind::JsonTable { document, table } => Box::new(simple::JsonRows::new(document, table)),
         NodeKind::Working { subquery } => Box::new(Working::new(*subquery)),
@@ -311,7 +312,7 @@ pub(crate) struct SubqueryRunner<'a> {
     plans: &'a [SubqueryPlan],
     rows: Arc<SubqueryRows>,
     caches: Mutex<Vec<RunCache>>,
-    /// Of each that is a CTE: its rows, once somebody reads them.
+    /// Of each that is a CTE: its rows, once somebody reads them. Of one of IN: those that did not fit.
     kept: Vec<OnceCell<KeptRows>>,
     keyed: Vec<(Keyed, OfNothing)>,
     on_demand: Vec<OnDemand>,
@@ -336,16 +337,6 @@ impl<'a> SubqueryRunner<'a> {
     /// The rows that `prepare` has made ready.
     pub(crate) fn ready(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
         self.rows.rows(id)
-    }
-
-    /// Of a subquery of IN that reads nothing of the rows around it.
-    pub(crate) async fn members(&self, rt: &Runtime<'_>, id: usize) -> Result<Arc<Members>> {
-        let id = SubqueryId(id);
-        self.prepare(rt, &[id], &[]).await?;
-        self.ready(id)?;
-        self.rows
-            .members(id)
-            .ok_or_else(|| Error::bug("a semi join without members"))
     }
 
     pub(crate) fn set_working(&self, id: usize, rows: Arc<Vec<Row>>) {
@@ -477,7 +468,7 @@ impl<'a> SubqueryRunner<'a> {
         };
         let root = &plan.plan.root;
         match &plan.wanted {
-            Wanted::Members(comparers) => members_of(root, Members::new(comparers), &inner).await,
+            Wanted::Members(comparers) => Ok(gather::members(root, comparers, false, &inner).await?.0),
             Wanted::Extremes(comparer) => {
                 let (mut executor, mut batch, mut rows) = (build(root)?, Vec::new(), Vec::new());
                 while executor.next(&inner, &mut batch).await? {
@@ -500,26 +491,6 @@ impl<'a> SubqueryRunner<'a> {
             }
         }
     }
-}
-
-async fn members_of(node: &Node, mut members: Members, rt: &Runtime<'_>) -> Result<Run> {
-    let (mut executor, mut batch, mut memory) = (build(node)?, Vec::new(), MemoryGuard::new(rt));
-    while executor.next(rt, &mut batch).await? {
-        rt.env.statement.turn().await?;
-        for row in batch.drain(..) {
-            if let Some(kept) = members.add(row, &rt.eval)? {
-                detach(kept);
-                // Its key takes as much again.
-                memory.grow(2 * row_bytes(kept))?;
-            }
-        }
-    }
-    Ok(Run {
-        rows: Ok(members.rows.clone()),
-        members: Some(Arc::new(members)),
-        memory: Some(Arc::new(memory)),
-        warnings: None,
-    })
 }
 
 fn append_exact(value: &Datum, out: &mut Vec<u8>) {

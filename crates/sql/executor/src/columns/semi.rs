@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::Batch;
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_planner::SemiJoin;
@@ -21,11 +21,14 @@ pub(super) struct SemiStep {
 
 impl SemiStep {
     pub(super) async fn new(join: &SemiJoin, rt: &Runtime<'_>) -> Result<SemiStep> {
+        let members = rt.subqueries.members_that_fit(rt, join).await?;
+        // The operators of rows take over then, and find them on disk.
+        let too_many = || Error::query_memory_exceeded(rt.env.settings.connection_id);
         Ok(SemiStep {
             left: join.left.clone(),
 
             negated: join.negated,
-            members: rt.subqueries.members(rt, join.subquery).await?,
+            members: members.ok_or_else(too_many)?,
         })
     }
 

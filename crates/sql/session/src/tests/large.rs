@@ -76,6 +76,24 @@ async fn the_quota_changes_no_answer() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subquery_of_in_that_does_not_fit_is_run_once() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    numbers(ctx).await;
+    ok(ctx, "SET tidb_mem_quota_query = 1048576").await;
+    let query = "SELECT COUNT(*) FROM numbers WHERE n + 0 IN (SELECT n * 2 FROM numbers)";
+    for least_rows in [0, 1_000_000] {
+        ok(ctx, &format!("SET ilmenite_vectorized_min_rows = {least_rows}")).await;
+        assert_eq!(rows(ctx, query).await, ["5000"]);
+        let plan = ok(ctx, &format!("EXPLAIN ANALYZE {query}")).await;
+        let given = plan.column("actRows");
+        let most = given.iter().filter_map(|count| count.parse::<u64>().ok()).max();
+        assert_eq!(most, Some(10_000), "{:?}", plan.text());
+    }
+    node.stop().await;
+}
+
 /// F280.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn different_values_of_aggregates_go_on_on_disk() {
