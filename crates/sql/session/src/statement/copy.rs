@@ -27,7 +27,7 @@ use sqlparser::ast::Statement as Ast;
 use super::eval_context::{begin_run, eval_context};
 use super::load::{Files, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import};
 use super::plan::{access, plan};
-use super::run::until_stopped;
+use super::run::{run_planned, until_stopped};
 use super::run_query_or_dml;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
@@ -44,7 +44,7 @@ const PIECE_BYTES: usize = 1 << 20;
 /// No value is expected to be longer, whatever its column would take.
 const USUAL_BYTES: u32 = 64;
 
-/// Is it an INSERT … SELECT of one table, and a transaction by itself? Only such are planned to see whether they can be imports.
+/// Is it an INSERT … SELECT of one table, and a transaction by itself? Only the plans of such are looked at to see whether they can be imports.
 pub(super) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) -> bool {
     let Ast::Insert(insert) = statement else {
         return false;
@@ -64,9 +64,9 @@ pub(crate) async fn run_or_copy(
 ) -> Result<StatementOutcome> {
     if may_copy(ctx, statement, params) {
         // On the heap: few statements get so far.
-        let imported = try_copy(ctx, statement).boxed().await;
+        let done = try_copy(ctx, statement, sink).boxed().await;
         ctx.txn.statement_done();
-        if let Some(outcome) = imported? {
+        if let Some(outcome) = done? {
             return Ok(outcome);
         }
         ctx.statement.progress.read_anew();
@@ -74,8 +74,12 @@ pub(crate) async fn run_or_copy(
     run_query_or_dml(ctx, statement, params, sink).await
 }
 
-/// `None`: nothing was done.
-async fn try_copy(ctx: &mut SessionContext, statement: &Ast) -> Result<Option<StatementOutcome>> {
+/// Runs it as its plan allows. `None`: an import was given up, and nothing was done.
+async fn try_copy(
+    ctx: &mut SessionContext,
+    statement: &Ast,
+    sink: &mut dyn ResultSink,
+) -> Result<Option<StatementOutcome>> {
     ctx.txn.set_statement(ctx.statement.text.clone());
     let tables = StatementTables::of(ctx, statement).await?;
     ctx.check_writable()?;
@@ -87,10 +91,11 @@ async fn try_copy(ctx: &mut SessionContext, statement: &Ast) -> Result<Option<St
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);
     let _shown = ctx.statement.show_plan(&plan, &[]);
-    let Some(copying) = Copying::of(ctx, &plan.planned).await? else {
-        return Ok(None);
+    let copying = Copying::of(ctx, &plan.planned).await?;
+    let result = match copying {
+        Some(copying) => copying.run(ctx, &eval, work).await,
+        None => run_planned(ctx, &plan.planned, &eval, work, sink).await.map(Some),
     };
-    let result = copying.run(ctx, &eval, work).await;
     ctx.plan = Some(plan);
     result
 }
