@@ -50,7 +50,8 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let changes = ["UPDATE", "DELETE", "EXPLAIN", "DESCRIBE", "DESC", "WITH"];
     let changes = changes.iter().any(|word| word_is(tokens.first(), word));
     let inserts = ["INSERT", "REPLACE"];
-    let inserts = inserts.iter().any(|word| word_is(tokens.first(), word));
+    let start = behind_explain(&tokens);
+    let inserts = inserts.iter().any(|word| word_is(tokens.get(start), word));
     // Between UPDATE and SET, outside of parentheses.
     let mut in_update_list = false;
     let mut deletes = false;
@@ -67,7 +68,7 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             continue;
         }
         let before = at.checked_sub(1).map(|before| &tokens[before]);
-        if word_is(Some(here), "TABLE") && (inserts || begins_query(before)) {
+        if word_is(Some(here), "TABLE") && (inserts || at == start || before.is_some_and(is_before_query)) {
             let star = TokenWithSpan {
                 token: Token::Mul,
                 span: here.span,
@@ -114,16 +115,35 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-/// Is a query what follows this token, or the beginning?
-fn begins_query(before: Option<&TokenWithSpan>) -> bool {
+/// Where the statement begins, behind EXPLAIN and its options if there are any.
+fn behind_explain(tokens: &[TokenWithSpan]) -> usize {
+    let is_any = |at: usize, words: &[&str]| words.iter().any(|word| word_is(tokens.get(at), word));
+    if !is_any(0, &["EXPLAIN", "DESCRIBE", "DESC"]) {
+        return 0;
+    }
+    let mut at = 1;
+    loop {
+        if is_any(at, &["ANALYZE", "EXTENDED", "PARTITIONS"]) {
+            at += 1;
+        } else if is_any(at, &["FORMAT"]) {
+            at += 3;
+        } else {
+            return at;
+        }
+    }
+}
+
+/// Is a TABLE behind this token a query? Behind a closing parenthesis it is the body of a WITH.
+fn is_before_query(token: &TokenWithSpan) -> bool {
     const WORDS: &[Keyword] = &[
         Keyword::UNION,
         Keyword::INTERSECT,
         Keyword::EXCEPT,
         Keyword::ALL,
         Keyword::DISTINCT,
+        Keyword::AS,
     ];
-    before.is_none_or(|token| token.token == Token::LParen || WORDS.contains(&keyword(Some(token))))
+    matches!(token.token, Token::LParen | Token::RParen) || WORDS.contains(&keyword(Some(token)))
 }
 
 /// `INSERT INTO t PARTITION (p) (a, b)`: where the columns are, behind the partitions at `at`, which sqlparser takes the other way
