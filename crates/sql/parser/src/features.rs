@@ -262,6 +262,7 @@ pub const FEATURES: &[Feature] = &[
     done(Statement, "FLUSH LOGS", "FLUSH LOGS"),
     done(Statement, "FLUSH OPTIMIZER_COSTS", "FLUSH OPTIMIZER_COSTS"),
     done(Statement, "FLUSH PRIVILEGES", "FLUSH PRIVILEGES"),
+    done(Statement, "FLUSH STATS_DELTA", "FLUSH STATS_DELTA *.*"),
     ignored(Statement, "FLUSH STATUS", "FLUSH STATUS"),
     done(Statement, "FLUSH TABLES", "FLUSH TABLES"),
     done(
@@ -592,11 +593,7 @@ pub const FEATURES: &[Feature] = &[
     refused(Clause, "INTO OUTFILE", "SELECT * FROM t INTO OUTFILE '/tmp/t'"),
     done(Clause, "DELETE IGNORE", "DELETE IGNORE FROM t WHERE id = 100"),
     done(Clause, "INSERT IGNORE", "INSERT IGNORE INTO t VALUES (100, 1)"),
-    done(
-        Clause,
-        "UPDATE IGNORE",
-        "UPDATE IGNORE t SET a = 1 WHERE id = 100",
-    ),
+    done(Clause, "UPDATE IGNORE", "UPDATE IGNORE t SET a = 1 WHERE id > 99"),
     done(
         Clause,
         "CHARACTER SET",

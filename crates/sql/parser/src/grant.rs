@@ -75,7 +75,7 @@ impl Entry {
     }
 }
 
-fn level(c: &mut Cursor) -> Parse<GrantLevel> {
+pub(crate) fn level(c: &mut Cursor) -> Parse<GrantLevel> {
     c.word("TABLE");
     if c.token(&Token::Mul) {
         if c.token(&Token::Period) {

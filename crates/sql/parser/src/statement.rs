@@ -340,6 +340,10 @@ fn kill(c: &mut Cursor) -> Parse<Statement> {
 fn flush(c: &mut Cursor) -> Parse<Statement> {
     c.word("FLUSH");
     c.any_word(&["NO_WRITE_TO_BINLOG", "LOCAL"]);
+    if c.word("STATS_DELTA") {
+        let targets = c.list(grant::level)?;
+        return Ok(Statement::FlushStatistics(targets, c.word("CLUSTER")));
+    }
     let mut what = Vec::new();
     if c.any_word(&["TABLES", "TABLE"]).is_some() {
         let mut tables = Vec::new();

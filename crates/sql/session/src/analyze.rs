@@ -1,10 +1,10 @@
-//! ANALYZE TABLE; DROP, LOCK and UNLOCK STATS.
+//! ANALYZE TABLE; DROP, LOCK and UNLOCK STATS; FLUSH STATS_DELTA.
 
 use ilmenite_base::lanes::{self, Lane};
-use ilmenite_catalog::TableRef;
-use ilmenite_error::{Result, WarningLevel, code};
+use ilmenite_catalog::{TableId, TableRef};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{AnalyzeOptions, StatisticsChange, TableName};
+use ilmenite_parser::{AnalyzeOptions, GrantLevel, StatisticsChange, TableName};
 use ilmenite_planner::Privilege;
 use ilmenite_stats::written::{self, Written};
 use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES};
@@ -12,6 +12,7 @@ use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES};
 use crate::admin::{find_table, stopped};
 use crate::auto_analyze::keep_gathered;
 use crate::context::SessionContext;
+use crate::steering::Question;
 
 fn detail(options: AnalyzeOptions) -> Detail {
     let default = Detail::default();
@@ -85,5 +86,56 @@ pub(crate) async fn change_statistics(
         };
         written::update(&engine.store, table.id, options, changed).await?;
     }
+    Ok(StatementOutcome::default())
+}
+
+/// FLUSH STATS_DELTA. The counts of other tables go along with those of `targets`, as they would within seconds.
+pub(crate) async fn flush(
+    ctx: &mut SessionContext,
+    targets: &[GrantLevel],
+    cluster: bool,
+) -> Result<StatementOutcome> {
+    let engine = ctx.engine.clone();
+    for target in targets {
+        let (database, table) = match target {
+            GrantLevel::Global => ("", ""),
+            GrantLevel::Database(Some(database)) => (database.as_str(), ""),
+            GrantLevel::Database(None) => (ctx.current_database()?, ""),
+            GrantLevel::Table(table) => (ctx.database_of(table)?, table.name.as_str()),
+        };
+        ctx.check(Privilege::Select, database, table)?;
+        let view = engine.catalog.view();
+        let missing = match (database, table) {
+            ("", _) => None,
+            (_, "") => view
+                .schema(database)
+                .is_none()
+                .then(|| Error::unknown_database(database)),
+            _ => view
+                .table(database, table)
+                .is_none()
+                .then(|| Error::no_such_table(database, table)),
+        };
+        if let Some(missing) = missing {
+            ctx.warnings.warn(&missing);
+        }
+    }
+    ctx.txn.commit().await?;
+    if cluster {
+        let own: Option<Vec<(TableId, u64)>> = Some(Vec::new());
+        let answers = ctx.ask_all(own, Question::HandOverWrittenRows).await?;
+        for (address, counts) in answers {
+            match counts.flatten() {
+                Some(counts) => engine.written_rows.add(&counts),
+                None => {
+                    let said = format!(
+                        "Node {address} has not handed over its counts: they may come a little later"
+                    );
+                    ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
+                }
+            }
+        }
+    }
+    engine.tell_written_rows().await?;
     Ok(StatementOutcome::default())
 }

@@ -379,6 +379,7 @@ impl Session {
             Statement::FlushWithReadLock(tables) => Box::pin(table_locks::flush(ctx, tables))
                 .await
                 .map(|()| StatementOutcome::default()),
+            Statement::FlushStatistics(of, cluster) => Box::pin(analyze::flush(ctx, of, *cluster)).await,
             Statement::Unreadable(error) => Err(error.clone()),
             Statement::LockTables(tables) => Box::pin(table_locks::lock_tables(ctx, tables))
                 .await

@@ -34,6 +34,8 @@ pub(crate) enum Question {
     /// The open transactions that have used one of these tables.
     UsersOf(Vec<TableId>),
     WrittenKeys,
+    /// The counts of rows that it has not told yet: who asks does that.
+    HandOverWrittenRows,
     SettingsVersion,
 }
 
@@ -83,6 +85,7 @@ impl Engine {
             Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
             Question::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
             Question::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
+            Question::HandOverWrittenRows => serde_json::to_string(&self.written_rows.hand_over()),
             Question::SettingsVersion => serde_json::to_string(&self.settings_version()),
         }
         .ok()

@@ -187,6 +187,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         }
         Statement::LockTables(tables) => table_locks::lock_tables(ctx, tables).await.map(done)?,
         Statement::FlushWithReadLock(tables) => table_locks::flush(ctx, tables).await.map(done)?,
+        Statement::FlushStatistics(of, cluster) => analyze::flush(ctx, of, *cluster).await?,
         Statement::UnlockTables => table_locks::unlock_tables(ctx).await.map(done)?,
         other => panic!("not for this: {other:?}"),
     };

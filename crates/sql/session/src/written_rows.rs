@@ -50,6 +50,13 @@ impl WrittenRows {
         }
     }
 
+    /// For another node to tell. `None`: this one is telling just now, and has not done so yet.
+    pub(crate) fn hand_over(&self) -> Option<Vec<(TableId, u64)>> {
+        let _not_meanwhile = self.telling.try_lock().ok()?;
+        let counted = self.tables.lock().drain().collect();
+        Some(counted)
+    }
+
     /// Adds them to those of all nodes. `table_of`: the table of a partition; of tables that others do not know nothing is kept.
     pub(crate) async fn tell(
         &self,

@@ -90,6 +90,8 @@ pub enum Statement {
     Flush(Vec<String>),
     /// FLUSH TABLES … WITH READ LOCK; none: all tables.
     FlushWithReadLock(Vec<TableName>),
+    /// FLUSH STATS_DELTA: of which tables, and whether of all nodes.
+    FlushStatistics(Vec<GrantLevel>, bool),
     /// Each with whether it is to be written to.
     LockTables(Vec<(TableName, bool)>),
     UnlockTables,

@@ -216,6 +216,21 @@ async fn tables_are_analysed_by_themselves_when_much_was_written() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn counts_of_written_rows_are_stored_on_request() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    for (id, flush, warnings) in [(1u64, "t", 0), (2, "*.* CLUSTER", 0), (3, "gone.*, gone", 2)] {
+        ok(s, &format!("INSERT INTO t VALUES ({id})")).await;
+        ok(s, &format!("FLUSH STATS_DELTA {flush}")).await;
+        assert_eq!(s.warnings.count(), warnings, "{flush}");
+        let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
+        assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), id);
+    }
+    node.stop().await;
+}
+
 #[test]
 fn times_of_day_are_in_their_zone() {
     assert_eq!(minute_of_day("00:00 +0000"), Some(0));
