@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::result::Row;
 use crate::runtime::{Executor, Runtime};
+use crate::spill::counting_spills;
 
 tokio::task_local! {
     static PROFILE: Arc<Profile>;
@@ -29,6 +30,7 @@ pub struct Profile {
 pub(crate) struct Operator {
     rows: AtomicU64,
     left_out: AtomicU64,
+    spilled_bytes: AtomicU64,
     loops: AtomicU64,
     time_ns: AtomicU64,
     in_columns: AtomicBool,
@@ -40,6 +42,8 @@ pub struct Measured {
     pub rows: u64,
     /// Rows that runtime filters left out.
     pub left_out: u64,
+    /// What it wrote to temporary files, without its inputs.
+    pub spilled_bytes: u64,
     /// How often it was begun, or asked for another outer row.
     pub loops: u64,
     /// With its inputs; in columns without, and of all threads together.
@@ -74,6 +78,7 @@ impl Profile {
         let measured = Measured {
             rows: operator.rows.load(Ordering::Relaxed),
             left_out: operator.left_out.load(Ordering::Relaxed),
+            spilled_bytes: operator.spilled_bytes.load(Ordering::Relaxed),
             loops: operator.loops.load(Ordering::Relaxed),
             time: Duration::from_nanos(operator.time_ns.load(Ordering::Relaxed)),
             in_columns: operator.in_columns.load(Ordering::Relaxed),
@@ -127,7 +132,8 @@ impl<'p> Counted<'p> {
 impl Executor for Counted<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let began = Instant::now();
-        let more = self.inner.next(rt, out).await;
+        let (more, spilled) = counting_spills(self.inner.next(rt, out)).await;
+        self.operator.spilled_bytes.fetch_add(spilled, Ordering::Relaxed);
         self.operator.add(out.len(), began);
         more
     }

@@ -1,5 +1,6 @@
 //! Rows in temporary files, for what does not fit a statement's memory.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
@@ -14,6 +15,19 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 const BUFFER_BYTES: usize = 256 << 10;
+
+tokio::task_local! {
+    static SPILLED_BYTES: Cell<u64>;
+}
+
+/// With the bytes of the files that `work` finishes, but for those that another call within it counts.
+pub(crate) async fn counting_spills<T>(work: impl Future<Output = T>) -> (T, u64) {
+    let counted = async move {
+        let done = work.await;
+        (done, SPILLED_BYTES.with(Cell::get))
+    };
+    SPILLED_BYTES.scope(Cell::new(0), counted).await
+}
 
 /// Rows being written. The file has no name: it is gone when dropped, whatever happens.
 pub(crate) struct SpillWriter {
@@ -116,6 +130,7 @@ impl SpillWriter {
     }
 
     pub(crate) fn keep(self) -> Result<SpilledRows> {
+        let _if_anybody_counts = SPILLED_BYTES.try_with(|bytes| bytes.set(bytes.get() + self.bytes));
         let file = self.file.into_inner().map_err(|e| io_error(e.into_error()))?;
         Ok(SpilledRows {
             file: Arc::new(file),

@@ -282,6 +282,7 @@ fn measured(
     let Some(Measured {
         rows,
         left_out,
+        spilled_bytes,
         loops,
         time,
         in_columns,
@@ -294,9 +295,13 @@ fn measured(
         0 => String::new(),
         rows => format!(", left out by runtime filters:{rows}"),
     };
+    let spilled = match spilled_bytes {
+        0 => String::new(),
+        bytes => format!(", spilled:{bytes} bytes"),
+    };
     (
         Some(rows.to_string()),
-        Some(format!("{how}:{time:.1?}, loops:{loops}{filtered}")),
+        Some(format!("{how}:{time:.1?}, loops:{loops}{filtered}{spilled}")),
     )
 }
 

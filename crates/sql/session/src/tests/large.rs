@@ -94,6 +94,23 @@ async fn a_subquery_of_in_that_does_not_fit_is_run_once() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_that_spills_says_so() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    numbers(ctx).await;
+    for (quota_bytes, expected) in [(1 << 30, ""), (256 << 10, "Sort_1")] {
+        ok(ctx, &format!("SET tidb_mem_quota_query = {quota_bytes}")).await;
+        let plan = ok(ctx, "EXPLAIN ANALYZE SELECT n, -n FROM numbers ORDER BY 2")
+            .await
+            .text();
+        let spilling = plan.iter().filter(|row| row[5].contains("spilled:"));
+        let names: String = spilling.map(|row| row[0].as_str()).collect();
+        assert_eq!(names, expected, "{plan:?}");
+    }
+    node.stop().await;
+}
+
 /// F280.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn different_values_of_aggregates_go_on_on_disk() {
