@@ -86,12 +86,15 @@ fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Preconditi
         key.len() + value.as_ref().map_or(0, Bytes::len) + WRITE_OVERHEAD_BYTES
     };
     let mut size = 0;
-    let mut unique: HashSet<&[u8], RandomState> = HashSet::default();
     for m in mutations {
         format::check_key(&m.key)?;
         format::check_value(m.value.as_deref().unwrap_or_default())?;
         size += bytes(&m.key, &m.value);
-        if !unique.insert(&m.key) {
+    }
+    // Those of a transaction's buffer ascend.
+    if !mutations.is_sorted_by(|a, b| a.key < b.key) {
+        let mut unique: HashSet<&[u8], RandomState> = HashSet::default();
+        if !mutations.iter().all(|m| unique.insert(&m.key)) {
             return Err(Error::Bug("a key twice in one commit".into()));
         }
     }

@@ -320,9 +320,17 @@ impl Transaction {
         wait: Duration,
         shared: bool,
     ) -> Result<Vec<Option<Bytes>>> {
+        // Rows that are loaded in order lie behind all that was written before: one look tells for all of them.
+        let has_none = match (keys.iter().min(), keys.iter().max()) {
+            (Some(first), Some(last)) if first < last => {
+                self.writes.range::<Bytes, _>(first..=last).next().is_none()
+            }
+            _ => false,
+        };
+        let written = |key: &Bytes| self.writes.get(key).map(|w| w.value.clone());
         let own: Vec<_> = keys
             .iter()
-            .map(|key| self.writes.get(key).map(|w| w.value.clone()))
+            .map(|key| if has_none { None } else { written(key) })
             .collect();
         self.note_locked(&keys);
         let newest = self

@@ -155,12 +155,7 @@ impl<'c> Group<'c> {
             queued.reject(e);
             return;
         }
-        let keyspaces = &self.core.keyspaces;
-        let versions = queued.request.versions.iter();
-        let targets: Result<Vec<_>> = versions
-            .map(|w| keyspaces.obtain(keyspaces.partition_of(&w.key), &self.pin))
-            .collect();
-        match targets {
+        match self.targets(&queued.request) {
             Ok(targets) => {
                 let entries = self.insert(&mut queued.request, commit_ts, &targets);
                 self.accepted.push(Accepted {
@@ -172,6 +167,20 @@ impl<'c> Group<'c> {
             }
             Err(e) => queued.reject(e),
         }
+    }
+
+    /// The keyspace of each version. Those of one come together, as a rule.
+    fn targets(&self, request: &WriteRequest) -> Result<Vec<Arc<VersionedKeyspace>>> {
+        let keyspaces = &self.core.keyspaces;
+        let mut targets: Vec<Arc<VersionedKeyspace>> = Vec::with_capacity(request.versions.len());
+        for w in &request.versions {
+            let partition = keyspaces.partition_of(&w.key);
+            targets.push(match targets.last() {
+                Some(last) if last.prefix == partition => last.clone(),
+                _ => keyspaces.obtain(partition, &self.pin)?,
+            });
+        }
+        Ok(targets)
     }
 
     /// Puts what is to be written into the batch. Returns the versions' entries.

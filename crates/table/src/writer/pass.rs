@@ -165,7 +165,9 @@ impl Pass<'_> {
                 txn.delete(self.encoded.key_bytes(old), check)?;
             }
             if new.present {
-                let check = check(txn, new, self.now(txn, new).is_none());
+                // What is not checked is not looked for, either.
+                let is_absent = index.unique && new.distinct && self.now(txn, new).is_none();
+                let check = check(txn, new, is_absent);
                 txn.put(self.encoded.key_bytes(new), self.encoded.value_bytes(new), check)?;
             }
         }
