@@ -152,8 +152,12 @@ async fn try_once(
     let newest = Newest { as_of, locks_first };
     // Its own transaction starts over as a whole.
     let savepoint = (!own).then(|| transaction.savepoint());
-    let attempted = attempt(&env, planned, rows, eval, transaction, newest);
-    match until_stopped(&env, attempted).await {
+    let attempted = {
+        // Pinned before it is passed on: its state would be copied, and have room in each place.
+        let attempting = std::pin::pin!(attempt(&env, planned, rows, eval, transaction, newest));
+        until_stopped(&env, attempting).await
+    };
+    match attempted {
         Ok(done) => {
             ctx.txn.confirm_read(newest.as_of)?;
             work.commit(&ctx.txn).await?;
