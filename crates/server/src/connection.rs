@@ -318,7 +318,7 @@ impl Connection {
                 let _busy = self.client.busy();
                 self.session.execute_part(&text, multi, &mut sink).await
             };
-            sink.end(told_to_end(&self.stopping, &self.session)).await?;
+            sink.end(|| told_to_end(&self.stopping, &self.session)).await?;
             let Ok(Some(rest_at)) = result else {
                 self.conclude(result.map(drop));
                 return Ok(());
@@ -386,7 +386,7 @@ impl Connection {
             let _busy = self.client.busy();
             self.session.execute_prepared(id, &params, &mut sink).await
         };
-        sink.end(told_to_end(&self.stopping, &self.session)).await?;
+        sink.end(|| told_to_end(&self.stopping, &self.session)).await?;
         self.conclude(result);
         Ok(())
     }

@@ -53,7 +53,13 @@ impl<'a> Sink<'a> {
 
     /// The statement has ended. A client sends its file to the end, whatever happens, and only then wants to know: what is left
     /// of it is read, unless the connection is to end, too.
-    pub(crate) async fn end(mut self, told_to_end: impl Future<Output = ()>) -> std::io::Result<()> {
+    pub(crate) async fn end<F: Future<Output = ()>>(
+        mut self,
+        told_to_end: impl FnOnce() -> F,
+    ) -> std::io::Result<()> {
+        if !self.file_goes_on {
+            return self.broken.map_or(Ok(()), Err);
+        }
         let pass_over = async {
             while self.file_goes_on && self.broken.is_none() {
                 // Nothing of it is kept: what goes wrong with a part does not matter, unless the connection broke.
@@ -63,7 +69,7 @@ impl<'a> Sink<'a> {
         tokio::select! {
             biased;
             () = pass_over => self.broken.map_or(Ok(()), Err),
-            () = told_to_end => Err(std::io::ErrorKind::ConnectionAborted.into()),
+            () = told_to_end() => Err(std::io::ErrorKind::ConnectionAborted.into()),
         }
     }
 
