@@ -401,7 +401,9 @@ impl LockTable {
         let Some(lock) = shard.get_mut(key) else {
             return;
         };
-        while let Holder::Shared(sharers) = &lock.holder {
+        while let Holder::Shared(sharers) = &lock.holder
+            && !lock.waiters.is_empty()
+        {
             let run = lock.waiters.iter().take_while(|waiter| waiter.shared).count();
             let next = match lock.waiters.front() {
                 Some(first) if !first.shared && sharers.iter().all(|ts| *ts == first.start_ts) => 1,
