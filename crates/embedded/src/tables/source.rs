@@ -95,6 +95,7 @@ impl Source {
             behind: (reach.from.to_vec(), SeqNo::MAX),
             end: reach.end.map(UserKey::from),
             ahead: 1,
+            is_last: false,
             data: Vec::new(),
             items: VecDeque::new(),
             value: UserValue::empty(),
@@ -181,6 +182,8 @@ fn is_joined(key: &[u8], prefix: &[u8], rest: &[u8]) -> bool {
 
 /// How many entries are copied at once, where one after another is read.
 const MAX_AHEAD: usize = 64;
+/// Each piece is so many times as long as the one before: it begins with a search, which costs more than a dozen entries.
+const AHEAD_GROWTH: usize = 8;
 
 /// A memtable, copied piece by piece, as it changes all the time.
 struct Recent {
@@ -190,6 +193,8 @@ struct Recent {
     /// See `Reach`: behind it a load may have put millions that are too new.
     end: Option<UserKey>,
     ahead: usize,
+    /// The last piece came to the end. What has been written behind it since is too new.
+    is_last: bool,
     /// The keys of the last piece, and what is left of its entries. Values are not copied: they may be huge, and not wanted.
     data: Vec<u8>,
     items: VecDeque<(Item, UserValue)>,
@@ -212,7 +217,7 @@ impl Recent {
 
     #[inline]
     fn next(&mut self) -> Option<Item> {
-        if self.items.is_empty() {
+        if self.items.is_empty() && !self.is_last {
             self.copy_next();
         }
         let (item, value) = self.items.pop_front()?;
@@ -251,7 +256,8 @@ impl Recent {
             data[last.rest.0..last.rest.1].clone_into(&mut self.behind.0);
             self.behind.1 = last.seqno;
         }
-        self.ahead = (2 * self.ahead).min(MAX_AHEAD);
+        self.is_last = self.items.len() < self.ahead;
+        self.ahead = (AHEAD_GROWTH * self.ahead).min(MAX_AHEAD);
     }
 }
 
