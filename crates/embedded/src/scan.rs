@@ -143,6 +143,17 @@ impl EmbeddedScan {
             return Ok(true);
         };
         let segment = &cursor.segment;
+        let beyond = segment
+            .end
+            .as_ref()
+            .map_or(rows.pairs.len(), |end| rows.position(end));
+        if !self.options.key_only {
+            // A batch that grows row by row is copied again and again.
+            let wanted = beyond.saturating_sub(*next).min(self.remaining);
+            let row_bytes =
+                segment.keyspace.prefix.len() + rows.pairs.bytes().div_ceil(rows.pairs.len().max(1));
+            batch.reserve(wanted, wanted * row_bytes);
+        }
         while self.remaining > 0 && batch.bytes() < self.options.batch_bytes.max(1) {
             if *next >= rows.pairs.len() {
                 let end = match (&rows.end, &segment.end) {
@@ -153,10 +164,10 @@ impl EmbeddedScan {
                 cursor.go_on(&self.keyspaces, &self.view, &end, self.ts)?;
                 return Ok(true);
             }
-            let key = rows.pairs.key(*next);
-            if segment.end.as_ref().is_some_and(|end| key >= &end[..]) {
+            if *next >= beyond {
                 return Ok(false);
             }
+            let key = rows.pairs.key(*next);
             let value = match self.options.key_only {
                 true => &[],
                 false => rows.pairs.value(*next),

@@ -20,6 +20,12 @@ impl KvBatch {
         }
     }
 
+    /// Room for so much more.
+    pub fn reserve(&mut self, pairs: usize, bytes: usize) {
+        self.data.reserve(bytes);
+        self.entries.reserve(pairs);
+    }
+
     pub fn clear(&mut self) {
         self.data.clear();
         self.entries.clear();

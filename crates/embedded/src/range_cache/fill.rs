@@ -43,7 +43,7 @@ pub(super) fn read(
     limit: Option<Vec<u8>>,
 ) -> Result<Option<Arc<Rows>>> {
     let thresholds = &keyspaces.thresholds;
-    let mut pairs = KvBatch::new();
+    let mut pairs = KvBatch::with_capacity(thresholds.cache_range_rows, 2 * RANGE_BYTES);
     let mut since = Timestamp::ZERO;
     let mut end: Option<Arc<[u8]>> = limit.map(Arc::from);
     let mut decided: Option<Vec<u8>> = None;
@@ -94,5 +94,6 @@ pub(super) fn read(
     if pairs.bytes() > 2 * RANGE_BYTES {
         return Ok(None);
     }
-    Ok(Some(keyspace.cache.rows(since, pairs, end)))
+    // A copy has no room to spare, which would count against the cache.
+    Ok(Some(keyspace.cache.rows(since, pairs.clone(), end)))
 }

@@ -190,3 +190,22 @@ async fn rows_read_again_are_copied() {
     );
     assert_eq!(get(6).await.as_deref(), Some(&b"0"[..]));
 }
+
+#[tokio::test]
+async fn a_copy_takes_no_more_than_its_rows_and_a_scan_of_it_ends_where_it_should() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    write_often(&s, 3, 1).await;
+    let (keyspace, stored) = filled(&s);
+    let ts = s.timestamp().await.unwrap();
+    let copy = keyspace.cache.lookup(&stored, ts).unwrap();
+    let exact = KvBatch::with_capacity(3, copy.pairs.bytes());
+    assert_eq!(copy.pairs.capacity_bytes(), exact.capacity_bytes());
+    for (end, count) in [(key(1), 1), (key(1) + "\0", 2), (key(2), 2), (key(9), 3)] {
+        let range = KeyRange::new(key(0), end);
+        assert_eq!(
+            scan_all(&*s, range, ts, ScanOptions::default()).await.len(),
+            count
+        );
+    }
+}
