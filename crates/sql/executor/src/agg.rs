@@ -106,8 +106,12 @@ impl<'p> AggregateExecutor<'p> {
             append_group_key(&value, comparer, eval, &mut key)?;
             values.push(value);
         }
-        let at = match round.table.get(&key) {
-            Some(at) => *at as usize,
+        let known = match self.node.keys.is_empty() {
+            true => round.groups.first().map(|_| 0),
+            false => round.table.get(&key).map(|at| *at as usize),
+        };
+        let at = match known {
+            Some(at) => at,
             None => {
                 if let Some(parts) = &mut round.parts {
                     let part = part_of(&round.hasher, &key);

@@ -285,6 +285,9 @@ impl<'p> TableAccess<'p> {
         let before = out.len();
         let (data, entries) = batch.into_parts();
         let (count, named) = (entries.len(), pending.len());
+        if self.scan.filter.is_empty() && (self.entries().is_none() || self.covering()) {
+            out.reserve(count);
+        }
         for (start, mid, end) in entries {
             let key = data.slice(start as usize..mid as usize);
             let value = data.slice(mid as usize..end as usize);

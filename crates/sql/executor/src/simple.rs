@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use async_trait::async_trait;
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, TypeCode};
 
 use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, holds};
 use crate::env::VirtualFilter;
 use crate::result::Row;
 use crate::statement::compute_aside;
 use ilmenite_error::Result;
-use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, append_group_key};
+use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
 use ilmenite_planner::{DerivedScan, Limit, Needs, Slot, VirtualScan, limit_number};
 
 pub(crate) struct Dual {
@@ -261,6 +261,8 @@ pub(crate) struct Project<'p> {
     needs: Needs,
     /// Where a subquery has to run behind the values before it: what each needs.
     each_needs: Option<Vec<Needs>>,
+    /// So many rows more may be made of those that come, where all values are theirs. Few: nobody counts the room they have to spare.
+    to_reuse: usize,
     batch: Vec<Row>,
     /// How far it is done.
     at: usize,
@@ -270,9 +272,12 @@ impl<'p> Project<'p> {
     pub(crate) fn new(input: Box<dyn Executor + 'p>, exprs: &'p [Expr]) -> Self {
         let needs = Needs::of(exprs);
         let is_in_turn = !needs.subqueries.is_empty() && exprs.iter().any(Expr::is_volatile);
+        let only_picks = exprs.iter().all(|expr| slot_of(expr).is_some())
+            && exprs.is_sorted_by(|a, b| slot_of(a) < slot_of(b));
         Project {
             input,
             exprs,
+            to_reuse: if only_picks { BATCH_ROWS } else { 0 },
             needs,
             each_needs: is_in_turn.then(|| exprs.iter().map(|expr| Needs::of([expr])).collect()),
             batch: Vec::new(),
@@ -291,11 +296,17 @@ impl Executor for Project<'_> {
                 return Ok(false);
             }
         }
+        out.reserve(self.batch.len().saturating_sub(self.at).min(BATCH_ROWS));
         let end = rt.batch_end();
         while self.at < self.batch.len() && rt.has_room(out, end) {
             rt.env.statement.turn_at(self.at).await?;
-            let row = std::mem::take(&mut self.batch[self.at]);
+            let mut row = std::mem::take(&mut self.batch[self.at]);
             self.at += 1;
+            if self.to_reuse > 0 && pick(self.exprs, &mut row) {
+                self.to_reuse -= 1;
+                out.push(row);
+                continue;
+            }
             let project = || values(self.exprs, &row, &rt.eval);
             out.push(match &self.each_needs {
                 None if self.needs.nothing() => project()?,
@@ -311,6 +322,27 @@ impl Executor for Project<'_> {
         }
         Ok(true)
     }
+}
+
+/// Where a row has the expression's value as it is. A decimal is given the digits of its type first.
+fn slot_of(expr: &Expr) -> Option<usize> {
+    match expr.op {
+        Op::Column { slot, .. } if expr.field_type().tp != TypeCode::NewDecimal => Some(slot),
+        _ => None,
+    }
+}
+
+/// Leaves of the row these columns, whose slots ascend. `false`: that would be less than half of it, and it is as it was.
+fn pick(columns: &[Expr], row: &mut Row) -> bool {
+    let last = columns.last().and_then(slot_of);
+    if row.len() > 2 * columns.len() || last.is_none_or(|last| last >= row.len()) {
+        return false;
+    }
+    for (at, slot) in columns.iter().filter_map(slot_of).enumerate() {
+        row.swap(at, slot);
+    }
+    row.truncate(columns.len());
+    true
 }
 
 /// WITH ROLLUP.
@@ -376,7 +408,11 @@ pub(crate) fn values(exprs: &[Expr], row: &[Datum], eval: &EvalContext) -> Resul
 
 /// Appends what makes a row the same as another in its first `keys.len()` columns.
 pub(crate) fn group_key(row: &[Datum], keys: &[Comparer], eval: &EvalContext) -> Result<Vec<u8>> {
-    let mut key = Vec::with_capacity(keys.len() * 12);
+    let room = |value: &Datum| match value {
+        Datum::Bytes(bytes) => 12 + bytes.len(),
+        _ => 12,
+    };
+    let mut key = Vec::with_capacity(row.iter().take(keys.len()).map(room).sum());
     for (value, comparer) in row.iter().zip(keys) {
         append_group_key(value, comparer, eval, &mut key)?;
     }
