@@ -31,8 +31,8 @@ pub(crate) struct Updated {
     pub changed: u64,
 }
 
-/// A row read, and the new values of each target's row.
-pub(crate) type ChangedRow = (Row, Vec<Option<Vec<Datum>>>);
+/// A row read, and the new values of each target's row, with whether they differ from the old.
+pub(crate) type ChangedRow = (Row, Vec<Option<(Vec<Datum>, bool)>>);
 
 /// Does anything differ? 1 and 1.0 in JSON do, and so do 0 and -0, though they compare as equal.
 pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
@@ -235,15 +235,19 @@ pub(crate) async fn update_rows(
                 let Some(found) = found(row, target)? else {
                     continue;
                 };
-                let Some(Some(new)) = news.get(at) else { continue };
-                updated.matched += 1;
-                let (found, old, new) = if is_again {
-                    Box::pin(changed_before(plan, at, table, txn, found, new, write)).await?
-                } else {
-                    let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
-                    (found, old, new.clone())
+                let Some(Some((new, differs))) = news.get(at) else {
+                    continue;
                 };
-                if !changed(&old, &new) {
+                updated.matched += 1;
+                let (found, new, differs) = if is_again {
+                    let (found, old, new) =
+                        Box::pin(changed_before(plan, at, table, txn, found, new, write)).await?;
+                    let differs = changed(&old, &new);
+                    (found, new, differs)
+                } else {
+                    (found, new.clone(), *differs)
+                };
+                if !differs {
                     unchanged.push(found.key);
                     continue;
                 }
@@ -372,11 +376,14 @@ pub(crate) async fn with_new_values(
                 .table
                 .decode(found.handle.as_ref(), &found.stored, None)?;
             news.push(Some(match assigning.apply(&row, &old, rt).await? {
-                (new, None) => new,
+                (new, None) => {
+                    let differs = changed(&old, &new);
+                    (new, differs)
+                }
                 (_, Some(error)) if plan.ignore => {
                     rt.eval.warn(error);
                     // It matched, and stays as it is.
-                    old
+                    (old, false)
                 }
                 (_, Some(error)) => return Err(error),
             }));
