@@ -165,6 +165,13 @@ impl KeyBuilder {
                 _ => vec![self.everything()],
             });
         }
+        if let Some(is_unsigned) = self.int_handle {
+            let spans = self.spans(&bounds[0], &self.columns[0], row, ctx)?;
+            return Ok(match is_unsigned {
+                true => unsigned::halves(&self.prefix, &spans),
+                false => spans.into_iter().map(|span| whole(&self.prefix, span)).collect(),
+            });
+        }
         // Prefixes that are pinned so far.
         let mut pinned: Vec<Vec<u8>> = vec![self.prefix.clone()];
         let mut last: Option<Vec<Span>> = None;
@@ -173,12 +180,6 @@ impl KeyBuilder {
             let spans = self.spans(bound, column, row, ctx)?;
             if spans.is_empty() {
                 return Ok(Vec::new());
-            }
-            if self.int_handle.is_some() {
-                return Ok(match self.int_handle {
-                    Some(true) => unsigned::halves(&self.prefix, &spans),
-                    _ => spans.into_iter().map(|span| whole(&self.prefix, span)).collect(),
-                });
             }
             let fits = pinned.len().min(spans.len()) == 1 || pinned.len() * spans.len() <= MAX_RANGES;
             if fits && self.ends_unsigned && at + 1 == self.columns.len() {

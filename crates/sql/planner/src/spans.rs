@@ -37,6 +37,9 @@ fn end_less(a: &[u8], b: &[u8]) -> bool {
 
 /// Joins what overlaps; sorted by start before and after.
 pub(crate) fn merge(spans: Vec<Span>) -> Vec<Span> {
+    if spans.len() < 2 {
+        return spans;
+    }
     let mut merged: Vec<Span> = Vec::with_capacity(spans.len());
     for span in spans {
         match merged.last_mut() {
