@@ -437,3 +437,24 @@ async fn a_subquery_warns_only_where_its_rows_are_asked_for() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn columns_are_picked_in_any_order_and_more_than_once() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c CHAR(1), d INT)").await;
+    ok(s, "INSERT INTO t VALUES (1,2,'x',4)").await;
+    for (columns, found) in [
+        ("q.b, q.d", "2|4"),
+        ("q.d, q.b", "4|2"),
+        ("q.c, q.c", "x|x"),
+        ("q.b, q.c, q.d", "2|x|4"),
+    ] {
+        for from in [
+            "t q WHERE a > 0",
+            "(SELECT * FROM t LIMIT 9) q WHERE a + b + d > 0",
+        ] {
+            assert_eq!(rows(s, &format!("SELECT {columns} FROM {from}")).await, [found]);
+        }
+    }
+}
