@@ -1,10 +1,13 @@
+use std::time::Duration;
+
 use super::fill::{fill, read};
 use super::*;
 use crate::keyspaces::VersionedKeyspace;
+use crate::staged::StagedCommit;
 use crate::tests::{SMALL_THRESHOLDS, open, test_options};
 use crate::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_store::conformance::{scan_all, write};
-use ilmenite_store::{KeyRange, ScanOptions, Store};
+use ilmenite_store::conformance::{mutation, scan_all, write};
+use ilmenite_store::{Check, KeyRange, ScanOptions, Store};
 
 fn key(i: usize) -> String {
     format!("pA{i:04}")
@@ -148,6 +151,36 @@ async fn a_commit_older_than_the_newest_gives_the_range_up() {
         .cache
         .write([(&second[..], old, Some(&b"late"[..]))].into_iter());
     assert!(keyspace.cache.lookup(&stored, now).is_none());
+}
+
+/// Whoever locks a key that no large transaction holds may take its row from a copy: an old one would lose that transaction's update.
+#[tokio::test]
+async fn nobody_sees_a_large_transaction_ended_while_copies_have_its_old_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    write_often(&s, 2, 1).await;
+    let large = s.begin_timestamp().await.unwrap();
+    let piece = vec![mutation(&key(0), Some("new"), Check::Unchanged)];
+    s.stage(large, true).unwrap().write(piece).await.unwrap();
+    let (keyspace, _) = filled(&s);
+    let commit_ts = s.begin_timestamp().await.unwrap();
+
+    let keyspaces = &s.core.keyspaces;
+    let commit = StagedCommit::begin(keyspaces, large).unwrap();
+    let (seen_ended, ended) = std::sync::mpsc::channel();
+    std::thread::scope(|threads| {
+        let copies = keyspace.cache.ranges.read();
+        assert_eq!(copies.len(), 1);
+        threads.spawn(|| commit.applied(commit_ts));
+        threads.spawn(move || {
+            while keyspaces.view().times.others_go_on() {
+                std::thread::yield_now();
+            }
+            seen_ended.send(()).unwrap();
+        });
+        assert!(ended.recv_timeout(Duration::from_millis(200)).is_err());
+    });
+    assert_eq!((ended.try_recv(), len(&s)), (Ok(()), 0));
 }
 
 #[tokio::test]

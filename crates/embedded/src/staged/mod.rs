@@ -199,10 +199,11 @@ impl Staged {
         outcome
     }
 
-    /// Decides about the transaction, unless that is done or on its way elsewhere. The partitions of its pieces.
-    fn decide(&self, txn: Timestamp, from: Fate, to: Fate) -> Vec<Bytes> {
+    /// Decides about the transaction, unless that is done or on its way elsewhere. `meanwhile` gets the partitions of its pieces,
+    /// and nobody takes a view until it returns. Whether there were any.
+    fn decide(&self, txn: Timestamp, from: Fate, to: Fate, meanwhile: impl FnOnce(&[Bytes])) -> bool {
         if !self.has_any(txn) {
-            return Vec::new();
+            return false;
         }
         self.change(|pieces| {
             let mut partitions = Vec::new();
@@ -212,7 +213,8 @@ impl Staged {
             }
             partitions.sort_unstable();
             partitions.dedup();
-            partitions
+            meanwhile(&partitions);
+            !partitions.is_empty()
         })
     }
 
@@ -223,7 +225,7 @@ impl Staged {
 
     /// The transaction is rolled back, unless it has ended, or its commit is on the way.
     pub(crate) fn roll_back(&self, txn: Timestamp) {
-        self.decide(txn, Fate::Open, Fate::RolledBack);
+        self.decide(txn, Fate::Open, Fate::RolledBack, |_| ());
     }
 
     /// These pieces of a transaction that goes on are rolled back.

@@ -92,8 +92,8 @@ pub(crate) struct StagedCommit {
 impl StagedCommit {
     /// `None`: it has no pieces.
     pub(crate) fn begin(keyspaces: &Arc<Keyspaces>, txn: Timestamp) -> Option<StagedCommit> {
-        let partitions = keyspaces.staged.decide(txn, Fate::Open, Fate::Committing);
-        (!partitions.is_empty()).then(|| StagedCommit {
+        let has_pieces = keyspaces.staged.decide(txn, Fate::Open, Fate::Committing, |_| ());
+        has_pieces.then(|| StagedCommit {
             keyspaces: keyspaces.clone(),
             txn,
             applied: false,
@@ -122,14 +122,17 @@ impl StagedCommit {
 
     fn end(&mut self, fate: Fate) {
         self.applied = true;
-        let partitions = self.keyspaces.staged.decide(self.txn, Fate::Committing, fate);
-        // Rows copied from now on are read with the pieces as they are now.
-        for keyspace in partitions
-            .iter()
-            .filter_map(|prefix| self.keyspaces.lookup(prefix))
-        {
-            keyspace.cache.clear();
-        }
+        // As one with the decision: who finds a key free to be locked must not find its old row in a copy. And rows copied from
+        // now on are read with the pieces as they are then.
+        let drop_copies = |partitions: &[Bytes]| {
+            let written = partitions
+                .iter()
+                .filter_map(|prefix| self.keyspaces.lookup(prefix));
+            written.for_each(|keyspace| keyspace.cache.clear());
+        };
+        self.keyspaces
+            .staged
+            .decide(self.txn, Fate::Committing, fate, drop_copies);
     }
 }
 
