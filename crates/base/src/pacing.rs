@@ -16,6 +16,9 @@ const AIM: f64 = 0.95;
 const FALL: f64 = 0.5;
 const RISE: f64 = 1.25;
 
+/// For so many whiles without work it is known what was borne: work waits for a disk, for its next step, or rests long.
+const REMEMBERED_WHILES: u32 = 8;
+
 /// Classes of times for each doubling of microseconds: they are known to a sixteenth.
 const STEPS: usize = 16;
 const CLASSES: usize = STEPS * 28;
@@ -88,27 +91,42 @@ pub enum Load {
 #[derive(Debug, Clone)]
 pub struct Governor {
     share: f64,
+    /// For so many more whiles without work the share stays.
+    remembered: u32,
 }
 
 impl Default for Governor {
     fn default() -> Self {
-        Governor { share: CAREFUL }
+        Governor {
+            share: CAREFUL,
+            remembered: 0,
+        }
     }
 }
 
 impl Governor {
     /// After each while. `has_worked`: otherwise the while tells nothing of what is borne.
     pub fn judge(&mut self, load: Load, target: Duration, has_worked: bool) {
-        let share = match load {
-            Load::Idle => 1.0,
-            Load::P99(took) if has_worked => {
-                let room = AIM * target.as_secs_f64() / took.as_secs_f64().max(1e-6);
-                self.share * room.clamp(FALL, RISE)
+        match load {
+            Load::Idle => {
+                *self = Governor {
+                    share: 1.0,
+                    ..Governor::default()
+                }
             }
-            Load::P99(_) => CAREFUL,
-            Load::Unknown => self.share.min(CAREFUL),
-        };
-        self.share = share.clamp(LEAST, 1.0);
+            Load::P99(took) if has_worked => {
+                self.steer(AIM * target.as_secs_f64() / took.as_secs_f64().max(1e-6));
+                self.remembered = REMEMBERED_WHILES;
+            }
+            Load::P99(_) if self.remembered > 0 => self.remembered -= 1,
+            Load::P99(_) => *self = Governor::default(),
+            Load::Unknown => self.share = self.share.min(CAREFUL),
+        }
+    }
+
+    /// `room`: what is aimed at, in times of what statements took.
+    fn steer(&mut self, room: f64) {
+        self.share = (self.share * room.clamp(FALL, RISE)).clamp(LEAST, 1.0);
     }
 
     /// In thousandths.
@@ -150,6 +168,23 @@ mod tests {
         assert!(of.p99() >= Duration::from_millis(50), "{:?}", of.p99());
         of.0[class_of(Duration::from_millis(1))] = 9_980;
         assert!(of.p99() < Duration::from_millis(2), "{:?}", of.p99());
+    }
+
+    #[test]
+    fn what_was_borne_outlasts_a_gap_in_the_work() {
+        let target = Duration::from_millis(5);
+        for (took, borne) in [(target * 9, 30), (target / 9, ALL)] {
+            let mut governor = Governor::default();
+            for _ in 0..50 {
+                governor.judge(Load::P99(took), target, true);
+            }
+            for _ in 0..REMEMBERED_WHILES {
+                governor.judge(Load::P99(target), target, false);
+                assert_eq!(governor.share(), borne);
+            }
+            governor.judge(Load::P99(target), target, false);
+            assert_eq!(governor.share(), ALL / 4, "the next build begins with care");
+        }
     }
 
     /// An application that takes 2 ms at its best, and the longer the more is done beside it; and one that is slow whatever is done
