@@ -1,6 +1,8 @@
 //! How much background work may do, so that statements keep to a target: judged by how long they take.
 //!
 //! Its share of the time is multiplied by how far they are from the target: so it finds the most that is borne, and stays near it.
+//! A p99 of one while is mostly chance, so the steps get smaller while statements are now above the aim and now below it, and larger
+//! while they stay on one side.
 //! It begins with care, and so it goes on while nobody can tell how they fare; and it always gets on, since load may have other causes.
 
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,6 +17,13 @@ const AIM: f64 = 0.95;
 /// From one while to the next the share is multiplied by so much at least, and at most.
 const FALL: f64 = 0.5;
 const RISE: f64 = 1.25;
+/// Of a whole step so much is taken at least.
+const LEAST_GAIN: f64 = 0.1;
+/// That is multiplied by so much after a while on the same side of the aim as the last, one that is far above it besides, and one on
+/// the other side.
+const SAME_SIDE: f64 = 1.2;
+const FAR_ABOVE: f64 = 2.0;
+const OTHER_SIDE: f64 = 0.5;
 
 /// For so many whiles without work it is known what was borne: work waits for a disk, for its next step, or rests long.
 const REMEMBERED_WHILES: u32 = 8;
@@ -91,6 +100,10 @@ pub enum Load {
 #[derive(Debug, Clone)]
 pub struct Governor {
     share: f64,
+    /// How much of a whole step it takes.
+    gain: f64,
+    /// Whether statements took less than is aimed at, in the last while of work.
+    had_room: Option<bool>,
     /// For so many more whiles without work the share stays.
     remembered: u32,
 }
@@ -99,6 +112,8 @@ impl Default for Governor {
     fn default() -> Self {
         Governor {
             share: CAREFUL,
+            gain: 1.0,
+            had_room: None,
             remembered: 0,
         }
     }
@@ -126,7 +141,16 @@ impl Governor {
 
     /// `room`: what is aimed at, in times of what statements took.
     fn steer(&mut self, room: f64) {
-        self.share = (self.share * room.clamp(FALL, RISE)).clamp(LEAST, 1.0);
+        let has_room = room > 1.0;
+        let change = match self.had_room.replace(has_room) == Some(!has_room) {
+            true => OTHER_SIDE,
+            false if room < FALL => FAR_ABOVE,
+            false => SAME_SIDE,
+        };
+        self.gain = (self.gain * change).clamp(LEAST_GAIN, 1.0);
+        // Until it is sure, it falls no faster than it rises: or chance alone would bring it down.
+        let fall = if self.gain < 1.0 { 1.0 / RISE } else { FALL };
+        self.share = (self.share * room.clamp(fall, RISE).powf(self.gain)).clamp(LEAST, 1.0);
     }
 
     /// In thousandths.
@@ -222,5 +246,24 @@ mod tests {
             share = judged(Load::P99(Duration::from_secs(9)), true);
         }
         assert!(share >= 30, "it gets on, whatever there is");
+    }
+
+    /// An application that is at the aim with a share of 40 %, of which whiles show now more and now less.
+    #[test]
+    fn chance_and_a_stall_move_the_share_little_and_lasting_harm_much() {
+        let target = Duration::from_millis(5);
+        let mut governor = Governor::default();
+        let mut judged = |times: f64| {
+            let took = AIM * (0.8 + 0.5 * governor.share) * times;
+            governor.judge(Load::P99(target.mul_f64(took)), target, true);
+            governor.share()
+        };
+        let chance = [0.7, 1.4, 0.9, 1.1, 1.0 / 1.1, 9.0, 0.75, 1.2];
+        let shares: Vec<u32> = (0..400).map(|at| judged(chance[at % chance.len()])).collect();
+        for share in &shares[200..] {
+            assert!((320..=440).contains(share), "{share}");
+        }
+        let harmed: Vec<u32> = (0..10).map(|_| judged(3.0)).collect();
+        assert_eq!(harmed[9], 30, "{harmed:?}");
     }
 }
