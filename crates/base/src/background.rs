@@ -180,9 +180,10 @@ pub fn has_waited() {
     }
 }
 
-/// After a turn, for work that has this share of the time.
-fn held_for(worked: Duration, share: u32) -> Duration {
-    (worked.min(MAX_HELD_TURN) * (ALL - share) / share).min(MAX_HELD)
+/// After a turn, for work that has this share of the time. Beside statements it rests no less than work that is not held.
+fn held_for(worked: Duration, share: u32, statements_came: bool) -> Duration {
+    let least = if statements_came { REST } else { Duration::ZERO };
+    (worked.min(MAX_HELD_TURN) * (ALL - share) / share).clamp(least, MAX_HELD)
 }
 
 #[cold]
@@ -193,7 +194,7 @@ fn end_turn(turn: Turn, worked: Duration) {
         HAS_WORKED.store(true, Ordering::Relaxed);
     }
     if may_be_held && share < ALL {
-        std::thread::sleep(held_for(worked, share));
+        std::thread::sleep(held_for(worked, share, statements() != turn.statements));
         TURNS.set(Some(Turn {
             since: Instant::now(),
             statements: statements(),
@@ -283,10 +284,12 @@ mod tests {
     #[test]
     fn work_is_held_to_its_share_of_the_time() {
         let turn = Duration::from_micros(200);
-        assert_eq!(held_for(turn, ALL), Duration::ZERO);
-        assert_eq!(held_for(turn, 250), 3 * turn);
+        assert_eq!(held_for(turn, ALL, false), Duration::ZERO);
+        assert_eq!(held_for(turn, 800, false), turn / 4);
+        assert_eq!(held_for(turn, 800, true), REST, "as at the full share");
+        assert_eq!(held_for(turn, 250, true), 3 * turn);
         assert_eq!(
-            held_for(Duration::from_secs(9), 10),
+            held_for(Duration::from_secs(9), 10, false),
             MAX_HELD,
             "it hears a cancel"
         );
