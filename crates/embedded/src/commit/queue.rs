@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::write::WriteRequest;
 use crate::error::closed;
 use crate::transactions::Transactions;
+use ilmenite_base::background;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// Bounds of one batch.
@@ -95,7 +96,8 @@ impl Queue {
         })
     }
 
-    /// Two threads that hand each other a commit cost as much as its write: who is alone writes in place.
+    /// Two threads that hand each other a commit cost as much as its write: who is alone writes in place. Not a background
+    /// thread: all commits that come meanwhile would wait for one that waits for the processor.
     pub(crate) fn push(&self, request: WriteRequest, room: Room) -> Result<Pushed> {
         let (done, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, done, room };
@@ -103,7 +105,7 @@ impl Queue {
         if state.closed {
             return Err(closed());
         }
-        if !state.writing && !state.busy && state.requests.is_empty() {
+        if !state.writing && !state.busy && state.requests.is_empty() && !background::entered() {
             state.writing = true;
             return Ok(Pushed::Yours(queued, outcome));
         }
@@ -156,4 +158,22 @@ impl Queue {
             state.requests.push_front(queued);
         }
     }
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn a_background_thread_leaves_its_commit_to_the_committer() {
+    let queue = Queue::new();
+    let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_, _| {}));
+    let pushed = queue.push(request(), queue.room(0).await.unwrap());
+    assert!(matches!(pushed, Ok(Pushed::Yours(..))));
+    queue.written();
+    let room = queue.room(0).await.unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            background::enter();
+            assert!(matches!(queue.push(request(), room), Ok(Pushed::Queued(_))));
+        });
+    });
+    assert_eq!(queue.take().len(), 1);
 }
