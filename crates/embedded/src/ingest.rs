@@ -304,6 +304,7 @@ fn write_all(
             }
             Message::Finish(done) => {
                 out.rest().map_err(not_written)?;
+                out.memtable().map_err(map_err)?;
                 let outcome = finish(core, keyspace, || ingestion.finish());
                 // The caller may have given up waiting; what is done is done.
                 let _ = done.send(outcome);

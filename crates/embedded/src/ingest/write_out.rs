@@ -1,11 +1,13 @@
 //! The tables of an ingest go to the disk while they are written.
 //!
 //! The engine syncs a table when it is complete, and the last one while it holds the journal: commits would wait until up to 64 MiB
-//! are written, for the lock, or else behind them at the disk. Nothing rests on this: the engine's own syncs follow.
+//! are written, for the lock, or else behind them at the disk. It also writes the keyspace's memtable then, on the ingest's thread,
+//! whose priority may be low: so its own threads are given that to do before. Nothing rests on either: the engine does what is left.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 
 use fjall::{AbstractTree, Keyspace};
 use ilmenite_base::background;
@@ -14,6 +16,11 @@ use ilmenite_base::background;
 const AT_ONCE_BYTES: usize = 8 << 20;
 /// Less is left to the engine in the end: it takes no longer than a sync does anyway.
 const LEAST_BYTES: usize = 512 << 10;
+/// With so many runs in level 0 none is added for that: at 20 the engine holds up writers.
+const MANY_RUNS: usize = 8;
+/// The engine's threads are waited for so often, at most.
+const PAUSE: Duration = Duration::from_millis(2);
+const PAUSES: usize = 1000;
 
 pub(super) struct WriteOut<'a> {
     keyspace: &'a Keyspace,
@@ -51,6 +58,18 @@ impl<'a> WriteOut<'a> {
     /// Before the ingestion is finished.
     pub(super) fn rest(&mut self) -> io::Result<()> {
         self.sync_from(LEAST_BYTES)
+    }
+
+    /// Last before the ingestion is finished: what others have written to the keyspace meanwhile goes to a table.
+    pub(super) fn memtable(&self) -> fjall::Result<()> {
+        let tree = &self.keyspace.tree;
+        if tree.active_memtable().size() >= LEAST_BYTES as u64 && tree.l0_run_count() < MANY_RUNS {
+            self.keyspace.rotate_memtable()?;
+        }
+        for _ in (0..PAUSES).take_while(|_| tree.sealed_memtable_count() > 0) {
+            std::thread::sleep(PAUSE);
+        }
+        Ok(())
     }
 
     /// Syncs the tables that have grown, if so much is pending.
@@ -100,4 +119,22 @@ fn the_table_that_is_being_written_is_found_and_synced() {
     assert!(synced > 500_000, "{synced}");
     ingestion.finish().unwrap();
     assert_eq!(keyspace.len().unwrap(), 100_000);
+}
+
+#[cfg(test)]
+#[test]
+fn a_large_memtable_is_not_left_to_the_end_of_the_ingestion() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = fjall::Database::builder(dir.path()).open().unwrap();
+    let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
+    let out = WriteOut::new(&keyspace);
+    let mut ingestion = keyspace.start_ingestion().unwrap();
+    ingestion.write("b", "ingested").unwrap();
+    for (key, bytes, left) in [("a", 1, 1), ("c", LEAST_BYTES, 0)] {
+        keyspace.insert(key, vec![0u8; bytes]).unwrap();
+        out.memtable().unwrap();
+        assert_eq!(keyspace.tree.active_memtable().len(), left);
+    }
+    ingestion.finish().unwrap();
+    assert_eq!(keyspace.len().unwrap(), 3);
 }
