@@ -1,6 +1,7 @@
 //! Holds this node's builds to what statements bear, on all nodes (`ilmenite_ddl_target_p99_ms`), or to a share of the time
 //! (`ilmenite_ddl_max_time_percent`); and tells other nodes how this one is.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ const FEW_STATEMENTS: u64 = 6;
 const PATIENCE: Duration = Duration::from_millis(500);
 /// A share that changes by more is shown to other nodes at once.
 const NEWS: u32 = ALL / 5;
+/// What a statement costs is judged by so many rounds.
+const COSTED_ROUNDS: usize = 5;
 
 /// What the builds of a node are held to.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -40,8 +43,7 @@ pub(crate) struct Pacer {
     catalog: Arc<Catalog>,
     memory: MemoryBudget,
     pace: Mutex<Pace>,
-    /// See `BuildCost::load`.
-    load: Mutex<f64>,
+    demand: Mutex<Demand>,
 }
 
 impl Pacer {
@@ -54,7 +56,7 @@ impl Pacer {
             catalog,
             memory,
             pace: Mutex::new(pace),
-            load: Mutex::new(0.0),
+            demand: Mutex::default(),
         })
     }
 
@@ -62,9 +64,9 @@ impl Pacer {
         *self.pace.lock() = pace;
     }
 
-    /// What statements and their clients took of the processors when no build ran last.
+    /// See `BuildCost::load`.
     pub(crate) fn load(&self) -> f64 {
-        *self.load.lock()
+        self.demand.lock().load()
     }
 
     /// See `BuildCost::share`.
@@ -91,7 +93,10 @@ impl Pacer {
             let (pace, has_just_worked) = (*self.pace.lock(), background::has_worked());
             has_worked |= has_just_worked;
             let (statements, judged) = meter.round(round);
-            self.note_health(busy.share(), statements, has_just_worked);
+            let busy_share = busy.share();
+            self.note_health(busy_share);
+            let without_builds = busy_share.filter(|_| !has_just_worked);
+            self.demand.lock().note(round, statements, without_builds);
             if let Some(load) = judged {
                 own = load;
                 match pace.target_p99 {
@@ -130,13 +135,7 @@ impl Pacer {
             .show_pace(pace, is_over(pace) != is_over(shown) || has_changed);
     }
 
-    /// After a round in which so many statements ended.
-    fn note_health(&self, busy: Option<f64>, statements: u64, has_worked: bool) {
-        if statements <= FEW_STATEMENTS {
-            *self.load.lock() = 0.0;
-        } else if !has_worked {
-            *self.load.lock() = busy.unwrap_or(0.0);
-        }
+    fn note_health(&self, busy: Option<f64>) {
         let budget = self.memory.status();
         self.catalog.show_health(NodeHealth {
             busy_percent: busy.map(|share| (share * 100.0).round() as u8),
@@ -205,6 +204,38 @@ impl Meter {
     }
 }
 
+/// What statements and their clients take of the processors. How busy these were in one round does not tell: a compaction, or the
+/// counting of rows for an estimate, is over when the build begins, and beside background work nothing is known of it.
+#[derive(Default)]
+struct Demand {
+    /// Seconds of the whole machine for a statement, in the last rounds that told.
+    costs: VecDeque<f64>,
+    per_second: f64,
+}
+
+impl Demand {
+    /// After a round in which so many statements ended. `busy`: `None`, if that is not known or background work had a part in it.
+    fn note(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
+        if statements <= FEW_STATEMENTS {
+            self.per_second = 0.0;
+            return;
+        }
+        self.per_second = statements as f64 / round.as_secs_f64();
+        if let Some(busy) = busy {
+            self.costs.push_front(busy / self.per_second);
+            self.costs.truncate(COSTED_ROUNDS);
+        }
+    }
+
+    /// From 0 to 1. By one of the lower costs, since other work only adds to them.
+    fn load(&self) -> f64 {
+        let mut costs: Vec<f64> = self.costs.iter().copied().collect();
+        costs.sort_by(f64::total_cmp);
+        let cost = costs.get(costs.len() / 4);
+        cost.map_or(0.0, |cost| (cost * self.per_second).min(1.0))
+    }
+}
+
 fn pace(own: Load, share: u32) -> NodePace {
     let p99_micros = match own {
         Load::P99(p99) => p99.as_micros() as u64,
@@ -226,4 +257,22 @@ fn worst(own: Load, others: std::result::Result<Vec<NodeInfo>, ()>, own_id: &str
         own if slowest.is_zero() => own,
         _ => Load::P99(slowest),
     }
+}
+
+#[cfg(test)]
+#[test]
+fn the_load_is_that_of_statements_whatever_else_the_machine_did() {
+    let mut demand = Demand::default();
+    let mut percent = |statements, busy| {
+        demand.note(ROUND, statements, busy);
+        (demand.load() * 100.0).round() as u32
+    };
+    assert_eq!(percent(1000, None), 0, "nothing is made up");
+    assert_eq!(percent(1000, Some(0.5)), 50);
+    assert_eq!(percent(1000, Some(0.9)), 50, "beside a compaction");
+    assert_eq!(percent(0, Some(0.9)), 0);
+    assert_eq!(percent(600, None), 30, "while statistics are gathered");
+    assert_eq!(percent(9000, None), 100);
+    let of_dearer_ones: Vec<u32> = (0..4).map(|_| percent(1000, Some(0.8))).collect();
+    assert_eq!(of_dearer_ones, [50, 80, 80, 80]);
 }
