@@ -174,7 +174,8 @@ impl RunEncoder {
         };
         let needed = self.pending.len() + stored.len();
         if needed > self.pending.capacity() {
-            let capacity = needed.max((2 * self.pending.capacity()).min(self.part_bytes + BLOCK_RAW_BYTES));
+            // A whole part at once: to move megabytes later would keep the processor for milliseconds, without an offer to others.
+            let capacity = needed.max(self.part_bytes + BLOCK_RAW_BYTES);
             self.pending.reserve_exact(capacity - self.pending.len());
         }
         self.pending.extend_from_slice(stored);
@@ -226,7 +227,7 @@ impl RunEncoder {
     /// With its number. Readers count on each being taken as soon as it is there.
     pub(crate) fn take_part(&mut self) -> (u32, Vec<u8>) {
         (self.parts, self.pending_raw_bytes) = (self.parts + 1, 0);
-        let next = Vec::with_capacity(self.pending.len().min(self.part_bytes + BLOCK_RAW_BYTES));
+        let next = Vec::with_capacity(self.part_bytes + BLOCK_RAW_BYTES);
         (self.parts - 1, std::mem::replace(&mut self.pending, next))
     }
 
@@ -473,4 +474,21 @@ impl RunSetWriter {
         self.settle().await?;
         Ok(std::mem::take(&mut self.done))
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_part_is_moved_only_while_it_is_small() {
+    let mut encoder = RunEncoder::new(4 << 20, None).unwrap();
+    let mut capacities = Vec::new();
+    for number in 0..10_000u64 {
+        encoder.push(&number.to_be_bytes(), &[0; 1000]).unwrap();
+        if encoder.has_part() {
+            encoder.take_part();
+        }
+        capacities.push(encoder.pending.capacity());
+    }
+    capacities.dedup();
+    assert_eq!(encoder.parts, 2);
+    assert_eq!(capacities, [1 << 20, (4 << 20) + BLOCK_RAW_BYTES]);
 }
