@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 use super::cte::KeptRows;
 use super::keyed::{Answer, Keyed, OfNothing, OnDemand};
 use crate::env::StatementEnv;
-use crate::members::{Members, extremes};
+use crate::members::extremes;
 use crate::profile::{Counted, operator_of};
 use crate::result::Row;
 use crate::statement::{LONG_BYTES, compute_aside};
