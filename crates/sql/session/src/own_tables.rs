@@ -125,6 +125,10 @@ impl OwnTables {
 impl SessionContext {
     /// Gives the session a table without rows. `name`: as statements find it.
     async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
+        // Its partitions would be those of the table that it was made like, rows and all.
+        if info.partition.is_some() {
+            return Err(Error::partitioned_temporary());
+        }
         let catalog = &self.engine.catalog;
         info.id = catalog.new_private_tables(&self.txn.session_id(), 1).await?;
         for index in &mut info.indexes {
