@@ -100,6 +100,7 @@ impl Step<'_> {
         table.update_ts = self.txn.start_ts().0;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
+        self.adopt(&schema, &mut table).await?;
         self.names.create_table(self.txn, &schema, &table).await?;
         let given_out = (last_auto_id > 0).then_some(last_auto_id);
         self.names
@@ -108,7 +109,6 @@ impl Step<'_> {
         for id in table.physical_ids() {
             self.names.follow_rows(self.txn, &schema, &table, id).await?;
         }
-        self.adopt(&schema, &mut table).await?;
         self.done(SchemaState::Public);
         Ok(())
     }

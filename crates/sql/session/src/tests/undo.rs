@@ -305,6 +305,29 @@ async fn a_table_comes_back_with_its_partitions_and_without_its_foreign_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_comes_back_knows_who_refers_to_it() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for statement in [
+        "CREATE TABLE p (id INT PRIMARY KEY)",
+        "CREATE TABLE c (id INT, FOREIGN KEY (id) REFERENCES p (id) ON DELETE CASCADE)",
+        "INSERT INTO p VALUES (1), (2)",
+        "INSERT INTO c VALUES (1), (2)",
+        "SET foreign_key_checks = 0",
+        "DROP TABLE p",
+        "SET foreign_key_checks = 1",
+        "RECOVER TABLE p",
+        "DELETE FROM p WHERE id = 1",
+    ] {
+        ok(a, statement).await;
+    }
+    assert_eq!(rows(a, "SELECT id FROM c").await, ["2"]);
+    assert_eq!(fails(a, "INSERT INTO c VALUES (1)").await, 1452);
+    assert_eq!(fails(a, "DROP TABLE p").await, 3730);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undo_changes_nothing_but_what_its_job_did() {
     let node = Node::open().await;
     let a = &mut node.session();
