@@ -1,6 +1,7 @@
 //! Schemas and tables inside one step: found by name or id as this transaction leaves them, written, and summed up in
 //! the schema version's diff.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ilmenite_catalog::{
@@ -24,8 +25,8 @@ use crate::statement::AlterAction;
 /// be: jobs that share a name run one after another, and each is over only when every node has loaded what it did.
 pub(super) struct Names {
     view: Arc<SchemaView>,
-    /// Tables written by this step; `None`: dropped.
-    tables: Vec<(SchemaId, TableId, Option<TableInfo>)>,
+    /// Tables as this step has last written them; `None`: dropped.
+    tables: BTreeMap<TableId, Option<(SchemaId, TableInfo)>>,
     changes: Vec<AffectedTable>,
     /// Auto-increment counters were set.
     auto_ids: bool,
@@ -38,7 +39,7 @@ impl Names {
         Names {
             locks: Locks::new(view.clone(), job),
             view,
-            tables: Vec::new(),
+            tables: BTreeMap::new(),
             changes: Vec::new(),
             auto_ids: false,
         }
@@ -89,11 +90,9 @@ impl Names {
         schema: &SchemaInfo,
         name: &Name,
     ) -> Result<Option<TableInfo>> {
-        let written = self.tables.iter().rev().find_map(|(of, _, table)| {
-            table
-                .as_ref()
-                .filter(|table| *of == schema.id && table.name.lower == name.lower)
-        });
+        let written = self
+            .written(schema.id)
+            .find(|table| table.name.lower == name.lower);
         if let Some(table) = written {
             return Ok(Some(table.clone()));
         }
@@ -101,7 +100,7 @@ impl Names {
             self.view.check_absent(&schema.name.lower)?;
             return Ok(None);
         };
-        if self.tables.iter().any(|(_, written, _)| *written == id) {
+        if self.tables.contains_key(&id) {
             // Dropped, or it bears another name now.
             return Ok(None);
         }
@@ -131,9 +130,8 @@ impl Names {
         txn: &mut Transaction,
         id: TableId,
     ) -> Result<Option<(SchemaInfo, TableInfo)>> {
-        let schema = match self.tables.iter().rev().find(|(_, written, _)| *written == id) {
-            Some((_, _, None)) => None,
-            Some((schema, ..)) => Some(*schema),
+        let schema = match self.tables.get(&id) {
+            Some(written) => written.as_ref().map(|(schema, _)| *schema),
             None => self.view.schema_of(id).map(|schema| schema.id),
         };
         let Some(schema) = schema else { return Ok(None) };
@@ -144,12 +142,19 @@ impl Names {
 
     /// Has another table of the schema a foreign key of this name?
     pub(super) fn has_foreign_key(&self, schema: SchemaId, table: TableId, name: &Name) -> bool {
-        let mut others = self.view.tables_of(schema).filter(|other| other.id != table);
-        others.any(|other| {
+        let has_it = |other: &TableInfo| {
             let mut keys = other.foreign_keys.own.iter();
-            keys.any(|key| key.name.lower == name.lower)
-                && !self.tables.iter().any(|(_, written, _)| *written == other.id)
-        })
+            other.id != table && keys.any(|key| key.name.lower == name.lower)
+        };
+        let mut known = self.view.tables_of(schema);
+        known.any(|other| !self.tables.contains_key(&other.id) && has_it(other))
+            || self.written(schema).any(has_it)
+    }
+
+    /// The tables that this step has written, and leaves in the schema.
+    fn written(&self, schema: SchemaId) -> impl Iterator<Item = &TableInfo> {
+        let left = self.tables.values().flatten();
+        left.filter(move |(of, _)| *of == schema).map(|(_, table)| table)
     }
 
     /// Tables with a foreign key that refers to a table of this name, of which there was none.
@@ -398,7 +403,8 @@ impl Names {
         table: Option<&TableInfo>,
         old_schema_id: i64,
     ) {
-        self.tables.push((schema_id, table_id, table.cloned()));
+        self.tables
+            .insert(table_id, table.map(|table| (schema_id, table.clone())));
         self.changes.push(AffectedTable {
             schema_id,
             table_id,
@@ -434,7 +440,7 @@ impl Names {
             locks,
             auto_ids: self.auto_ids,
         };
-        let mut tables: Vec<TableId> = self.tables.iter().map(|(_, id, _)| *id).collect();
+        let mut tables: Vec<TableId> = self.tables.keys().copied().collect();
         tables.extend(locked.unwrap_or_default());
         tables.sort_unstable();
         tables.dedup();

@@ -85,21 +85,15 @@ impl Step<'_> {
     /// Ties foreign keys that refer to a table of this name, while there was none, to it.
     pub(super) async fn adopt(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         for id in self.names.waiting_for(&schema.name, &table.name) {
-            let Some((child_schema, mut child)) = self.names.find_by_id(self.txn, id).await? else {
-                continue;
-            };
-            for at in 0..child.foreign_keys.own.len() {
-                let key = &child.foreign_keys.own[at];
-                if key.parent.is_none()
-                    && key.ref_schema.lower == schema.name.lower
-                    && key.ref_table.lower == table.name.lower
-                {
-                    let (parent, referral) = tie(&child, key, table)?;
-                    child.foreign_keys.own[at].parent = Some(parent);
-                    table.foreign_keys.referred_by.push(referral);
-                }
+            if id == table.id {
+                // It has just got the name that a key of its own waits for.
+                let mut child = table.clone();
+                tie_waiting(&mut child, schema, table)?;
+                table.foreign_keys.own = child.foreign_keys.own;
+            } else if let Some((child_schema, mut child)) = self.names.find_by_id(self.txn, id).await? {
+                tie_waiting(&mut child, schema, table)?;
+                self.names.update_table(self.txn, &child_schema, &child).await?;
             }
-            self.names.update_table(self.txn, &child_schema, &child).await?;
         }
         Ok(())
     }
@@ -302,6 +296,22 @@ impl Step<'_> {
         relatives.retain(|relative| !as_they_are.contains(relative));
         Ok(relatives)
     }
+}
+
+/// Ties the foreign keys of `child` that wait for a table of this name to it.
+fn tie_waiting(child: &mut TableInfo, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
+    for at in 0..child.foreign_keys.own.len() {
+        let key = &child.foreign_keys.own[at];
+        if key.parent.is_none()
+            && key.ref_schema.lower == schema.name.lower
+            && key.ref_table.lower == table.name.lower
+        {
+            let (parent, referral) = tie(child, key, table)?;
+            child.foreign_keys.own[at].parent = Some(parent);
+            table.foreign_keys.referred_by.push(referral);
+        }
+    }
+    Ok(())
 }
 
 /// The table without what foreign keys make of it.
