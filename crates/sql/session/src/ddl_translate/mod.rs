@@ -25,6 +25,7 @@ use ilmenite_types::{Collation, DateFlags};
 use jiff::tz::TimeZone;
 
 use crate::context::Warnings;
+use crate::own_tables::OwnTables;
 pub(crate) use column::with_sequences_of;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
@@ -42,6 +43,7 @@ use index::index_spec;
 pub(crate) struct TranslateContext<'a> {
     pub database: Option<&'a str>,
     pub view: &'a SchemaView,
+    pub own_tables: &'a OwnTables,
     /// `collation_server`.
     pub server_collation: Collation,
     /// `default_collation_for_utf8mb4`.
@@ -92,8 +94,15 @@ impl TranslateContext<'_> {
             })
     }
 
+    fn own_table(&self, target: &Target) -> Option<&TableRef> {
+        self.own_tables
+            .find(&target.schema.original, &target.table.original)
+    }
+
+    /// That which ALTER TABLE means by the name: a temporary one hides another.
     fn table(&self, target: &Target) -> Option<&TableRef> {
-        self.view.table(&target.schema.original, &target.table.original)
+        let of_schema = || self.view.table(&target.schema.original, &target.table.original);
+        self.own_table(target).or_else(of_schema)
     }
 }
 

@@ -93,9 +93,14 @@ pub(super) fn partition_change(
             with,
             validates,
         } => {
+            let with = ctx.target(with)?;
+            // The job would take the table that it hides.
+            if ctx.own_table(&with).is_some() {
+                return Err(Error::exchange_with_temporary(&with.table));
+            }
             return Ok(NewPartitions::Exchange {
                 partition: Name::new(partition),
-                with: ctx.target(with)?,
+                with,
                 validates: *validates,
             });
         }

@@ -165,6 +165,7 @@ fn in_context<T>(
     work(&TranslateContext {
         database: ctx.database.as_deref(),
         view,
+        own_tables: &ctx.own_tables,
         server_collation: Collation::by_name(&server_collation)
             .ok_or_else(|| Error::unknown_collation(&server_collation))?,
         utf8mb4_collation: ctx.vars.utf8mb4_collation,

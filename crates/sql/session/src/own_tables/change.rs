@@ -1,10 +1,10 @@
 //! What DDL does to a session's own tables: no job, no schema version, nobody to wait for.
 
-use ilmenite_catalog::{Name, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnInfo, Name, SchemaState, TableInfo};
 use ilmenite_ddl::schema::{
     begin_alter, build_table, change_row_keys, copy_table, drop_step, leaves_clustered_key, publish_alter,
 };
-use ilmenite_ddl::{AlterAction as Action, DdlStatement};
+use ilmenite_ddl::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{CreateTable, Ddl, TableName};
@@ -17,8 +17,8 @@ use crate::quote::{identifier, quoted};
 use crate::statement::Discard;
 use crate::variables::Scope;
 
-/// Where a table is while it is filled: no name that a statement says.
-pub(super) const BEING_FILLED: &str = "#filled";
+/// Where a table is while it is filled: no table's name ends with a blank.
+pub(super) const BEING_FILLED: &str = "#filled ";
 
 /// What the statement does to tables of the session's own; `None` where it is about others.
 pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Option<StatementOutcome>> {
@@ -166,6 +166,23 @@ async fn drop_tables(
     Ok(Some(StatementOutcome::default()))
 }
 
+/// What an ALTER TABLE does, unless that is nothing for a temporary table.
+fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
+    let refers = |action: &Action| matches!(action, Action::AddForeignKey(_));
+    match statement {
+        DdlStatement::AlterTable { actions, .. } if actions.iter().any(refers) => {
+            Err(Error::cannot_add_foreign_key())
+        }
+        DdlStatement::AlterTable { actions, .. } => Ok(actions),
+        DdlStatement::AlterPartitions {
+            change: PartitionChange::Divide(_),
+            ..
+        } => Err(Error::partitioned_temporary()),
+        DdlStatement::AlterPartitions { .. } => Err(Error::not_partitioned()),
+        _ => Err(Error::bug("ALTER TABLE is something else")),
+    }
+}
+
 /// The table is made anew as it is to be, and its rows go over.
 async fn alter(
     ctx: &mut SessionContext,
@@ -174,14 +191,7 @@ async fn alter(
     name: &str,
     old: TableInfo,
 ) -> Result<StatementOutcome> {
-    let DdlStatement::AlterTable { actions, .. } = translated(ctx, ddl)? else {
-        return Err(Error::bug("ALTER TABLE is something else"));
-    };
-    let refers =
-        |action: &ilmenite_ddl::AlterAction| matches!(action, ilmenite_ddl::AlterAction::AddForeignKey(_));
-    if actions.iter().any(refers) {
-        return Err(Error::cannot_add_foreign_key());
-    }
+    let actions = own_actions(translated(ctx, ddl)?)?;
     let mut new = old.clone();
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
     change_row_keys(&mut new, leaves_clustered_key(&old, &after), &subjobs);
@@ -191,6 +201,12 @@ async fn alter(
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());
     }
+    // The ids of rows that are gone are not given out again.
+    let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+    if old.columns.iter().any(counts) && new.columns.iter().any(counts) {
+        let (given_out, _) = ctx.engine.catalog.private_counters(old.id);
+        new.auto_inc_id = given_out.saturating_add(1) as i64;
+    }
     let (mut moved, mut renamed) = (database.to_owned(), name.to_owned());
     for action in &actions {
         match action {
@@ -199,7 +215,8 @@ async fn alter(
                 if ctx.engine.catalog.view().schema(&moved).is_none() {
                     return Err(Error::unknown_database(moved));
                 }
-                if ctx.own_tables.find(&moved, &to.table.original).is_some() {
+                let there = ctx.own_tables.find(&moved, &to.table.original);
+                if there.is_some_and(|there| there.id != old.id) {
                     return Err(Error::table_exists(&to.table));
                 }
                 renamed.clone_from(&to.table.original);
@@ -218,7 +235,7 @@ async fn alter(
     let kept = stored.filter_map(|column| {
         let value = match old.column_by_id(id_before(column.id)) {
             Some(before) => identifier(&before.name.original),
-            None if column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) => return None,
+            None if counts(column) => return None,
             // Of NOT NULL without a default: what rows of any table would read as.
             None => quoted(
                 column
