@@ -268,7 +268,8 @@ pub(crate) fn add_rows(statement: &mut Statement, rows: Rows) -> Result<()> {
         values.rows.extend(rows.rows);
         return Ok(());
     }
-    Err(Error::bug("rows of VALUES without an INSERT"))
+    // Behind a query, where a row is written ROW(…) and VALUES(…) names a column.
+    Err(Error::syntax("near 'VALUES'"))
 }
 
 /// Is it an INSERT whose rows were all taken out?
