@@ -420,13 +420,17 @@ async fn checksum_like_mysql(ctx: &mut SessionContext, tables: &[TableName]) -> 
     let mut rows = RowSet::new(vec![text_column("Table", 128), uint_column("Checksum")]);
     for name in tables {
         let shown = shown_name(ctx, name)?;
-        let sum = match find_table(ctx, name) {
-            Ok((database, table)) => {
-                ctx.check(Privilege::Select, &database, &table.name.original)?;
-                let sum = checksum_now(ctx, &table).await?;
-                Datum::UInt(sum.checksum_crc64_xor)
+        let own = ctx.own_tables.find(ctx.database_of(name)?, &name.name).cloned();
+        let sum = match (own, find_table(ctx, name)) {
+            (Some(table), _) => {
+                ctx.own_tables.check_whole(table.id, &ctx.engine.catalog).await?;
+                Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor)
             }
-            Err(error) => {
+            (None, Ok((database, table))) => {
+                ctx.check(Privilege::Select, &database, &table.name.original)?;
+                Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor)
+            }
+            (None, Err(error)) => {
                 ctx.warnings.warn(&error);
                 Datum::Null
             }
