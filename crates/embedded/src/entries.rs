@@ -7,7 +7,8 @@ use fjall::{Keyspace, Readable, Snapshot, UserKey, UserValue};
 
 use crate::format::SUFFIX_LEN;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
-use crate::tables::{Reach, TableIter};
+use crate::tables::{Reach, RowsWanted, TableIter};
+use ilmenite_store::{KvBatch, Timestamp};
 
 pub(crate) enum Entries {
     Tables(TableIter),
@@ -116,6 +117,19 @@ impl Entries {
                 engine.iter = engine.snapshot.range(&engine.keyspace, range);
                 engine.step()
             }
+        }
+    }
+
+    /// See [`TableIter::copy_rows`]. The engine's iterator gives them one by one.
+    pub(crate) fn copy_rows(
+        &mut self,
+        wanted: &RowsWanted<'_>,
+        sees: impl Fn(Timestamp) -> bool,
+        batch: &mut KvBatch,
+    ) -> usize {
+        match self {
+            Entries::Tables(iter) => iter.copy_rows(wanted, sees, batch),
+            Entries::Engine(_) => 0,
         }
     }
 

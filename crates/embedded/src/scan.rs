@@ -16,6 +16,7 @@ use crate::options::ReadThresholds;
 use crate::range_cache::fill::fill;
 use crate::segment::{Segment, segments};
 use crate::staged::View;
+use crate::tables::RowsWanted;
 use cursor::Cursor;
 use ilmenite_base::background;
 use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
@@ -231,6 +232,7 @@ impl EmbeddedScan {
                 return Err(keyspace.damaged("a value that does not decode"));
             };
             self.passed = 0;
+            let rows_may_follow = value.is_some() && !keyspace.is_default();
             if let Some(value) = value {
                 let value = if self.options.key_only { &[] } else { value };
                 if keyspace.is_default() {
@@ -248,8 +250,43 @@ impl EmbeddedScan {
             let decided = self.decided.get_or_insert_default();
             decided.clear();
             decided.extend_from_slice(key);
+            if rows_may_follow {
+                let copied = self.copy_rows(batch);
+                if walked % 64 + copied >= 64 {
+                    background::let_others_run();
+                }
+                walked += copied;
+            }
         }
         Ok(())
+    }
+
+    /// Behind a row of a partition: those that follow it and need no deciding. How many they are.
+    fn copy_rows(&mut self, batch: &mut KvBatch) -> usize {
+        let Some(Cursor {
+            iter: Some(iter),
+            segment,
+            ..
+        }) = &mut self.cursor
+        else {
+            return 0;
+        };
+        let wanted = RowsWanted {
+            prefix: &segment.keyspace.prefix,
+            end: segment.end.as_deref(),
+            key_only: self.options.key_only,
+            rows: self.remaining,
+            batch_bytes: self.options.batch_bytes,
+        };
+        let (times, at) = (&self.view.times, self.ts);
+        let copied = iter.copy_rows(&wanted, |ts| times.sees(ts, at), batch);
+        if copied > 0 {
+            self.remaining -= copied;
+            self.wasted = self.wasted.saturating_sub(copied as u32);
+            let last = &batch.key(batch.len() - 1)[wanted.prefix.len()..];
+            last.clone_into(self.decided.get_or_insert_default());
+        }
+        copied
     }
 
     /// Passes an entry that is of no use: its key is done with (`decided`), or it is too new. Where there are many such,

@@ -8,6 +8,7 @@
 //! The engine's interfaces for this are those it has for its own crates: hence the exact version of it in Cargo.toml.
 
 mod block;
+mod rows;
 mod source;
 
 use std::ops::Deref;
@@ -18,6 +19,7 @@ use lsm_tree::Table;
 use parking_lot::Mutex;
 
 use crate::format;
+pub(crate) use rows::RowsWanted;
 use source::Source;
 
 /// Tables in order, which do not overlap.

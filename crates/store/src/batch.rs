@@ -9,6 +9,9 @@ pub struct KvBatch {
 }
 
 impl KvBatch {
+    /// The bytes of a short part, at most: see `push_parts`.
+    pub const SHORT_PART: usize = 32;
+
     pub fn new() -> Self {
         Self::default()
     }
@@ -31,6 +34,7 @@ impl KvBatch {
         self.entries.clear();
     }
 
+    #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
         let start = self.data.len();
         debug_assert!(start + key.len() + value.len() <= u32::MAX as usize);
@@ -42,12 +46,33 @@ impl KvBatch {
     }
 
     /// `push` of the key `prefix` followed by `rest`.
+    #[inline]
     pub fn push_prefixed(&mut self, prefix: &[u8], rest: &[u8], value: &[u8]) {
         let start = self.data.len();
         debug_assert!(start + prefix.len() + rest.len() + value.len() <= u32::MAX as usize);
         self.data.extend_from_slice(prefix);
         self.data.extend_from_slice(rest);
         let mid = self.data.len();
+        self.data.extend_from_slice(value);
+        self.entries
+            .push((start as u32, mid as u32, self.data.len() as u32));
+    }
+
+    /// `push` of a key in parts, each of which is the first so many bytes of a slice. A short part of a longer slice is copied
+    /// with what follows it, which takes no call, and cut off.
+    #[inline]
+    pub fn push_parts(&mut self, key: [(&[u8], usize); 3], value: &[u8]) {
+        let start = self.data.len();
+        for (bytes, len) in key {
+            let end = self.data.len() + len;
+            match bytes.first_chunk::<{ KvBatch::SHORT_PART }>() {
+                Some(chunk) if len <= chunk.len() => self.data.extend_from_slice(chunk),
+                _ => self.data.extend_from_slice(&bytes[..len]),
+            }
+            self.data.truncate(end);
+        }
+        let mid = self.data.len();
+        debug_assert!(mid + value.len() <= u32::MAX as usize);
         self.data.extend_from_slice(value);
         self.entries
             .push((start as u32, mid as u32, self.data.len() as u32));
@@ -93,11 +118,13 @@ impl KvBatch {
         self.data.capacity() + self.entries.capacity() * std::mem::size_of::<(u32, u32, u32)>()
     }
 
+    #[inline]
     pub fn key(&self, i: usize) -> &[u8] {
         let (start, mid, _) = self.entries[i];
         &self.data[start as usize..mid as usize]
     }
 
+    #[inline]
     pub fn value(&self, i: usize) -> &[u8] {
         let (_, mid, end) = self.entries[i];
         &self.data[mid as usize..end as usize]

@@ -102,6 +102,45 @@ async fn a_scan_reads_the_tables_unless_they_are_newer_than_its_snapshot() {
     }
 }
 
+/// Rows that are copied in runs, and among them in the same blocks all that ends a run.
+#[tokio::test]
+async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
+    let dir = tempfile::tempdir().unwrap();
+    let (s, mut expected) = filled(&dir).await;
+    let gone: Vec<_> = expected.iter().step_by(11).map(|(key, _)| key.clone()).collect();
+    write(&s, &Vec::from_iter(gone.iter().map(|key| (&key[..], None)))).await;
+    expected.retain(|(key, _)| gone.binary_search(key).is_err());
+    let ts = s.timestamp().await.unwrap();
+    let later: Vec<_> = (0..ROWS).step_by(13).map(key).collect();
+    write(
+        &s,
+        &Vec::from_iter(later.iter().map(|key| (&key[..], Some("later")))),
+    )
+    .await;
+    let keyspace = s.core.keyspaces.lookup(b"pA").unwrap();
+    for in_one_run in [false, true] {
+        if in_one_run {
+            keyspace.inner.rotate_memtable_and_wait().unwrap();
+            keyspace.inner.major_compact().unwrap();
+        }
+        for (from, to, limit) in [
+            (0, 9000, usize::MAX),
+            (100, 103, 9),
+            (100, 900, 3),
+            (2000, 7001, 4000),
+        ] {
+            let options = ScanOptions {
+                limit,
+                bypass_cache: true,
+                ..ScanOptions::default()
+            };
+            let range = KeyRange::new(expected[from].0.clone(), expected[to].0.clone());
+            let rows = scan_all(&s, range, ts, options).await;
+            assert_eq!(rows, expected[from..to][..limit.min(to - from)]);
+        }
+    }
+}
+
 /// A snapshot of the engine's keeps all in memory that is written after it.
 #[tokio::test]
 async fn a_scan_that_renews_its_snapshot_reads_the_same() {

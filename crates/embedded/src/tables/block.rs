@@ -147,6 +147,38 @@ struct Place {
     shared: usize,
 }
 
+impl Place {
+    /// The entry here, behind which it then is. `base`: see `Entries`.
+    #[inline(always)]
+    fn next(&mut self, data: &[u8], base: SeqNo, restart_interval: u8) -> Option<Item> {
+        let kind = data[self.at];
+        if kind == END_OF_ENTRIES {
+            return None;
+        }
+        let mut at = self.at + 1;
+        let seqno = number(data, &mut at) + base;
+        let shared = if self.left == 0 {
+            0
+        } else {
+            number(data, &mut at) as usize
+        };
+        let rest = span(data, &mut at);
+        if self.left == 0 {
+            (self.restart, self.left, self.shared) = (self.restart + 1, restart_interval, rest.0);
+        }
+        let tombstone = TOMBSTONES.contains(&kind);
+        let value = if tombstone { (0, 0) } else { span(data, &mut at) };
+        (self.at, self.left) = (at, self.left - 1);
+        Some(Item {
+            prefix: (self.shared, self.shared + shared),
+            rest,
+            seqno,
+            value,
+            tombstone,
+        })
+    }
+}
+
 impl Entries {
     pub(super) fn new(block: Block, base: SeqNo) -> Entries {
         Entries {
@@ -159,32 +191,21 @@ impl Entries {
 
     #[inline]
     pub(super) fn next(&mut self) -> Option<Item> {
-        let (data, place) = (&self.data[..], &mut self.place);
-        let kind = data[place.at];
-        if kind == END_OF_ENTRIES {
-            return None;
+        self.place.next(&self.data, self.base, self.restarts.interval)
+    }
+
+    /// Goes on behind the entries that `take` takes, which is given the block with each. The last of them.
+    #[inline]
+    pub(super) fn pass_while(&mut self, mut take: impl FnMut(&[u8], &Item) -> bool) -> Option<Item> {
+        let (data, base, interval) = (&self.data[..], self.base, self.restarts.interval);
+        let (mut place, mut behind, mut last) = (self.place, self.place, None);
+        while let Some(item) = behind.next(data, base, interval)
+            && take(data, &item)
+        {
+            (place, last) = (behind, Some(item));
         }
-        let mut at = place.at + 1;
-        let seqno = number(data, &mut at) + self.base;
-        let shared = if place.left == 0 {
-            0
-        } else {
-            number(data, &mut at) as usize
-        };
-        let rest = span(data, &mut at);
-        if place.left == 0 {
-            (place.restart, place.left, place.shared) = (place.restart + 1, self.restarts.interval, rest.0);
-        }
-        let tombstone = TOMBSTONES.contains(&kind);
-        let value = if tombstone { (0, 0) } else { span(data, &mut at) };
-        (place.at, place.left) = (at, place.left - 1);
-        Some(Item {
-            prefix: (place.shared, place.shared + shared),
-            rest,
-            seqno,
-            value,
-            tombstone,
-        })
+        self.place = place;
+        last
     }
 
     /// Goes on so that the next is the first at or behind `to`, unless it is beyond that.
@@ -197,13 +218,7 @@ impl Entries {
                 ..Place::default()
             };
         }
-        loop {
-            let before = self.place;
-            if !self.next().is_some_and(|item| item.is_before(&self.data, to)) {
-                self.place = before;
-                return;
-            }
-        }
+        self.pass_while(|data, item| item.is_before(data, to));
     }
 }
 

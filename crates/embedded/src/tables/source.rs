@@ -158,6 +158,34 @@ impl Source {
         Ok(false)
     }
 
+    /// Goes on within the block for as long as entries lie before `limit` and `take` takes them, which is given the block with
+    /// each. It must take none with the key of the one before.
+    #[inline]
+    pub(super) fn pass_while(&mut self, limit: Option<&[u8]>, mut take: impl FnMut(&[u8], &Item) -> bool) {
+        let Rest::Blocks(blocks) = &mut self.rest else {
+            return;
+        };
+        let limit = limit.filter(|limit| !blocks.block_ends_before(limit));
+        let Some(entries) = &mut blocks.entries else {
+            return;
+        };
+        let seqno = self.seqno;
+        let last = entries.pass_while(|data, item| {
+            item.seqno < seqno
+                && !item.tombstone
+                && limit.is_none_or(|limit| item.is_before(data, limit))
+                && take(data, item)
+        });
+        if let Some(item) = last {
+            self.key.clear();
+            self.key
+                .extend_from_slice(&entries.data[item.prefix.0..item.prefix.1]);
+            self.key
+                .extend_from_slice(&entries.data[item.rest.0..item.rest.1]);
+            self.head = item;
+        }
+    }
+
     /// Goes on to the first key at or behind `to`, if it is not there yet.
     pub(super) fn seek(&mut self, to: &[u8]) -> Result<()> {
         if self.ended || *self.key >= *to {
@@ -172,7 +200,7 @@ impl Source {
 }
 
 /// Is `key` the two parts one behind the other?
-fn is_joined(key: &[u8], prefix: &[u8], rest: &[u8]) -> bool {
+pub(super) fn is_joined(key: &[u8], prefix: &[u8], rest: &[u8]) -> bool {
     // Neighbours mostly differ where the second begins: seen without a call.
     key.len() == prefix.len() + rest.len()
         && key.get(prefix.len()) == rest.first()
@@ -287,9 +315,16 @@ struct OpenTable {
 }
 
 impl Blocks {
+    /// Of the one that the index gave last.
+    fn block_ends_before(&self, to: &[u8]) -> bool {
+        let ends_before = |open: &OpenTable| open.second.as_ref().unwrap_or(&open.index).ends_before(to);
+        self.table.as_ref().is_none_or(ends_before)
+    }
+
     fn seek(&mut self, to: &[u8]) {
-        if let (Some(entries), Some(open)) = (&mut self.entries, &self.table)
-            && !open.second.as_ref().unwrap_or(&open.index).ends_before(to)
+        if self.entries.is_some()
+            && !self.block_ends_before(to)
+            && let Some(entries) = &mut self.entries
         {
             return entries.seek(to);
         }
