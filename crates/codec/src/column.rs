@@ -416,6 +416,7 @@ pub(crate) fn put_uint(n: u64, out: &mut Vec<u8>) {
     }
 }
 
+#[inline]
 pub(crate) fn get_int(cell: &[u8]) -> Result<i64> {
     match cell {
         [a] => Ok(i64::from(*a as i8)),
@@ -428,6 +429,7 @@ pub(crate) fn get_int(cell: &[u8]) -> Result<i64> {
     }
 }
 
+#[inline]
 pub(crate) fn get_uint(cell: &[u8]) -> Result<u64> {
     match cell {
         [a] => Ok(u64::from(*a)),

@@ -46,6 +46,7 @@ pub struct Texts {
 }
 
 impl Texts {
+    #[inline]
     pub fn get(&self, at: usize) -> &[u8] {
         let (start, end) = self.places[at];
         &self.data[start as usize..end as usize]
@@ -183,6 +184,13 @@ impl Column {
     pub fn count_value(&mut self) {
         if !self.nulls.is_empty() {
             self.nulls.push(false);
+        }
+    }
+
+    /// Values that are not NULL were added.
+    pub fn count_values(&mut self) {
+        if !self.nulls.is_empty() {
+            self.nulls.resize(self.values.len(), false);
         }
     }
 

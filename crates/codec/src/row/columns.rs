@@ -5,9 +5,9 @@ use jiff::tz::TimeZone;
 
 use super::decode::{DecoderColumn, Source};
 use super::view::corrupt;
-use super::{Cell, HEADER_LEN, RowDecoder, RowView};
+use super::{Cell, RowDecoder, RowView};
 use crate::column::{Shape, get_int, get_uint};
-use crate::memcomparable::read_f64;
+use crate::memcomparable::{INT_FLAG, UINT_FLAG, read_f64, read_i64};
 use crate::{HandleRef, key};
 use ilmenite_types::column::{Texts, Values};
 use ilmenite_types::decimal::SmallDecimals;
@@ -19,42 +19,45 @@ pub struct StoredRows {
     data: Bytes,
     /// Of each: where in `data` its key begins, its value begins, and that ends.
     entries: Vec<(u32, u32, u32)>,
-    /// How many values each has; 0 for one that is large, or damaged.
-    counts: Vec<u16>,
 }
 
 impl StoredRows {
     pub fn new(data: Bytes, entries: Vec<(u32, u32, u32)>) -> StoredRows {
-        let count =
-            |(_, mid, end): &(u32, u32, u32)| RowView::small_values(&data[*mid as usize..*end as usize]);
-        StoredRows {
-            counts: entries.iter().map(count).collect(),
-            data,
-            entries,
-        }
+        StoredRows { data, entries }
     }
 
-    /// Where in `data` the value of a column lies, if the row has it where the row before had it, as most have.
+    /// Adds what `read` makes of the rows' cells, and of where in `data` they begin, as long as the rows have the column as their
+    /// `near`th value and it makes something of them. How many those were.
     #[inline]
-    fn cell_near(&self, row: u32, id: u8, near: usize) -> Option<(u32, u32)> {
-        let count = usize::from(self.counts[row as usize]);
-        let (_, mid, end) = self.entries[row as usize];
-        let value = self.data.get(mid as usize..end as usize)?;
-        if near >= count || value[HEADER_LEN + near] != id {
-            return None;
-        }
-        let nulls = usize::from(u16::from_le_bytes([value[4], value[5]]));
-        let ends = HEADER_LEN + count + nulls;
-        let end_of = |at: usize| {
-            u32::from(u16::from_le_bytes([
-                value[ends + 2 * at],
-                value[ends + 2 * at + 1],
-            ]))
-        };
-        let data = mid + (ends + 2 * count) as u32;
-        let start = if near == 0 { 0 } else { end_of(near - 1) };
-        let cell = (data + start, data + end_of(near));
-        (cell.0 <= cell.1 && cell.1 <= end).then_some(cell)
+    fn cells_while<T>(
+        &self,
+        named: &[u32],
+        (id, near): (u8, usize),
+        out: &mut Vec<T>,
+        read: impl Fn(&[u8], u32) -> Option<T>,
+    ) -> usize {
+        let (data, entries) = (&self.data[..], &self.entries[..]);
+        push_while(named, out, |row| {
+            let (_, mid, end) = *entries.get(row as usize)?;
+            let value = data.get(mid as usize..end as usize)?;
+            let place = RowView::small_cell(value, id, near)?;
+            let start = mid + place.start as u32;
+            read(value.get(place)?, start)
+        })
+    }
+
+    /// The same for what it makes of their handles.
+    #[inline]
+    fn handles_while<T>(&self, named: &[u32], out: &mut Vec<T>, read: impl Fn(&[u8]) -> Option<T>) -> usize {
+        let (data, entries) = (&self.data[..], &self.entries[..]);
+        push_while(named, out, |row| {
+            let (start, mid, _) = *entries.get(row as usize)?;
+            let key = data.get(start as usize..mid as usize)?;
+            match key.split_first_chunk::<{ key::RECORD_PREFIX_LEN }>()? {
+                ([b't', .., b'_', b'r'], handle) => read(handle),
+                _ => None,
+            }
+        })
     }
 
     pub fn len(&self) -> usize {
@@ -76,6 +79,26 @@ impl StoredRows {
     }
 }
 
+/// Adds a value for each row, until there is none. How many there were.
+#[inline]
+fn push_while<T>(named: &[u32], out: &mut Vec<T>, read: impl Fn(u32) -> Option<T>) -> usize {
+    for (nth, row) in named.iter().enumerate() {
+        match read(*row) {
+            Some(value) => out.push(value),
+            None => return nth,
+        }
+    }
+    named.len()
+}
+
+/// The `at`th column of a common handle, if it is a signed integer and only integers come before it.
+#[inline]
+fn int_in_handle(handle: &[u8], at: usize) -> Option<i64> {
+    let (last, before) = handle.as_chunks::<9>().0.get(..=at)?.split_last()?;
+    let is_int = |part: &[u8; 9]| matches!(part[0], INT_FLAG | UINT_FLAG);
+    read_i64(&last[1..]).filter(|_| last[0] == INT_FLAG && before.iter().all(is_int))
+}
+
 impl RowDecoder {
     /// The `at`th of the wanted columns in the rows named. Strings are parts of the rows' memory.
     pub fn column(&self, at: usize, rows: &StoredRows, named: &[u32], zone: &TimeZone) -> Result<Column> {
@@ -85,9 +108,16 @@ impl RowDecoder {
             Shape::Decimal { precision, scale } => SmallDecimals::new(precision, scale),
             _ => None,
         };
-        let id = u8::try_from(column.id).ok();
         let mut near = at;
-        for row in named {
+        let mut left = named;
+        // Most rows have the column where the row before had it, and are read in a loop that knows of nothing else.
+        loop {
+            let read = column.push_alike(rows, left, near, decimals.as_ref(), &mut values.values);
+            values.count_values();
+            let Some((row, behind)) = left[read..].split_first() else {
+                return Ok(values);
+            };
+            left = behind;
             if column.source == Source::Handle {
                 match key::decode_record_handle(rows.key(*row))? {
                     HandleRef::Int(id) => values.push(column.int_handle(id)),
@@ -95,20 +125,6 @@ impl RowDecoder {
                         return Err(corrupt("a handle of columns where an integer was expected"));
                     }
                 }
-                continue;
-            }
-            if let Some((start, end)) = id.and_then(|id| rows.cell_near(*row, id, near)) {
-                let cell = &rows.data[start as usize..end as usize];
-                let decimal = decimals.as_ref().and_then(|decimals| decimals.read(cell));
-                match (&mut values.values, decimal) {
-                    (Values::Text(texts), _) => texts.places.push((start, end)),
-                    (Values::Decimal { unscaled, .. }, Some(decimal)) => unscaled.push(decimal),
-                    _ => {
-                        column.push_cell(cell, &rows.data, zone, &mut values)?;
-                        continue;
-                    }
-                }
-                values.count_value();
                 continue;
             }
             let view = RowView::new(rows.value(*row))?;
@@ -122,11 +138,59 @@ impl RowDecoder {
                 }
             }
         }
-        Ok(values)
     }
 }
 
 impl DecoderColumn {
+    /// Adds the values of the first of the rows, as far as they are in the handle or the `near`th of the row, and nothing is
+    /// amiss with them. How many those were.
+    fn push_alike(
+        &self,
+        rows: &StoredRows,
+        named: &[u32],
+        near: usize,
+        decimals: Option<&SmallDecimals>,
+        out: &mut Values,
+    ) -> usize {
+        match (self.source, &mut *out) {
+            (Source::Handle, Values::Int(out)) => {
+                return rows.handles_while(named, out, |handle| {
+                    read_i64(handle).filter(|_| handle.len() == 8)
+                });
+            }
+            (Source::Handle, Values::UInt(out)) => {
+                let read = |handle: &[u8]| read_i64(handle).filter(|_| handle.len() == 8).map(|id| id as u64);
+                return rows.handles_while(named, out, read);
+            }
+            (Source::Handle, _) => return 0,
+            (Source::RowOrHandle(at), Values::Int(out)) => {
+                return rows.handles_while(named, out, |handle| int_in_handle(handle, at));
+            }
+            _ => {}
+        }
+        let Ok(id) = u8::try_from(self.id) else {
+            return 0;
+        };
+        let place = (id, near);
+        match (out, decimals) {
+            (Values::Int(out), _) => rows.cells_while(named, place, out, |cell, _| get_int(cell).ok()),
+            (Values::UInt(out), _) => rows.cells_while(named, place, out, |cell, _| get_uint(cell).ok()),
+            (Values::Double(out), _) => rows.cells_while(named, place, out, |cell, _| read_f64(cell)),
+            (Values::Decimal { unscaled, .. }, Some(decimals)) => {
+                rows.cells_while(named, place, unscaled, |cell, _| decimals.read(cell))
+            }
+            (Values::Time { packed, kind, .. }, _) if *kind != TimeKind::Timestamp => {
+                rows.cells_while(named, place, packed, |cell, _| {
+                    get_uint(cell).ok().filter(|time| Time::is_packed(*time))
+                })
+            }
+            (Values::Text(texts), _) => rows.cells_while(named, place, &mut texts.places, |cell, start| {
+                Some((start, start + cell.len() as u32))
+            }),
+            _ => 0,
+        }
+    }
+
     /// As what its values are kept.
     fn form(&self, capacity: usize, data: &Bytes) -> Values {
         match self.codec.shape {

@@ -1,5 +1,7 @@
 //! Finding cells in a stored row without decoding it.
 
+use std::ops::Range;
+
 use super::{FLAG_LARGE, HEADER_LEN, VERSION};
 use crate::ColumnId;
 use ilmenite_types::{Error, Result};
@@ -89,12 +91,22 @@ impl<'a> RowView<'a> {
         None
     }
 
-    /// How many values a row has whose ids take one byte and offsets two; 0 for any other, and for one that is cut short.
-    pub(super) fn small_values(row: &[u8]) -> u16 {
-        match RowView::new(row) {
-            Ok(view) if !view.large => view.values as u16,
-            _ => 0,
+    /// Where the `at`th value of a row lies, if its ids take one byte and that value is this column's. In a row that is cut
+    /// short it may lie beyond the end.
+    #[inline]
+    pub(super) fn small_cell(row: &[u8], id: u8, at: usize) -> Option<Range<usize>> {
+        let header = row.first_chunk::<HEADER_LEN>()?;
+        let values = usize::from(u16::from_le_bytes([header[2], header[3]]));
+        let nulls = usize::from(u16::from_le_bytes([header[4], header[5]]));
+        let is_small = header[0] == VERSION && header[1] & FLAG_LARGE == 0;
+        if !is_small || at >= values || *row.get(HEADER_LEN + at)? != id {
+            return None;
         }
+        let ends = HEADER_LEN + values + nulls;
+        // Its end, and that of the one before, if there is one.
+        let both = u32::from_le_bytes(*row.get(ends + 2 * at - 2..)?.first_chunk::<4>()?) as usize;
+        let (data, start) = (ends + 2 * values, if at == 0 { 0 } else { both & 0xffff });
+        Some(data + start..data + (both >> 16))
     }
 
     /// Where among the row's values the column's is.

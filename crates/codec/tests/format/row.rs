@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use ilmenite_codec::memcomparable::{INT_FLAG, i64_bytes};
 use ilmenite_codec::row::Cell;
 use ilmenite_codec::{
     HandleColumn, HandleEncoder, HandleLayout, HandleRef, RowColumn, RowDecoder, RowEncoder, RowView,
@@ -53,6 +54,48 @@ fn stored(rows: &[&Bytes]) -> StoredRows {
         entries.push((start, mid, data.len() as u32));
     }
     StoredRows::new(data.into(), entries)
+}
+
+#[test]
+fn a_column_is_read_wherever_each_row_has_it() {
+    let columns = [1, 2, 3, 4].map(|id| column(id, of(TypeCode::LongLong)));
+    let key = |id| HandleColumn {
+        id,
+        field_type: of(TypeCode::LongLong),
+        prefix_len: None,
+    };
+    let handle = HandleLayout::Common {
+        columns: vec![key(3), key(4)],
+    };
+    let (mut data, mut entries, mut expected) = (Vec::new(), Vec::new(), Vec::new());
+    for n in -20i64..20 {
+        // A NULL is left out, and the column behind it moves up.
+        let or_null = |every: i64| {
+            if n % every == 0 {
+                Datum::Null
+            } else {
+                Datum::Int(n * 1000)
+            }
+        };
+        let values = [or_null(3), or_null(5), Datum::Int(n), Datum::Int(-n)];
+        let flagged = |n: i64| [&[INT_FLAG][..], &i64_bytes(n)[..]].concat();
+        let start = data.len() as u32;
+        data.extend(ilmenite_codec::record_key(
+            1,
+            HandleRef::Common(&[flagged(n), flagged(-n)].concat()),
+        ));
+        let mid = data.len() as u32;
+        data.extend_from_slice(&encode(&columns[..2], &values[..2]));
+        entries.push((start, mid, data.len() as u32));
+        expected.push(values);
+    }
+    let named: Vec<u32> = (0..entries.len() as u32).collect();
+    let rows = StoredRows::new(data.into(), entries);
+    let decoder = RowDecoder::new(&columns, &handle).unwrap();
+    let read = [0, 1, 2, 3].map(|at| decoder.column(at, &rows, &named, &TimeZone::UTC).unwrap());
+    for (row, values) in expected.iter().enumerate() {
+        assert_eq!(read.each_ref().map(|column| column.datum(row)), *values);
+    }
 }
 
 #[test]

@@ -96,6 +96,48 @@ pub struct SmallDecimals {
     front: usize,
     whole: usize,
     end: usize,
+    /// Of numbers that fit 64 bits: the bytes of a cell, and its groups, which are three at most.
+    short: Option<(usize, [Group; 3])>,
+}
+
+/// Where in a cell a group of digits is: in the four bytes from `at` on, above `shift` bits.
+#[derive(Debug, Clone, Copy)]
+struct Group {
+    at: usize,
+    shift: usize,
+    mask: u32,
+    /// The bit that is flipped, of the first.
+    flipped: u32,
+    /// 10 to the power of its digits.
+    base: u32,
+}
+
+impl Group {
+    /// Of no digits.
+    const NONE: Group = Group {
+        at: 0,
+        shift: 0,
+        mask: 0,
+        flipped: 0,
+        base: 1,
+    };
+
+    /// The bytes of a cell whose groups have so many digits each, and the groups. `None`: it has fewer than four.
+    fn all(digits: impl Iterator<Item = usize>) -> Option<(usize, [Group; 3])> {
+        let (mut groups, mut end) = ([Group::NONE; 3], 2usize);
+        for (nth, digits) in digits.filter(|digits| *digits > 0).enumerate() {
+            let size = GROUP_BYTES[digits];
+            end += size;
+            *groups.get_mut(nth)? = Group {
+                at: end.max(4) - 4,
+                shift: 8 * (end.max(4) - end),
+                mask: u32::MAX >> (32 - 8 * size),
+                flipped: if nth == 0 { 0x80 << (8 * (size - 1)) } else { 0 },
+                base: POWERS[digits],
+            };
+        }
+        (end >= 4).then_some((end, groups))
+    }
 }
 
 impl SmallDecimals {
@@ -105,12 +147,18 @@ impl SmallDecimals {
             .ok()
             .filter(|_| precision <= SMALL_PRECISION)?;
         let (int, frac) = (usize::from(precision - scale), usize::from(scale));
+        let (front, whole, end) = (int % GROUP, int / GROUP + frac / GROUP, frac % GROUP);
+        let digits = [front]
+            .into_iter()
+            .chain(std::iter::repeat_n(GROUP, whole))
+            .chain([end]);
         Some(SmallDecimals {
             precision,
             scale,
-            front: int % GROUP,
-            whole: int / GROUP + frac / GROUP,
-            end: frac % GROUP,
+            front,
+            whole,
+            end,
+            short: Group::all(digits).filter(|_| precision <= 18),
         })
     }
 
@@ -124,8 +172,29 @@ impl SmallDecimals {
             return None;
         }
         let negative = body.first()? & 0x80 == 0;
+        let unscaled = match &self.short {
+            Some((len, groups)) if cell.len() == *len => {
+                let inverted = if negative { u32::MAX } else { 0 };
+                let mut small = 0u64;
+                for group in groups {
+                    let word = u32::from_be_bytes(*cell.get(group.at..)?.first_chunk::<4>()?) ^ inverted;
+                    let number = ((word >> group.shift) ^ group.flipped) & group.mask;
+                    if number >= group.base {
+                        return None;
+                    }
+                    small = small * u64::from(group.base) + u64::from(number);
+                }
+                i128::from(small)
+            }
+            _ => self.magnitude(body, negative)?,
+        };
+        Some(if negative { -unscaled } else { unscaled })
+    }
+
+    /// Of however many groups.
+    fn magnitude(&self, body: &[u8], negative: bool) -> Option<i128> {
         let mut rest = body;
-        let mut group = |digits: usize| -> Option<u64> {
+        let mut group = |digits: usize| -> Option<i128> {
             let size = GROUP_BYTES[digits];
             let (bytes, behind) = rest.split_at_checked(size)?;
             let mut number = bytes
@@ -140,30 +209,14 @@ impl SmallDecimals {
             }
             (number < POWERS[digits]).then_some(number.into())
         };
-        let unscaled = if self.precision <= 18 {
-            let mut small = if self.front > 0 { group(self.front)? } else { 0 };
-            for _ in 0..self.whole {
-                small = small * u64::from(POWERS[GROUP]) + group(GROUP)?;
-            }
-            if self.end > 0 {
-                small = small * u64::from(POWERS[self.end]) + group(self.end)?;
-            }
-            i128::from(small)
-        } else {
-            let mut unscaled = if self.front > 0 {
-                group(self.front)?.into()
-            } else {
-                0
-            };
-            for _ in 0..self.whole {
-                unscaled = unscaled * i128::from(POWERS[GROUP]) + i128::from(group(GROUP)?);
-            }
-            if self.end > 0 {
-                unscaled = unscaled * i128::from(POWERS[self.end]) + i128::from(group(self.end)?);
-            }
-            unscaled
-        };
-        Some(if negative { -unscaled } else { unscaled })
+        let mut unscaled = if self.front > 0 { group(self.front)? } else { 0 };
+        for _ in 0..self.whole {
+            unscaled = unscaled * i128::from(POWERS[GROUP]) + group(GROUP)?;
+        }
+        if self.end > 0 {
+            unscaled = unscaled * i128::from(POWERS[self.end]) + group(self.end)?;
+        }
+        Some(unscaled)
     }
 }
 

@@ -215,6 +215,18 @@ proptest! {
     }
 
     #[test]
+    fn short_cells_of_every_shape_are_read_alike(digits in any::<i64>()) {
+        for precision in 1u8..=18 {
+            let unscaled = i128::from(digits) % 10i128.pow(precision.into());
+            for scale in 0..=precision {
+                let mut cell = Vec::new();
+                Decimal::try_from((unscaled, scale)).unwrap().encode(precision, scale, &mut cell).unwrap();
+                prop_assert_eq!(SmallDecimals::new(precision, scale).unwrap().read(&cell), Some(unscaled));
+            }
+        }
+    }
+
+    #[test]
     fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..50)) {
         let _ = Decimal::decode(&bytes);
     }

@@ -145,24 +145,24 @@ impl Time {
     /// From the packed form as stored. Fields out of range are corrupt; irregular dates are let through, since some
     /// sql_mode may have let them in.
     pub fn from_packed(packed: u64, kind: TimeKind, fsp: u8) -> Result<Time> {
-        let time = Time {
-            packed,
-            kind,
-            fsp: fsp.min(MAX_FSP),
-            is_repeated: false,
-        };
-        let sane = time.packed >> 46 <= 9999 * 13 + 12
-            && time.hour() < 24
-            && time.minute() < 60
-            && time.second() < 60
-            && time.microsecond() < 1_000_000;
-        if !sane {
+        if !Time::is_packed(packed) {
             return Err(Error::Corrupt {
                 what: "time",
                 detail: format!("packed form {packed:#x}"),
             });
         }
-        Ok(time)
+        Ok(Time::of_packed(packed, kind, fsp.min(MAX_FSP)))
+    }
+
+    /// Are all fields of a packed form within their ranges?
+    #[inline]
+    pub fn is_packed(packed: u64) -> bool {
+        let time = Time::of_packed(packed, TimeKind::DateTime, 0);
+        packed >> 46 <= 9999 * 13 + 12
+            && time.hour() < 24
+            && time.minute() < 60
+            && time.second() < 60
+            && time.microsecond() < 1_000_000
     }
 
     /// The packed form: what is stored, and what sorts as the times do.
@@ -171,6 +171,7 @@ impl Time {
     }
 
     /// From what `to_packed` gave.
+    #[inline]
     pub(crate) fn of_packed(packed: u64, kind: TimeKind, fsp: u8) -> Time {
         Time {
             packed,
