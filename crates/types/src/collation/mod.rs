@@ -250,6 +250,7 @@ impl Collation {
     }
 
     /// The bytes of `text` that count: without trailing spaces under PAD SPACE.
+    #[inline]
     pub fn trimmed(self, text: &[u8]) -> &[u8] {
         if !self.0.pad_space {
             return text;

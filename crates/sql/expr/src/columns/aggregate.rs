@@ -22,6 +22,8 @@ enum States {
     Sums {
         sums: Vec<(i128, u64)>,
         scale: u8,
+        /// No sum is further from zero: while this fits, they do.
+        bound: i128,
     },
     Each(Vec<AggregateState>),
 }
@@ -36,6 +38,7 @@ impl GroupedStates {
                     EvalType::Int | EvalType::Decimal => States::Sums {
                         sums: Vec::new(),
                         scale: 0,
+                        bound: 0,
                     },
                     _ => States::Each(Vec::new()),
                 }
@@ -93,9 +96,9 @@ impl GroupedStates {
                 }
                 return Ok(());
             }
-            States::Sums { sums, scale } => {
+            States::Sums { sums, scale, bound } => {
                 if let Values::Each(column) = &values
-                    && add_up(sums, scale, column, groups)
+                    && add_up(sums, (scale, bound), column, groups)
                 {
                     return Ok(());
                 }
@@ -113,7 +116,7 @@ impl GroupedStates {
 
     /// Sums that do not fit, or are of other values, go on as states of their own.
     fn make_each(&mut self, call: &AggregateCall) -> Result<()> {
-        if let States::Sums { sums, scale } = &self.0 {
+        if let States::Sums { sums, scale, .. } = &self.0 {
             let state = |(sum, count): &(i128, u64)| AggregateState::of_sum(call, (*sum, *scale), *count);
             self.0 = States::Each(sums.iter().map(state).collect::<Result<_>>()?);
         }
@@ -138,10 +141,11 @@ impl GroupedStates {
                 return Ok(());
             }
             (
-                States::Sums { sums, scale },
+                States::Sums { sums, scale, bound },
                 States::Sums {
                     sums: others,
                     scale: of_others,
+                    bound: more,
                 },
             ) => {
                 if others.iter().all(|(_, count)| *count == 0) {
@@ -150,18 +154,14 @@ impl GroupedStates {
                 if sums.iter().all(|(_, count)| *count == 0) {
                     *scale = *of_others;
                 }
-                if scale == of_others {
-                    let adds = |(group, (other, _)): (&u32, &(i128, u64))| {
-                        sums[*group as usize].0.checked_add(*other).is_some()
-                    };
-                    if groups.iter().zip(others).all(adds) {
-                        for (group, (other, count)) in groups.iter().zip(others) {
-                            let (sum, of) = &mut sums[*group as usize];
-                            *sum += other;
-                            *of += count;
-                        }
-                        return Ok(());
+                if let Some(both) = bound.checked_add(*more).filter(|_| *scale == *of_others) {
+                    *bound = both;
+                    for (group, (other, count)) in groups.iter().zip(others) {
+                        let (sum, of) = &mut sums[*group as usize];
+                        *sum += other;
+                        *of += count;
                     }
+                    return Ok(());
                 }
             }
             _ => {}
@@ -181,7 +181,15 @@ impl GroupedStates {
         self.grow(call, count);
         let datums = match self.0 {
             States::Count(counts) => return Ok(Column::new(Of::Int(counts))),
-            States::Sums { sums, scale } => {
+            States::Sums { sums, scale, .. }
+                if call.kind == AggregateKind::Sum
+                    && i32::from(scale) == call.field_type().decimal
+                    && sums.iter().all(|(_, count)| *count > 0) =>
+            {
+                let unscaled = sums.iter().map(|(sum, _)| *sum).collect();
+                return Ok(Column::new(Of::Decimal { unscaled, scale }));
+            }
+            States::Sums { sums, scale, .. } => {
                 let result = |(sum, count)| match count {
                     0 => Ok(Datum::Null),
                     _ => total(Decimal::try_from((sum, scale))?, count, call),
@@ -209,28 +217,29 @@ impl GroupedStates {
 }
 
 /// Adds exact numbers to the sums of their groups. `false`, and nothing is added: they are of another kind or scale, or too large.
-fn add_up(sums: &mut [(i128, u64)], scale: &mut u8, column: &Column, groups: &[u32]) -> bool {
-    /// Sums below this cannot leave 128 bits by any number of rows that fit in one batch.
-    const ROOM: i128 = i128::MAX >> 33;
-    let fits = |value: i128| -ROOM < value && value < ROOM;
-    if !sums.iter().all(|(sum, _)| fits(*sum)) {
-        return false;
-    }
-    let of_column = match &column.values {
+fn add_up(
+    sums: &mut [(i128, u64)],
+    (scale, bound): (&mut u8, &mut i128),
+    column: &Column,
+    groups: &[u32],
+) -> bool {
+    let (of_column, largest) = match &column.values {
         Of::Decimal { unscaled, scale } => {
-            if !unscaled.iter().all(|value| fits(*value)) {
-                return false;
-            }
-            *scale
+            let bits = unscaled
+                .iter()
+                .fold(0u128, |bits, value| bits | value.unsigned_abs());
+            (*scale, bits)
         }
-        Of::Int(_) | Of::UInt(_) => 0,
+        Of::Int(_) | Of::UInt(_) => (0, u128::from(u64::MAX)),
         _ => return false,
     };
     if sums.iter().all(|(_, count)| *count == 0) {
         *scale = of_column;
     }
-    if *scale != of_column {
-        return false;
+    let more = largest.checked_mul(groups.len() as u128);
+    match more.and_then(|more| bound.checked_add_unsigned(more)) {
+        Some(both) if *scale == of_column => *bound = both,
+        _ => return false,
     }
     let nulls = column.nulls();
     let mut add = |at: usize, value: i128| {

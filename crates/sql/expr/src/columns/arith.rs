@@ -1,6 +1,7 @@
 //! Arithmetic on columns.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::Arc;
 
 use ilmenite_error::Result;
@@ -31,6 +32,32 @@ pub(super) fn zip<T: Copy, R>(
         (Numbers::Each(l), Numbers::One(r)) => l.iter().map(|l| f(*l, *r)).collect(),
         (Numbers::One(l), Numbers::Each(r)) => r.iter().map(|r| f(*l, *r)).collect(),
         (Numbers::One(l), Numbers::One(r)) => (0..rows).map(|_| f(*l, *r)).collect(),
+    }
+}
+
+/// `zip`, unless `f` makes nothing of some row.
+fn zip_checked<T: Copy + Default>(
+    rows: usize,
+    l: &Numbers<'_, T>,
+    r: &Numbers<'_, T>,
+    f: impl Fn(T, T) -> Option<T>,
+) -> Option<Vec<T>> {
+    let failed = Cell::new(false);
+    let computed = zip(rows, l, r, |l, r| {
+        f(l, r).unwrap_or_else(|| {
+            failed.set(true);
+            T::default()
+        })
+    });
+    (!failed.get()).then_some(computed)
+}
+
+/// Of two that fit 64 bits it is one instruction.
+#[inline]
+fn product(l: i128, r: i128) -> Option<i128> {
+    match (i64::try_from(l), i64::try_from(r)) {
+        (Ok(l), Ok(r)) => Some(i128::from(l) * i128::from(r)),
+        _ => l.checked_mul(r),
     }
 }
 
@@ -97,14 +124,14 @@ impl Values<'_> {
                         return Some(Numbers::Each(Cow::Borrowed(unscaled)));
                     }
                     Of::Decimal { unscaled, .. } => {
-                        unscaled.iter().map(|value| value.checked_mul(factor)).collect()
+                        unscaled.iter().map(|value| product(*value, factor)).collect()
                     }
                     Of::Int(values) => {
-                        let scaled = values.iter().map(|value| i128::from(*value).checked_mul(factor));
+                        let scaled = values.iter().map(|value| product(i128::from(*value), factor));
                         scaled.collect()
                     }
                     Of::UInt(values) => {
-                        let scaled = values.iter().map(|value| i128::from(*value).checked_mul(factor));
+                        let scaled = values.iter().map(|value| product(i128::from(*value), factor));
                         scaled.collect()
                     }
                     _ => None,
@@ -163,8 +190,7 @@ fn either(l: &[bool], r: &[bool]) -> Vec<bool> {
 }
 
 fn ints(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Of> {
-    let computed = zip(rows, &l.ints()?, &r.ints()?, |l, r| op.on_ints(l, r));
-    computed.into_iter().collect::<Option<_>>().map(Of::Int)
+    zip_checked(rows, &l.ints()?, &r.ints()?, |l, r| op.on_ints(l, r)).map(Of::Int)
 }
 
 fn decimals(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Of> {
@@ -175,12 +201,11 @@ fn decimals(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<
         _ => return None,
     };
     let (l, r) = (l.unscaled(ls)?, r.unscaled(rs)?);
-    let computed = match op {
-        ArithOp::Add => zip(rows, &l, &r, i128::checked_add),
-        ArithOp::Sub => zip(rows, &l, &r, i128::checked_sub),
-        _ => zip(rows, &l, &r, i128::checked_mul),
+    let unscaled = match op {
+        ArithOp::Add => zip_checked(rows, &l, &r, i128::checked_add)?,
+        ArithOp::Sub => zip_checked(rows, &l, &r, i128::checked_sub)?,
+        _ => zip_checked(rows, &l, &r, product)?,
     };
-    let unscaled = computed.into_iter().collect::<Option<_>>()?;
     Some(Of::Decimal { unscaled, scale })
 }
 

@@ -304,6 +304,12 @@ fn texts(op: CmpOp, collation: Collation, l: &Values<'_>, r: &Values<'_>) -> Opt
     Some(match other {
         Values::One(one) => {
             let Datum::Bytes(one) = &**one else { return None };
+            if matches!(op, CmpOp::Eq | CmpOp::Ne) && collation.has_text_as_key() {
+                // Most differ in their lengths.
+                let (one, equal) = (collation.trimmed(one), op == CmpOp::Eq);
+                let truth = |at: usize| Some((collation.trimmed(texts.get(at)) == one) == equal);
+                return Some(rows.map(truth).collect());
+            }
             rows.map(|at| Some(op.holds(collation.compare(texts.get(at), one))))
                 .collect()
         }

@@ -257,8 +257,13 @@ pub fn rows_where(
             break;
         }
         let truths = condition.truths(batch, &rows, ctx)?;
-        let mut truths = truths.iter();
-        rows.retain(|_| truths.next() == Some(&Some(true)));
+        // Without a branch, which would be guessed wrong all the time.
+        let mut kept = 0;
+        for (at, truth) in truths.iter().enumerate() {
+            rows[kept] = rows[at];
+            kept += usize::from(*truth == Some(true));
+        }
+        rows.truncate(kept);
     }
     Ok(rows)
 }

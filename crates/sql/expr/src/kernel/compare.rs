@@ -26,14 +26,16 @@ pub enum CmpOp {
 impl CmpOp {
     #[inline]
     pub(crate) fn holds(self, ordering: Ordering) -> bool {
-        match self {
-            CmpOp::Eq | CmpOp::NullSafeEq => ordering.is_eq(),
-            CmpOp::Ne => ordering.is_ne(),
-            CmpOp::Lt => ordering.is_lt(),
-            CmpOp::Le => ordering.is_le(),
-            CmpOp::Gt => ordering.is_gt(),
-            CmpOp::Ge => ordering.is_ge(),
-        }
+        // A bit each for greater, equal and less: in a loop over rows nothing is left to branch on.
+        let holds_of: u8 = match self {
+            CmpOp::Eq | CmpOp::NullSafeEq => 0b010,
+            CmpOp::Ne => 0b101,
+            CmpOp::Lt => 0b001,
+            CmpOp::Le => 0b011,
+            CmpOp::Gt => 0b100,
+            CmpOp::Ge => 0b110,
+        };
+        (holds_of >> (ordering as i8 + 1)) & 1 == 1
     }
 
     /// `a op b` is `b op.swapped() a`.

@@ -1,9 +1,9 @@
 //! LIKE: compiled patterns.
 
-use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, Datum};
+use memchr::memmem::Finder;
 
 use crate::context::EvalContext;
 use crate::value;
@@ -19,13 +19,71 @@ enum Piece {
 
 /// So many steps of matching are done in a millisecond or two.
 const FEW_STEPS: usize = 1 << 18;
+/// Of a plain pattern: what finds one takes hundreds of bytes.
+const MAX_PARTS: usize = 16;
 
 /// A compiled LIKE pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LikePattern {
     pieces: Vec<Piece>,
-    /// Set when the pattern is these bytes and then perhaps `%`, and bytes decide: the usual case.
-    plain: Option<(Bytes, bool)>,
+    /// Set when there is no `_` in it, and bytes decide: the usual case.
+    plain: Option<Plain>,
+}
+
+/// The bytes before, between and behind the `%` of a pattern.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Plain {
+    first: Vec<u8>,
+    between: Vec<Part>,
+    /// `None`: there is no `%`.
+    last: Option<Vec<u8>>,
+}
+
+#[derive(Debug, Clone)]
+struct Part(Finder<'static>);
+
+impl PartialEq for Part {
+    fn eq(&self, other: &Part) -> bool {
+        self.0.needle() == other.0.needle()
+    }
+}
+
+impl Eq for Part {}
+
+impl Plain {
+    fn of(pieces: &[Piece], collation: Collation) -> Option<Plain> {
+        let mut parts = pieces.split(|piece| *piece == Piece::Many);
+        let count = parts.clone().count();
+        if !collation.is_bin() || pieces.contains(&Piece::One) || count > MAX_PARTS {
+            return None;
+        }
+        let bytes = |part: &[Piece]| bytes_of(part, collation);
+        let first = bytes(parts.next()?);
+        let last = parts.next_back().map(bytes);
+        let between = parts.map(|part| Part(Finder::new(&bytes(part)).into_owned()));
+        Some(Plain {
+            first,
+            between: between.collect(),
+            last,
+        })
+    }
+
+    /// It goes through the text once: each part is taken where it is found first.
+    fn fits(&self, text: &[u8]) -> Option<()> {
+        let mut rest = text;
+        if !self.first.is_empty() {
+            rest = rest.strip_prefix(&self.first[..])?;
+        }
+        match &self.last {
+            None if !rest.is_empty() => return None,
+            Some(last) if !last.is_empty() => rest = rest.strip_suffix(&last[..])?,
+            _ => {}
+        }
+        for Part(part) in &self.between {
+            rest = &rest[part.find(rest)? + part.needle().len()..];
+        }
+        Some(())
+    }
 }
 
 impl LikePattern {
@@ -54,25 +112,13 @@ impl LikePattern {
                 pieces.push(Piece::Char(c));
             }
         }
-        let plain = collation
-            .is_bin()
-            .then(|| plain_prefix(&pieces, collation))
-            .filter(|(_, rest)| *rest <= 1)
-            .and_then(|(prefix, rest)| match (rest, pieces.last()) {
-                (0, _) => Some((prefix, false)),
-                (_, Some(Piece::Many)) => Some((prefix, true)),
-                _ => None,
-            });
+        let plain = Plain::of(&pieces, collation);
         LikePattern { pieces, plain }
     }
 
     pub(crate) fn matches(&self, text: &[u8], collation: Collation, ctx: &EvalContext) -> Result<bool> {
-        if let Some((prefix, open)) = &self.plain {
-            return Ok(if *open {
-                text.starts_with(prefix)
-            } else {
-                text == &prefix[..]
-            });
+        if let Some(plain) = &self.plain {
+            return Ok(plain.fits(text).is_some());
         }
         let mut steps = 0;
         let few = self.fits(text, collation, || {
@@ -148,20 +194,18 @@ pub(crate) fn escape_of(given: &Datum, no_backslash: bool) -> Result<Option<char
     }
 }
 
-/// The literal characters a pattern starts with, and how many pieces follow.
-fn plain_prefix(pieces: &[Piece], collation: Collation) -> (Bytes, usize) {
-    let mut prefix = Vec::new();
-    let mut used = 0;
+/// Literal characters as a text has them.
+fn bytes_of(pieces: &[Piece], collation: Collation) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(pieces.len());
     for piece in pieces {
         let Piece::Char(c) = piece else { break };
         if collation.is_binary() {
-            prefix.push(*c as u32 as u8);
+            bytes.push(*c as u32 as u8);
         } else {
-            prefix.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+            bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
         }
-        used += 1;
     }
-    (prefix.into(), pieces.len() - used)
+    bytes
 }
 
 /// The first character and its length; a byte that is no character stands for itself.
@@ -180,5 +224,38 @@ fn next_char(text: &[u8], collation: Collation) -> (char, usize) {
     match decoded.and_then(|s| s.chars().next()) {
         Some(c) => (c, len),
         None => (first as char, 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// All of up to so many of these characters.
+    fn texts(chars: &[char], most: usize) -> Vec<String> {
+        let mut all = vec![String::new()];
+        for _ in 0..most {
+            let longer = all
+                .iter()
+                .flat_map(|text| chars.iter().map(move |c| format!("{text}{c}")));
+            all = longer.chain([String::new()]).collect();
+        }
+        all
+    }
+
+    #[test]
+    fn bytes_tell_of_a_plain_pattern_what_characters_do() {
+        let values = texts(&['a', 'ä'], 5);
+        for collation in [Collation::BINARY, Collation::UTF8MB4_BIN] {
+            for pattern in texts(&['a', 'ä', '%'], 5) {
+                let compiled = LikePattern::compile(pattern.as_bytes(), None, collation);
+                let plain = compiled.plain.as_ref().unwrap();
+                for text in &values {
+                    let by_characters = compiled.fits(text.as_bytes(), collation, || true);
+                    let by_bytes = plain.fits(text.as_bytes()).is_some();
+                    assert_eq!(Some(by_bytes), by_characters, "{text} LIKE {pattern}");
+                }
+            }
+        }
     }
 }

@@ -82,6 +82,8 @@ const EXPRESSIONS: &[&str] = &[
     "i IS NULL",
     "n IS NOT NULL",
     "s = 'abc'",
+    "s = 'Abc'",
+    "'abc  ' <> s",
     "s < ci",
     "ci = 'Abc'",
     "ci IN ('abc', 'x')",
@@ -159,6 +161,9 @@ fn groups_give_what_states_give_in_whatever_parts() {
         "COUNT(n)",
         "SUM(n)",
         "SUM(i)",
+        // Each fits 128 bits, and their sum does not.
+        "SUM(n * n * 100000000000000000)",
+        "SUM(n * n * 1000000000000000)",
         "AVG(n)",
         "AVG(u)",
         "MIN(f)",
