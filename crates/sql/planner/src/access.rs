@@ -5,6 +5,7 @@ mod key;
 mod keyset;
 mod merge;
 mod skip;
+mod whole;
 
 use std::cell::OnceCell;
 
@@ -173,6 +174,7 @@ impl Binder<'_> {
         readers.branches = choice.branches;
         // An index over all partitions has one range of keys for all of them.
         let in_one = readers.entries.as_ref().is_some_and(EntryReader::selects);
+        let is_asked_for = source.hints.only.is_some() || block.hints.by_index >> source_at & 1 == 1;
         let other = |(path, rows)| intersect::scan_of_entries(table, &source.alias, path, rows);
         Ok(TableScan {
             intersected: choice.intersected.into_iter().map(other).collect::<Result<_>>()?,
@@ -192,6 +194,7 @@ impl Binder<'_> {
             limit: None,
             skip: None,
             scan_rows: choice.scan_rows,
+            table_rows: (!is_asked_for).then_some(table.rows),
             readers,
         })
     }

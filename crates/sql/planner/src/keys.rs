@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 
 use ilmenite_catalog::{ColumnInfo, IndexInfo, TableInfo};
 use ilmenite_codec::ColumnCodec;
+use ilmenite_codec::memcomparable::{INT_FLAG, i64_bytes};
 use ilmenite_table::Elements;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
@@ -165,6 +166,9 @@ impl KeyBuilder {
                 _ => vec![self.everything()],
             });
         }
+        if let Some(range) = self.of_ints(bounds, row) {
+            return Ok(vec![range]);
+        }
         if let Some(is_unsigned) = self.int_handle {
             let spans = self.spans(&bounds[0], &self.columns[0], row, ctx)?;
             return Ok(match is_unsigned {
@@ -219,6 +223,36 @@ impl KeyBuilder {
             ranges.extend(spans.iter().map(|span| whole(prefix, span.clone())));
         }
         Ok(ranges)
+    }
+
+    /// The range where each column equals a signed integer of the row, as in most joins: without a list for each step on the way.
+    fn of_ints(&self, bounds: &[ColumnBound], row: &[Datum]) -> Option<BytesRange> {
+        let int = |bound: &ColumnBound, column: &KeyColumn| {
+            let Op::Column { slot, .. } = bound.only_int()?.op else {
+                return None;
+            };
+            let is_plain = column.ty.is_signed_integer() && !column.descending && column.elements.is_none();
+            match row.get(slot)? {
+                Datum::Int(value) if is_plain && column.prefix.is_none() => Some(*value),
+                _ => None,
+            }
+        };
+        let mut start = Vec::new();
+        for (bound, column) in bounds.iter().zip(&self.columns) {
+            let value = int(bound, column)?;
+            if start.is_empty() {
+                // And a byte for who makes a range of one key of it.
+                start.reserve_exact(self.prefix.len() + 9 * bounds.len() + 1);
+                start.extend_from_slice(&self.prefix);
+            }
+            start.extend(self.int_handle.is_none().then_some(INT_FLAG));
+            start.extend_from_slice(&i64_bytes(value));
+        }
+        (!start.is_empty()).then(|| BytesRange {
+            end: after(&start),
+            start,
+            point: true,
+        })
     }
 
     /// The column's values allowed by all conditions, as spans in the order of the key.
@@ -451,7 +485,7 @@ impl KeyBuilder {
     fn encode(&self, value: &Datum, column: &KeyColumn, ctx: &EvalContext) -> Result<Option<Vec<u8>>> {
         if let Some(unsigned) = self.int_handle {
             return Ok(match (unsigned, value) {
-                (false, Datum::Int(n)) => Some(ilmenite_codec::memcomparable::i64_bytes(*n).to_vec()),
+                (false, Datum::Int(n)) => Some(i64_bytes(*n).to_vec()),
                 (true, Datum::UInt(n)) => Some(n.to_be_bytes().to_vec()),
                 _ => return Err(Error::bug("a handle that is no integer")),
             });

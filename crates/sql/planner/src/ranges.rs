@@ -70,6 +70,21 @@ impl ColumnBound {
         unions.filter_map(|union| pinned(union)).min()
     }
 
+    /// What the column equals as an integer, if that is all that is known of it.
+    pub(crate) fn only_int(&self) -> Option<&Expr> {
+        let [union] = &self.all[..] else { return None };
+        match &union[..] {
+            [
+                Interval::Point {
+                    value,
+                    comparer: Comparer::Int,
+                    null_safe: false,
+                },
+            ] => Some(&**value),
+            _ => None,
+        }
+    }
+
     /// As `points`, with IS NULL and `<=>` among them.
     pub(crate) fn pinned(&self) -> Option<usize> {
         self.all.iter().filter_map(|union| pinned(union)).min()

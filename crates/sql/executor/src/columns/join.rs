@@ -93,30 +93,47 @@ pub(super) struct HashStep {
     _memory: MemoryGuard,
 }
 
+/// For what the two sides of a join are equal in.
+pub(super) fn key_table(keys: &[(Expr, Expr, Comparer)]) -> KeyTable {
+    let ints = |(left, right, _): &(Expr, Expr, Comparer)| {
+        left.field_type().is_signed_integer() && right.field_type().is_signed_integer()
+    };
+    let comparers = keys.iter().map(|(.., comparer)| comparer.clone()).collect();
+    KeyTable::new(comparers, keys.iter().all(ints))
+}
+
+/// Adds the keys of the rows of one side. The number of each.
+pub(super) fn add_keys<'e>(
+    table: &mut KeyTable,
+    keys: impl Iterator<Item = &'e Expr>,
+    piece: &Batch,
+    eval: &EvalContext,
+) -> Result<Vec<u32>> {
+    let rows = all(piece.rows);
+    let columns = keys.map(|key| key.exact_column(piece, &rows, eval));
+    let columns: Vec<Arc<Column>> = columns.collect::<Result<_>>()?;
+    let columns: Vec<&Column> = columns.iter().map(|column| &**column).collect();
+    table.add(&columns, piece.rows, eval)
+}
+
 impl HashStep {
     pub(super) fn new(
-        join: &Join,
+        joining: Joining,
         keys: &[(Expr, Expr, Comparer)],
-        needed: Needed,
         pieces: Vec<Batch>,
         mut memory: MemoryGuard,
         rt: &Runtime<'_>,
     ) -> Result<HashStep> {
-        let ints = |(left, right, _): &(Expr, Expr, Comparer)| {
-            left.field_type().is_signed_integer() && right.field_type().is_signed_integer()
-        };
-        let comparers = keys.iter().map(|(.., comparer)| comparer.clone()).collect();
-        let mut table = KeyTable::new(comparers, keys.iter().all(ints));
+        let mut table = key_table(keys);
         let mut numbered: Vec<(u32, Place)> = Vec::new();
         for (nth, piece) in pieces.iter().enumerate() {
-            let rows = all(piece.rows);
-            let columns = keys
-                .iter()
-                .map(|(_, right, _)| right.exact_column(piece, &rows, &rt.eval));
-            let columns: Vec<Arc<Column>> = columns.collect::<Result<_>>()?;
-            let columns: Vec<&Column> = columns.iter().map(|column| &**column).collect();
-            let numbers = table.add(&columns, piece.rows, &rt.eval)?;
-            let places = rows.iter().map(|row| (nth as u32, *row));
+            let numbers = add_keys(
+                &mut table,
+                keys.iter().map(|(_, right, _)| right),
+                piece,
+                &rt.eval,
+            )?;
+            let places = (0..piece.rows as u32).map(|row| (nth as u32, row));
             numbered.extend(numbers.into_iter().zip(places));
         }
         let matches = Matches::new(table.len(), &numbered, pieces);
@@ -125,7 +142,7 @@ impl HashStep {
             keys: keys.iter().map(|(left, ..)| left.clone()).collect(),
             table: Arc::new(table),
             matches,
-            joining: Joining::new(join, Vec::new(), needed),
+            joining,
             _memory: memory,
         })
     }

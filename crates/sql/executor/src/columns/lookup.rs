@@ -24,7 +24,7 @@ use crate::statement::StatementContext;
 /// Right rows that left ones may come to at once, about.
 const MATCHES: usize = 32 << 10;
 /// Left rows at once.
-const LEFTS: std::ops::RangeInclusive<usize> = 16..=8192;
+pub(super) const LEFTS: std::ops::RangeInclusive<usize> = 16..=8192;
 /// What a range of keys takes, about.
 const RANGE_BYTES: usize = 128;
 /// Stored bytes read at once.

@@ -4,13 +4,15 @@
 //! such a part: a source (`scan`: ranges of a table; or rows that are there already) whose pieces, the *morsels*, each worker
 //! takes in turn, and the steps their rows go through (`join`, `lookup`, `semi`; a `runtime_filter` goes the other way, from a join to its source). `stream` runs it and hands over what each morsel gave *in
 //! the order of the morsels*, so that the result does not depend on how many worked. `groups` are the groups of one morsel, or of
-//! all: sums of doubles, too, come out the same each time.
+//! all: sums of doubles, too, come out the same each time. `by_key` chooses between lookups and a scan once the left rows are `kept`.
 //!
 //! Short statements, and those whose transaction has written, go row by row; so does all that `suits` leaves out, above parts
 //! that run in columns. Where memory does not suffice the operators of rows take over, which go on on disk.
 
+mod by_key;
 mod groups;
 mod join;
+mod kept;
 mod lookup;
 mod needed;
 mod open;
@@ -21,7 +23,7 @@ mod stream;
 mod suits;
 
 use async_trait::async_trait;
-use ilmenite_error::{Result, code};
+use ilmenite_error::Result;
 use ilmenite_expr::columns::Batch;
 use ilmenite_planner::Node;
 
@@ -79,15 +81,9 @@ impl Executor for Columns<'_> {
             self.state = if self.is_better_by_row(rt) {
                 State::ByRow(build_rows(self.node)?)
             } else {
-                match start(self.node, rt).await {
-                    Ok((stream, first)) => State::Running(stream, first, 0),
-                    Err(e)
-                        if e.code == code::query_memory_exceeded
-                            && !rt.env.statement.cancel.is_cancelled() =>
-                    {
-                        State::ByRow(build_rows(self.node)?)
-                    }
-                    Err(e) => return Err(e),
+                match kept::unless_too_large(start(self.node, rt).await, rt)? {
+                    Some((stream, first)) => State::Running(stream, first, 0),
+                    None => State::ByRow(build_rows(self.node)?),
                 }
             };
         }

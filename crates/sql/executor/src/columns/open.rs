@@ -8,12 +8,13 @@ use ilmenite_expr::columns::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
 use ilmenite_planner::{Aggregate, Join, JoinKind, JoinMethod, Needs, Node, NodeKind, Slot};
 
+use super::by_key;
 use super::groups::{Grouping, Groups};
-use super::join::HashStep;
-use super::lookup::LookupStep;
+use super::join::{HashStep, Joining};
+use super::kept::{all_of, keep};
 use super::needed::Needed;
 use super::runtime_filter::RuntimeFilter;
-use super::scan::{TableSource, all};
+use super::scan::TableSource;
 use super::semi::SemiStep;
 use super::stream::{Part, Pipeline, Source, Step, Stream};
 use super::suits;
@@ -94,10 +95,7 @@ fn pipeline<'f>(
                         .and(&scan.index_filter);
                     let (for_left, for_right) = parted(filters, join);
                     let left = pipeline(&join.left, below.and(scan.bound_exprs()), &for_left, rt).await?;
-                    let left = spread(left, join.left.rows, rt).await?;
-                    left.then(Step::Lookup(Box::new(LookupStep::new(
-                        join, scan, needed, &for_right,
-                    ))))
+                    by_key::joined(join, scan, left, needed, &for_right, rt).await?
                 }
                 _ => return Err(Error::bug("a join of another kind in columns")),
             },
@@ -131,7 +129,8 @@ async fn hash_join(
     let joined = needed.and(&join.conditions);
     let of_right = joined.clone().and(keys.iter().map(|(_, right, _)| right));
     let (pieces, memory) = rows_of(&join.right, of_right, &for_right, rt).await?;
-    let step = HashStep::new(join, keys, joined.clone(), pieces, memory, rt)?;
+    let joining = Joining::new(join, Vec::new(), joined.clone());
+    let step = HashStep::new(joining, keys, pieces, memory, rt)?;
     if step.gives_nothing() {
         return Ok(Pipeline::of_kept(Vec::new(), None));
     }
@@ -139,45 +138,6 @@ async fn hash_join(
     for_left.extend(RuntimeFilter::new(join, keys, &step.table));
     let left = pipeline(&join.left, of_left, &for_left, rt).await?;
     Ok(left.then(Step::Join(Box::new(step))))
-}
-
-/// Morsels that few rows, of each of which much is made, are spread over.
-const SPREAD: usize = 8;
-
-/// Where one worker would make all of few rows, they are read first, and then handed out.
-async fn spread(pipeline: Pipeline, rows: f64, rt: &Runtime<'_>) -> Result<Pipeline> {
-    if rows < 2.0 || !pipeline.source.is_small() {
-        return Ok(pipeline);
-    }
-    let (pieces, memory) = all_of(pipeline, rt).await?;
-    let count: usize = pieces.iter().map(|piece| piece.rows).sum();
-    let most = count.div_ceil(SPREAD).max(1);
-    let cut = |piece: Batch| {
-        let rows = all(piece.rows);
-        rows.chunks(most).map(|rows| piece.take(rows)).collect::<Vec<_>>()
-    };
-    let pieces = pieces.into_iter().flat_map(cut).collect();
-    Ok(Pipeline::of_kept(pieces, Some(memory)))
-}
-
-/// Gives up where the operators of rows would go on on disk: they take over then, and nobody has to end for it.
-fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Result<()> {
-    match bytes == 0 || memory.take(bytes) {
-        true => Ok(()),
-        false => Err(Error::query_memory_exceeded(rt.env.settings.connection_id)),
-    }
-}
-
-async fn all_of(pipeline: Pipeline, rt: &Runtime<'_>) -> Result<(Vec<Batch>, MemoryGuard)> {
-    let mut memory = MemoryGuard::new(rt);
-    let mut pieces = Vec::new();
-    let mut stream = Stream::start(pipeline, None, rt).await?;
-    while let Some(mut batch) = stream.next_batch(rt).await? {
-        batch.compact();
-        keep(&mut memory, batch.memory_bytes() as u64, rt)?;
-        pieces.push(batch);
-    }
-    Ok((pieces, memory))
 }
 
 /// All rows of a side that is kept, which may come by row.
@@ -188,7 +148,7 @@ async fn rows_of(
     rt: &Runtime<'_>,
 ) -> Result<(Vec<Batch>, MemoryGuard)> {
     if suits::runs_in_columns(node) {
-        return all_of(pipeline(node, needed, filters, rt).await?, rt).await;
+        return all_of(pipeline(node, needed, filters, rt).await?, u64::MAX, rt).await;
     }
     let mut memory = MemoryGuard::new(rt);
     let mut pieces = Vec::new();

@@ -34,6 +34,12 @@ impl RuntimeFilter {
         Some(RuntimeFilter { slots, table })
     }
 
+    /// Lets pass the rows whose values in these slots are a key of the table.
+    pub(super) fn of(slots: Vec<Slot>, table: KeyTable) -> RuntimeFilter {
+        let table = Arc::new(table);
+        RuntimeFilter { slots, table }
+    }
+
     /// Those that read nothing but slots of which `has` holds.
     pub(super) fn within(filters: &[RuntimeFilter], has: impl Fn(&Slot) -> bool) -> Vec<RuntimeFilter> {
         let within = filters.iter().filter(|filter| filter.slots.iter().all(&has));

@@ -42,6 +42,8 @@ pub(super) struct TableSource {
     needed: Needed,
     /// No other rows are fetched.
     candidates: Option<Candidates>,
+    /// Those that stand for the bounds of a key, and come before the filter as these would.
+    bounding: Vec<RuntimeFilter>,
     runtime_filters: Vec<RuntimeFilter>,
     /// Counts the rows that these leave out.
     operator: Option<Arc<Operator>>,
@@ -63,6 +65,7 @@ impl TableSource {
             scan,
             needed,
             candidates,
+            bounding: Vec::new(),
             runtime_filters: Vec::new(),
             operator: None,
         }
@@ -76,6 +79,11 @@ impl TableSource {
             operator: operator_of(node),
             ..self
         }
+    }
+
+    /// Of a table that is read whole, instead of by the keys that these let pass.
+    pub(super) fn bounded_by(self, bounding: Vec<RuntimeFilter>) -> TableSource {
+        TableSource { bounding, ..self }
     }
 
     /// Of a table that is joined, and what is to be asked of the joined rows: what its filters read of others, which `needed`
@@ -106,11 +114,6 @@ impl TableSource {
     pub(super) fn keeps_all(&self) -> bool {
         let entries = self.scan.readers.entries.as_ref();
         self.index_filter.is_empty() && self.filter.is_empty() && !entries.is_some_and(EntryReader::selects)
-    }
-
-    /// Few rows: one worker would read them all.
-    pub(super) fn is_small(&self) -> bool {
-        self.scan.scan_rows < (8 * MORSEL_KEYS) as f64
     }
 
     /// Of entries that lead to rows few at once: the rows may be many times as large.
@@ -263,6 +266,14 @@ impl TableSource {
             }
             Ok(())
         };
+        let narrow = |filters: &[RuntimeFilter], batch: &mut Batch, named: &mut Vec<u32>| -> Result<()> {
+            for filter in filters {
+                read(&Needed::only(filter.slots.iter().copied()), &named[..], batch)?;
+                self.leave_out(filter, batch, named, eval)?;
+            }
+            Ok(())
+        };
+        narrow(&self.bounding, &mut batch, &mut named)?;
         for condition in &self.filter {
             read(&Needed::of([condition]), &named, &mut batch)?;
             let kept = rows_where(std::slice::from_ref(condition), &batch, all(batch.rows), eval)?;
@@ -274,10 +285,7 @@ impl TableSource {
                 return Ok((batch, named));
             }
         }
-        for filter in &self.runtime_filters {
-            read(&Needed::only(filter.slots.iter().copied()), &named, &mut batch)?;
-            self.leave_out(filter, &mut batch, &mut named, eval)?;
-        }
+        narrow(&self.runtime_filters, &mut batch, &mut named)?;
         if named.is_empty() {
             return Ok((batch, named));
         }

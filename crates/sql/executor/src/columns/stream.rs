@@ -26,11 +26,12 @@ use crate::runtime::{MemoryGuard, Runtime};
 use crate::statement::StatementContext;
 
 /// Where rows come from, and what is done with them on their way.
+#[derive(Clone)]
 pub(super) struct Pipeline {
-    pub source: Source,
+    source: Arc<Source>,
     /// Counts what the source gives.
     counted: Option<Arc<Operator>>,
-    steps: Vec<(Step, Option<Arc<Operator>>)>,
+    steps: Vec<(Arc<Step>, Option<Arc<Operator>>)>,
 }
 
 pub(super) enum Source {
@@ -42,16 +43,6 @@ pub(super) enum Source {
 pub(super) struct Kept {
     pub batches: Vec<Batch>,
     pub _memory: Option<MemoryGuard>,
-}
-
-impl Source {
-    /// Has it so few morsels that some workers would have none?
-    pub(super) fn is_small(&self) -> bool {
-        match self {
-            Source::Table(table) => table.is_small(),
-            Source::Batches(kept) => kept.batches.len() < 8,
-        }
-    }
 }
 
 pub(super) enum Step {
@@ -73,7 +64,7 @@ pub(super) enum Step {
 impl Pipeline {
     pub(super) fn of(source: Source) -> Pipeline {
         Pipeline {
-            source,
+            source: Arc::new(source),
             counted: None,
             steps: Vec::new(),
         }
@@ -85,7 +76,7 @@ impl Pipeline {
     }
 
     pub(super) fn then(mut self, step: Step) -> Pipeline {
-        self.steps.push((step, None));
+        self.steps.push((Arc::new(step), None));
         self
     }
 
@@ -160,7 +151,7 @@ impl Stream {
         grouping: Option<Grouping>,
         rt: &Runtime<'_>,
     ) -> Result<Stream> {
-        let morsels: VecDeque<Morsel> = match &pipeline.source {
+        let morsels: VecDeque<Morsel> = match &*pipeline.source {
             Source::Table(table) => table.morsels(rt).await?.into_iter().map(Morsel::Range).collect(),
             Source::Batches(kept) => (0..kept.batches.len()).map(Morsel::Batch).collect(),
         };
@@ -291,7 +282,7 @@ impl Work {
             statement,
             parts,
         };
-        match (&self.pipeline.source, morsel) {
+        match (&*self.pipeline.source, morsel) {
             (Source::Table(table), Morsel::Range(range)) => {
                 let options = table.scan_options();
                 let Reading { store, ts, .. } = &self.reading;
@@ -331,7 +322,7 @@ impl Work {
                     return Ok(());
                 }
                 let mut began = Instant::now();
-                batch = match step {
+                batch = match &**step {
                     Step::Filter(conditions) => {
                         let kept = rows_where(conditions, &batch, all(batch.rows), eval)?;
                         batch.take(&kept)

@@ -93,5 +93,6 @@ pub(super) fn scan_of_entries(table: &TableUse, alias: &str, path: Path, entries
         limit: None,
         skip: None,
         scan_rows: entries,
+        table_rows: None,
     })
 }

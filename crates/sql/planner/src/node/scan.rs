@@ -40,6 +40,8 @@ pub struct TableScan {
     pub skip: Option<Skip>,
     /// Rows in the ranges, before filters.
     pub scan_rows: f64,
+    /// Of the whole table. `None`: the path is asked for, and no join may read all of the table in its place.
+    pub table_rows: Option<f64>,
     pub readers: Readers,
 }
 

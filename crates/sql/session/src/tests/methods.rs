@@ -140,3 +140,51 @@ async fn scans_leave_out_rows_that_will_find_no_match() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_by_a_key_reads_the_whole_table_for_many_rows() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    for sql in [
+        "CREATE TABLE asks (n INT PRIMARY KEY, x BIGINT, u INT UNSIGNED, y INT)",
+        "INSERT INTO asks SELECT n, NULLIF(n DIV 2 * 13 - 20, 6), n * 7, n % 3 FROM numbers WHERE n < 700",
+        "CREATE TABLE wide (x INT, y INT, k INT, v INT, PRIMARY KEY (x, y), KEY (k))",
+        "INSERT INTO wide SELECT n DIV 2, n % 2, NULLIF(n, 7), n % 11 FROM numbers",
+        "ANALYZE TABLE asks, wide",
+    ] {
+        ok(s, sql).await;
+    }
+    for (from, is_whole) in [
+        ("asks a JOIN t r ON r.id = a.x AND r.c > 3", true),
+        ("asks a JOIN t r ON r.id = a.u AND r.b > a.y", true),
+        ("asks a LEFT JOIN wide r ON r.x = a.x AND r.v <> a.y", true),
+        (
+            "asks a LEFT JOIN wide r ON r.x = a.x AND r.y = a.y AND r.v > 2",
+            true,
+        ),
+        ("asks a JOIN wide r ON r.k = a.u AND r.v < 9", true),
+        ("asks a JOIN wide r ON r.x = a.x AND a.n < 70", false),
+        ("asks a JOIN wide r ON r.x = a.x + 1", false),
+    ] {
+        let of_right = if from.contains("wide") {
+            "r.x, r.y, r.v"
+        } else {
+            "r.id, r.name"
+        };
+        let query = |hint: &str| {
+            format!("SELECT {hint} COUNT(*), SUM(CRC32(CONCAT_WS('-', a.n, {of_right}))) FROM {from}")
+        };
+        ok(s, "SET ilmenite_vectorized_min_rows = 1000000000").await;
+        let expected = rows(s, &query("/*+ HASH_JOIN(r) */")).await;
+        ok(s, "SET ilmenite_vectorized_min_rows = 0").await;
+        for (hint, is_whole) in [("", is_whole), ("/*+ INL_JOIN(r) */", false)] {
+            assert_eq!(rows(s, &query(hint)).await, expected, "{hint} {from}");
+            let shown = rows(s, &format!("EXPLAIN ANALYZE {}", query(hint)))
+                .await
+                .join("\n");
+            assert!(shown.contains("IndexJoin"), "{shown}");
+            assert_eq!(shown.contains("left out by runtime filters"), is_whole, "{shown}");
+        }
+    }
+    node.stop().await;
+}

@@ -1,0 +1,163 @@
+//! Joins that are planned by a key. The left rows are read first, where that takes little memory, and then it is known how many
+//! they are: few are looked up for, thousands at once; for many the table is read from end to end, and the rows that they ask for
+//! are kept in a hash table. The same rows come either way.
+
+use std::sync::Arc;
+
+use ilmenite_error::Result;
+use ilmenite_expr::columns::Batch;
+use ilmenite_expr::{Comparer, Expr};
+use ilmenite_planner::{Join, TableScan};
+use ilmenite_store::KeyRange;
+use ilmenite_types::column::Place;
+
+use super::join::{HashStep, Joining, add_keys, gathered, key_table};
+use super::kept::{all_of, keep, unless_too_large};
+use super::lookup::{LEFTS, LookupStep};
+use super::needed::Needed;
+use super::runtime_filter::RuntimeFilter;
+use super::scan::{TableSource, all};
+use super::stream::{Pipeline, Source, Step};
+use crate::runtime::{MemoryGuard, Runtime};
+
+/// How many left rows are expected where they are read first.
+const KEPT_ROWS: std::ops::Range<f64> = 2.0..1_000_000.0;
+/// What is kept of one side at most, and as a part of the quota: lookups need next to none.
+const KEPT_BYTES: u64 = 64 << 20;
+const KEPT_SHARE: u64 = 8;
+/// Morsels that few rows, of each of which much is made, are spread over.
+const SPREAD: usize = 8;
+/// Fewer lookups take no longer than to begin a scan.
+const FEW_LOOKUPS: usize = 64;
+
+fn kept_bytes(rt: &Runtime<'_>) -> u64 {
+    KEPT_BYTES.min(rt.env.statement.memory.quota_bytes() / KEPT_SHARE)
+}
+
+/// `needed`: of joined rows, by whoever comes after. `filters`: for the right side.
+pub(super) async fn joined(
+    join: &Join,
+    scan: &Arc<TableScan>,
+    left: Pipeline,
+    needed: Needed,
+    filters: &[RuntimeFilter],
+    rt: &Runtime<'_>,
+) -> Result<Pipeline> {
+    let lookups = |needed: Needed| Step::Lookup(Box::new(LookupStep::new(join, scan, needed, filters)));
+    if !KEPT_ROWS.contains(&join.left.rows) {
+        return Ok(left.then(lookups(needed)));
+    }
+    let kept = all_of(left.clone(), kept_bytes(rt), rt).await;
+    let Some((lefts, memory)) = unless_too_large(kept, rt)? else {
+        return Ok(left.then(lookups(needed)));
+    };
+    drop(left);
+    let lefts = evened(lefts);
+    let hashed = by_scan(join, scan, &lefts, &needed, filters, rt).await;
+    let step = match unless_too_large(hashed, rt)?.flatten() {
+        Some(step) => Step::Join(Box::new(step)),
+        None => lookups(needed),
+    };
+    Ok(Pipeline::of_kept(lefts, Some(memory)).then(step))
+}
+
+/// The same rows in pieces of one size, about: some for each worker, and not the handful that a filter leaves of a batch.
+fn evened(pieces: Vec<Batch>) -> Vec<Batch> {
+    let count: usize = pieces.iter().map(|piece| piece.rows).sum();
+    let most = count.div_ceil(SPREAD).clamp(1, *LEFTS.end());
+    let (mut even, mut open, mut rows) = (Vec::new(), Vec::new(), 0);
+    for piece in pieces {
+        for part in all(piece.rows).chunks(most) {
+            if rows + part.len() > most {
+                even.push(concatenated(std::mem::take(&mut open)));
+                rows = 0;
+            }
+            rows += part.len();
+            open.push(piece.take(part));
+        }
+    }
+    if rows > 0 {
+        even.push(concatenated(open));
+    }
+    even
+}
+
+/// Of one piece or more.
+fn concatenated(mut pieces: Vec<Batch>) -> Batch {
+    if pieces.len() == 1 {
+        return pieces.remove(0);
+    }
+    let mut places: Vec<Place> = Vec::new();
+    for (nth, piece) in pieces.iter().enumerate() {
+        places.extend((0..piece.rows as u32).map(|row| (nth as u32, row)));
+    }
+    let columns = (0..pieces[0].columns.len()).map(|slot| gathered(&pieces, slot, &places));
+    Batch {
+        rows: places.len(),
+        columns: columns.collect(),
+    }
+}
+
+/// The right rows that the left ones ask for, from a scan of the whole table. `None`: lookups take less time.
+async fn by_scan(
+    join: &Join,
+    scan: &TableScan,
+    lefts: &[Batch],
+    needed: &Needed,
+    filters: &[RuntimeFilter],
+    rt: &Runtime<'_>,
+) -> Result<Option<HashStep>> {
+    let count: usize = lefts.iter().map(|piece| piece.rows).sum();
+    let most_rows = scan.rows_for_lookups(count);
+    let planned = scan.table_rows.unwrap_or(f64::INFINITY);
+    if count < FEW_LOOKUPS || planned >= most_rows {
+        return Ok(None);
+    }
+    let Some(keys) = scan.equalities() else {
+        return Ok(None);
+    };
+    // The table may have grown since the plan was made.
+    let (start, end) = ilmenite_codec::record_range(scan.table.id);
+    let regions = rt.view.store.regions(&KeyRange::new(start, end)).await?;
+    let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
+    if stored as f64 >= most_rows {
+        return Ok(None);
+    }
+    let whole = Arc::new(scan.whole(planned.max(stored as f64))?);
+    let mut memory = MemoryGuard::new(rt);
+    // By the first column alone most rows are left out sooner.
+    let mut bounding = vec![asked_for(&keys[..1], lefts, &mut memory, rt).await?];
+    if keys.len() > 1 {
+        bounding.push(asked_for(&keys, lefts, &mut memory, rt).await?);
+    }
+    let read = |later: &[Expr]| needed.clone().and(&join.conditions).and(later);
+    let of_right = |later: &[Expr]| read(later).and(keys.iter().map(|(_, right, _)| right));
+    let (source, later) = TableSource::joined(&whole, &join.right_slots, of_right);
+    let source = source.filtered_by(filters, &join.right).bounded_by(bounding);
+    let rights = Pipeline::of(Source::Table(Box::new(source))).counted_as(&join.right);
+    let (pieces, kept) = all_of(rights, kept_bytes(rt), rt).await?;
+    drop(memory);
+    let needed = read(&later);
+    HashStep::new(Joining::new(join, later, needed), &keys, pieces, kept, rt).map(Some)
+}
+
+/// Lets pass the right rows that are equal in these to a left one.
+async fn asked_for(
+    keys: &[(Expr, Expr, Comparer)],
+    lefts: &[Batch],
+    memory: &mut MemoryGuard,
+    rt: &Runtime<'_>,
+) -> Result<RuntimeFilter> {
+    let mut table = key_table(keys);
+    for piece in lefts {
+        rt.env.statement.turn().await?;
+        let before = table.memory_bytes();
+        add_keys(&mut table, keys.iter().map(|(left, ..)| left), piece, &rt.eval)?;
+        keep(memory, table.memory_bytes().saturating_sub(before) as u64, rt)?;
+    }
+    let mut slots = Vec::new();
+    for (_, right, _) in keys {
+        right.slots(&mut slots);
+    }
+    Ok(RuntimeFilter::of(slots, table))
+}

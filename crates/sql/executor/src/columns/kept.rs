@@ -1,0 +1,45 @@
+//! Rows that are kept until all are there.
+
+use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::columns::Batch;
+
+use super::stream::{Pipeline, Stream};
+use crate::runtime::{MemoryGuard, Runtime};
+
+/// Gives up where the operators of rows would go on on disk: they take over then, and nobody has to end for it.
+pub(super) fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Result<()> {
+    match bytes == 0 || memory.take(bytes) {
+        true => Ok(()),
+        false => Err(Error::query_memory_exceeded(rt.env.settings.connection_id)),
+    }
+}
+
+/// `None`: it has given up for want of memory, and there may be another way.
+pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<Option<T>> {
+    match made {
+        Err(e) if e.code == code::query_memory_exceeded && !rt.env.statement.cancel.is_cancelled() => {
+            Ok(None)
+        }
+        made => made.map(Some),
+    }
+}
+
+/// It gives up beyond `most_bytes`, too.
+pub(super) async fn all_of(
+    pipeline: Pipeline,
+    most_bytes: u64,
+    rt: &Runtime<'_>,
+) -> Result<(Vec<Batch>, MemoryGuard)> {
+    let mut memory = MemoryGuard::new(rt);
+    let mut pieces = Vec::new();
+    let mut stream = Stream::start(pipeline, None, rt).await?;
+    while let Some(mut batch) = stream.next_batch(rt).await? {
+        batch.compact();
+        keep(&mut memory, batch.memory_bytes() as u64, rt)?;
+        if memory.bytes() > most_bytes {
+            return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
+        }
+        pieces.push(batch);
+    }
+    Ok((pieces, memory))
+}
