@@ -2,9 +2,7 @@
 //!
 //! Whatever goes wrong here ends this connection and nothing else.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ahash::AHashMap;
 use bytes::{Buf, Bytes};
@@ -12,17 +10,18 @@ use ilmenite_base::background;
 use ilmenite_base::lanes::{self, Lane};
 use ilmenite_base::memory::{Exhausted, Held};
 use ilmenite_error::Error;
-use ilmenite_executor::OkInfo;
+use ilmenite_executor::{OkInfo, Spool, SpoolFiles};
 use ilmenite_planner::ResultColumn;
 use ilmenite_session::Session;
 use ilmenite_types::{Collation, Datum};
-use mysql_common::constants::CapabilityFlags;
-use tokio::time::{Instant, Sleep};
+use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_util::sync::CancellationToken;
 
 use crate::clients::Client;
+use crate::cursor::{Fetched, READ_ONLY, send_rows};
+use crate::idle::Idle;
 use crate::packet::{Malformed, PacketIo, ReadError, Reader};
-use crate::reply::{put_eof, put_error, put_ok};
+use crate::reply::{put_end, put_eof, put_error, put_ok};
 use crate::sink::Sink;
 use crate::values::{ParamType, put_column, read_param};
 
@@ -44,6 +43,7 @@ mod command {
     pub(super) const STMT_CLOSE: u8 = 0x19;
     pub(super) const STMT_RESET: u8 = 0x1a;
     pub(super) const SET_OPTION: u8 = 0x1b;
+    pub(super) const STMT_FETCH: u8 = 0x1c;
     pub(super) const RESET_CONNECTION: u8 = 0x1f;
 }
 
@@ -56,6 +56,8 @@ struct Prepared {
     long_data: AHashMap<u16, LongData>,
     /// Why the next execution fails: sending long data has no answer of its own.
     long_data_error: Option<Error>,
+    /// The rows of its last execution that are still to be fetched.
+    cursor: Option<Box<Spool>>,
 }
 
 impl Prepared {
@@ -87,6 +89,7 @@ pub(crate) struct Connection {
     /// The server is stopping: end after the statement that runs.
     pub stopping: CancellationToken,
     prepared: AHashMap<u32, Prepared>,
+    cursor_files: SpoolFiles,
 }
 
 /// Whether the loop goes on.
@@ -129,6 +132,7 @@ impl Connection {
             client,
             stopping,
             prepared: AHashMap::new(),
+            cursor_files: SpoolFiles::default(),
         }
     }
 
@@ -278,6 +282,7 @@ impl Connection {
             }
             command::STMT_PREPARE => Box::pin(self.prepare(payload)).await,
             command::STMT_EXECUTE => self.execute(payload).await?,
+            command::STMT_FETCH => Box::pin(self.fetch(payload)).await?,
             // These two have no answer, not even to say what is wrong.
             command::STMT_SEND_LONG_DATA => self.long_data(payload),
             command::STMT_CLOSE => {
@@ -290,6 +295,7 @@ impl Connection {
                 Ok(id) => match self.prepared.get_mut(&(id as u32)) {
                     Some(prepared) => {
                         prepared.reset();
+                        prepared.cursor = None;
                         self.put_ok(&OkInfo::default());
                     }
                     None => self.put_err(&Error::unknown_statement_handler(id, "mysqld_stmt_reset")),
@@ -374,44 +380,91 @@ impl Connection {
 
     async fn execute(&mut self, payload: Bytes) -> std::io::Result<()> {
         let mut r = Reader::new(payload);
-        let (id, params) = match self.read_execute(&mut r) {
+        let (id, wants_cursor, params) = match self.read_execute(&mut r) {
             Ok(parsed) => parsed,
             Err(e) => {
                 self.put_err(&e);
                 return Ok(());
             }
         };
+        let mut cursor = wants_cursor.then(|| {
+            let (dir, memory) = (self.session.spill_dir(), self.session.memory());
+            Box::new(Spool::new(dir, &self.cursor_files, memory))
+        });
         let mut sink = Sink::new(&mut self.io, self.capabilities, &self.session, true);
+        sink.cursor = cursor.as_deref_mut();
         let result = {
             let _busy = self.client.busy();
             self.session.execute_prepared(id, &params, &mut sink).await
         };
         sink.end(|| told_to_end(&self.stopping, &self.session)).await?;
+        // What has failed, or has no result set, leaves none open.
+        if let Some(cursor) = cursor.filter(|cursor| cursor.is_finished())
+            && let Some(prepared) = self.prepared.get_mut(&id)
+        {
+            prepared.cursor = Some(cursor);
+        }
         self.conclude(result);
         Ok(())
     }
 
-    fn read_execute(&mut self, r: &mut Reader) -> Result<(u32, Vec<Datum>), Error> {
+    async fn fetch(&mut self, payload: Bytes) -> std::io::Result<()> {
+        let mut r = Reader::new(payload);
+        let (Ok(id), Ok(wanted)) = (r.uint(4), r.uint(4)) else {
+            self.put_err(&Error::malformed_packet());
+            return Ok(());
+        };
+        let Some(prepared) = self.prepared.get_mut(&(id as u32)) else {
+            self.put_err(&Error::unknown_statement_handler(id, "mysqld_stmt_fetch"));
+            return Ok(());
+        };
+        let Some(mut cursor) = prepared.cursor.take() else {
+            self.put_err(&Error::no_open_cursor(id));
+            return Ok(());
+        };
+        let killed = self.session.killed();
+        let fetched = tokio::select! {
+            biased;
+            () = killed.cancelled() => Fetched::Failed(Error::query_interrupted()),
+            fetched = send_rows(&mut self.io, &mut cursor, wanted) => fetched?,
+        };
+        let of_cursor = match fetched {
+            Fetched::AllWanted => {
+                prepared.cursor = Some(cursor);
+                StatusFlags::SERVER_STATUS_CURSOR_EXISTS
+            }
+            Fetched::Fewer => StatusFlags::SERVER_STATUS_LAST_ROW_SENT,
+            Fetched::Failed(e) => {
+                self.put_err(&e);
+                return Ok(());
+            }
+        };
+        let info = OkInfo {
+            session: self.session.status(),
+            ..Default::default()
+        };
+        let capabilities = self.capabilities;
+        self.io.put(|out| put_end(out, capabilities, &info, of_cursor));
+        Ok(())
+    }
+
+    /// The statement, whether it is to have a cursor, and its parameters.
+    fn read_execute(&mut self, r: &mut Reader) -> Result<(u32, bool, Vec<Datum>), Error> {
         let malformed = |_: Malformed| Error::malformed_packet();
         let id = r.uint(4).map_err(malformed)? as u32;
-        let cursor = r.u8().map_err(malformed)?;
-        if cursor != 0 {
-            tracing::debug!(
-                connection = self.session.id(),
-                "a cursor was asked for: all rows are sent at once"
-            );
-        }
+        let wants_cursor = r.u8().map_err(malformed)? & READ_ONLY != 0;
         let _iterations = r.uint(4).map_err(malformed)?;
         let Some(prepared) = self.prepared.get_mut(&id) else {
             return Err(Error::unknown_statement_handler(id, "mysqld_stmt_execute"));
         };
+        prepared.cursor = None;
         if let Some(error) = prepared.long_data_error.take() {
             prepared.reset();
             return Err(error);
         }
         let n = prepared.params;
         if n == 0 {
-            return Ok((id, Vec::new()));
+            return Ok((id, wants_cursor, Vec::new()));
         }
         let nulls = r.bytes(n.div_ceil(8)).map_err(malformed)?;
         if r.u8().map_err(malformed)? == 1 {
@@ -449,7 +502,7 @@ impl Connection {
         self.session
             .decode_params(&mut params, |at| prepared.types[at].is_text());
         prepared.reset();
-        Ok((id, params))
+        Ok((id, wants_cursor, params))
     }
 
     fn long_data(&mut self, payload: Bytes) {
@@ -512,7 +565,7 @@ impl Connection {
             session: self.session.status(),
             ..info.clone()
         };
-        self.io.put(|out| put_ok(out, 0, &info));
+        self.io.put(|out| put_ok(out, &info));
     }
 
     fn put_eof(&mut self) {
@@ -527,45 +580,5 @@ impl Connection {
         let capabilities = self.capabilities;
         let charset = self.session.results_collation().map(Collation::charset);
         self.io.put(|out| put_error(out, error, capabilities, charset));
-    }
-}
-
-/// How long a connection has been waiting for its client. The timer stays where it was set as long as it fires early
-/// enough, and is moved when it has fired.
-struct Idle {
-    began: Instant,
-    limit: Duration,
-    timer: Pin<Box<Sleep>>,
-}
-
-impl Idle {
-    fn new(limit: Duration) -> Self {
-        Idle {
-            began: Instant::now(),
-            limit,
-            timer: Box::pin(tokio::time::sleep(limit)),
-        }
-    }
-
-    /// The waiting begins.
-    fn begin(&mut self, limit: Duration) {
-        self.began = Instant::now();
-        self.limit = limit;
-        let deadline = self.began + limit;
-        if self.timer.deadline() > deadline {
-            self.timer.as_mut().reset(deadline);
-        }
-    }
-
-    /// Returns once it has lasted too long.
-    async fn timeout(&mut self) {
-        loop {
-            self.timer.as_mut().await;
-            let deadline = self.began + self.limit;
-            if deadline <= Instant::now() {
-                return;
-            }
-            self.timer.as_mut().reset(deadline);
-        }
     }
 }

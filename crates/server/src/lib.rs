@@ -2,7 +2,7 @@
 //!
 //! - `server`: binds, accepts, stops; `admission`: who may come in; `clients`: who has left meanwhile;
 //! - `handshake`, `keys`: from a socket to a known client; `tls`, `certificate`: with TLS; `stream`, `compress`, `packet`: bytes to packets;
-//! - `connection`: commands in, answers out: `reply`, `sink`, `values`;
+//! - `connection`: commands in, answers out: `reply`, `sink`, `values`, `cursor`; `idle`: when none has come for too long;
 //! - `door`, `status`: the status port; `wake`: nodes wake each other; `webhook`: others are told of schema changes.
 
 // The future of a statement is nested deeper than the compiler looks by itself.
@@ -13,8 +13,10 @@ mod certificate;
 mod clients;
 mod compress;
 mod connection;
+mod cursor;
 mod door;
 mod handshake;
+mod idle;
 mod keys;
 mod packet;
 mod reply;

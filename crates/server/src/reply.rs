@@ -7,8 +7,7 @@ use mysql_common::constants::{CapabilityFlags, StatusFlags};
 
 use crate::packet::{put_lenenc_bytes, put_lenenc_int};
 
-fn status_flags(info: &OkInfo) -> u16 {
-    let mut flags = StatusFlags::empty();
+fn status_flags(info: &OkInfo, mut flags: StatusFlags) -> u16 {
     let session = info.session;
     flags.set(StatusFlags::SERVER_STATUS_IN_TRANS, session.in_transaction);
     flags.set(StatusFlags::SERVER_STATUS_AUTOCOMMIT, session.autocommit);
@@ -20,12 +19,28 @@ fn status_flags(info: &OkInfo) -> u16 {
     flags.bits()
 }
 
-/// `header`: 0, or 0xfe for the OK that ends a result set in place of EOF.
-pub(crate) fn put_ok(out: &mut Vec<u8>, header: u8, info: &OkInfo) {
+/// What ends rows: EOF, or an OK in its place. `of_cursor`: the flag that says how one stands, if they are a cursor's.
+pub(crate) fn put_end(
+    out: &mut Vec<u8>,
+    capabilities: CapabilityFlags,
+    info: &OkInfo,
+    of_cursor: StatusFlags,
+) {
+    match capabilities.contains(CapabilityFlags::CLIENT_DEPRECATE_EOF) {
+        true => put_ok_with(out, 0xfe, info, of_cursor),
+        false => put_eof_with(out, info, of_cursor),
+    }
+}
+
+pub(crate) fn put_ok(out: &mut Vec<u8>, info: &OkInfo) {
+    put_ok_with(out, 0, info, StatusFlags::empty());
+}
+
+fn put_ok_with(out: &mut Vec<u8>, header: u8, info: &OkInfo, flags: StatusFlags) {
     out.push(header);
     put_lenenc_int(out, info.affected_rows);
     put_lenenc_int(out, info.last_insert_id);
-    out.extend_from_slice(&status_flags(info).to_le_bytes());
+    out.extend_from_slice(&status_flags(info, flags).to_le_bytes());
     out.extend_from_slice(&info.warnings.to_le_bytes());
     if !info.info.is_empty() {
         put_lenenc_bytes(out, info.info.as_bytes());
@@ -33,9 +48,13 @@ pub(crate) fn put_ok(out: &mut Vec<u8>, header: u8, info: &OkInfo) {
 }
 
 pub(crate) fn put_eof(out: &mut Vec<u8>, info: &OkInfo) {
+    put_eof_with(out, info, StatusFlags::empty());
+}
+
+fn put_eof_with(out: &mut Vec<u8>, info: &OkInfo, flags: StatusFlags) {
     out.push(0xfe);
     out.extend_from_slice(&info.warnings.to_le_bytes());
-    out.extend_from_slice(&status_flags(info).to_le_bytes());
+    out.extend_from_slice(&status_flags(info, flags).to_le_bytes());
 }
 
 /// `charset`: what the client reads messages in.

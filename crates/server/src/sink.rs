@@ -6,15 +6,18 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ResultSink, Row, SessionStatus};
+use ilmenite_executor::{OkInfo, ResultSink, Row, SessionStatus, Spool};
 use ilmenite_planner::ResultColumn;
 use ilmenite_session::Session;
 use ilmenite_types::{Collation, Datum};
-use mysql_common::constants::CapabilityFlags;
+use mysql_common::constants::{CapabilityFlags, StatusFlags};
 
 use crate::packet::{PacketIo, ReadError, put_lenenc_int};
-use crate::reply::{put_eof, put_ok};
+use crate::reply::{put_end, put_eof, put_ok};
 use crate::values::{Sent, conversion, put_binary_row, put_column, put_text_row};
+
+/// Room for most rows, but for their large values.
+const ROW_BYTES: usize = 256;
 
 pub(crate) struct Sink<'a> {
     io: &'a mut PacketIo,
@@ -23,6 +26,8 @@ pub(crate) struct Sink<'a> {
     /// As it was when the statement began.
     session: SessionStatus,
     binary: bool,
+    /// Where the rows go instead. The columns are sent when all are there: what fails is an error, and no cursor.
+    pub cursor: Option<&'a mut Spool>,
     sent: Sent,
     scratch: Vec<u8>,
     /// The client sends a file, and has not come to its end.
@@ -44,6 +49,7 @@ impl<'a> Sink<'a> {
             collation: session.results_collation(),
             session: session.status(),
             binary,
+            cursor: None,
             sent: Sent::default(),
             scratch: Vec::new(),
             file_goes_on: false,
@@ -77,6 +83,14 @@ impl<'a> Sink<'a> {
         self.capabilities.contains(CapabilityFlags::CLIENT_DEPRECATE_EOF)
     }
 
+    fn put_columns(&mut self) {
+        let (columns, collation) = (&self.sent.columns, self.collation);
+        self.io.put(|out| put_lenenc_int(out, columns.len() as u64));
+        for column in columns.iter() {
+            self.io.put(|out| put_column(out, column, collation));
+        }
+    }
+
     /// Ends the statement with an interruption; `broken` ends the connection.
     fn broke(&mut self, e: std::io::Error) -> Error {
         self.broken = Some(e);
@@ -108,10 +122,10 @@ impl ResultSink for Sink<'_> {
                 false => Vec::new(),
             },
         };
-        self.io.put(|out| put_lenenc_int(out, columns.len() as u64));
-        for column in columns.iter() {
-            self.io.put(|out| put_column(out, column, collation));
+        if self.cursor.is_some() {
+            return Ok(());
         }
+        self.put_columns();
         if !self.deprecate_eof() {
             let info = OkInfo {
                 session: self.session,
@@ -130,6 +144,12 @@ impl ResultSink for Sink<'_> {
                 0 => None,
                 bytes => Some(self.io.memory.hold(bytes as u64)?),
             };
+            if let Some(cursor) = &mut self.cursor {
+                let mut kept = Vec::with_capacity(large + ROW_BYTES);
+                put_binary_row(&mut kept, row, &self.sent, &mut self.scratch);
+                cursor.push(kept)?;
+                continue;
+            }
             if large > 0 {
                 self.io.reserve(large);
             }
@@ -147,11 +167,15 @@ impl ResultSink for Sink<'_> {
 
     async fn finish(&mut self, info: OkInfo) -> Result<()> {
         if self.sent.columns.is_empty() {
-            self.io.put(|out| put_ok(out, 0, &info));
-        } else if self.deprecate_eof() {
-            self.io.put(|out| put_ok(out, 0xfe, &info));
+            self.io.put(|out| put_ok(out, &info));
         } else {
-            self.io.put(|out| put_eof(out, &info));
+            let (capabilities, mut of_cursor) = (self.capabilities, StatusFlags::empty());
+            if let Some(cursor) = &mut self.cursor {
+                cursor.finish()?;
+                self.put_columns();
+                of_cursor = StatusFlags::SERVER_STATUS_CURSOR_EXISTS;
+            }
+            self.io.put(|out| put_end(out, capabilities, &info, of_cursor));
         }
         self.sent = Sent::default();
         if info.more_results

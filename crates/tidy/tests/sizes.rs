@@ -21,7 +21,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
         "crates/sql/error/src/codes.rs",
-        914,
+        918,
         "one table: every error with its number and text",
     ),
     (

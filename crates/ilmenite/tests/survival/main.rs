@@ -9,6 +9,7 @@ mod around_rights;
 mod bounded;
 mod certificates;
 mod computing;
+mod cursors;
 mod features;
 mod fuzz;
 mod large;

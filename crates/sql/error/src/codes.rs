@@ -389,6 +389,8 @@ codes! {
         "Give a value of that type.";
     table_changed() = 1412 b"HY000" User "Table definition has changed, please retry transaction",
         "Begin the transaction anew: what it reads is older than the change.";
+    no_open_cursor(id) = 1421 b"HY000" User "The statement ({id}) has no open cursor.",
+        "Execute it with a cursor first; one is closed when its last row has been fetched.";
     no_default_for_view_field(view) = 1423 b"HY000" User "Field of view '{view}' underlying table doesn't have a default value",
         "Insert into the table below, or give its column a default.";
     too_big_scale(scale, column, max) = 1425 b"42000" User "Too big scale {scale} specified for column '{column}'. Maximum is {max}.",
@@ -413,6 +415,8 @@ codes! {
         "Insert the row that is referred to first.";
     too_many_prepared(max) = 1461 b"42000" Resource "Can't create more than max_prepared_stmt_count statements (current value: {max})",
         "Close statements that are not used.";
+    too_many_cursors(max, place) = 1461 b"42000" Resource "Can't have more than {max} open cursors with large results on one {place}",
+        "Fetch the rows of others to their end, or close or reset their statements.";
     view_recursive(view) = 1462 b"HY000" User "'{view}' contains view recursion",
         "CREATE OR REPLACE one of the views, so that it reads something else.";
     autoinc_read_failed() = 1467 b"HY000" User "Failed to read auto-increment value from storage engine",

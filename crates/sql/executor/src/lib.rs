@@ -8,7 +8,7 @@
 //!   there is to be another;
 //! - `insert`, `update`, `write`: from values to rows that a table takes; `cascade`: what foreign keys make of others then; `load`: from a text file; `tables`: what is worked
 //!   out once for a version of a table;
-//! - `statement`: how a statement is told to stop, and what memory it may take; `progress`: how far it has come; `profile`: what each operator did; `result`: where rows go.
+//! - `statement`: how a statement is told to stop, and what memory it may take; `progress`: how far it has come; `profile`: what each operator did; `result`: where rows go; `spool`: where a cursor has them.
 
 #![warn(unreachable_pub)]
 
@@ -39,6 +39,7 @@ mod sets;
 mod simple;
 mod sort;
 mod spill;
+mod spool;
 mod statement;
 mod tables;
 mod update;
@@ -55,5 +56,6 @@ pub use query::{Sent, send};
 pub use result::{OkInfo, ResultSink, Row, SessionStatus, StatementOutcome};
 pub use retry::Retries;
 pub use runtime::{ReadView, SubqueryRows};
+pub use spool::{Spool, SpoolFiles};
 pub use statement::{LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_aside, compute_detached};
 pub use tables::TableCache;

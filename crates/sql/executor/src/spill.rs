@@ -14,7 +14,7 @@ use ilmenite_types::{Datum, Decimal, Duration, Json, Time, TimeKind};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
-const BUFFER_BYTES: usize = 256 << 10;
+pub(crate) const BUFFER_BYTES: usize = 256 << 10;
 
 tokio::task_local! {
     static SPILLED_BYTES: Cell<u64>;

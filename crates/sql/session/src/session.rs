@@ -1,6 +1,7 @@
 //! One connection's session: from a statement's text to its results.
 
 use std::borrow::Cow;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -330,6 +331,11 @@ impl Session {
     /// What its client holds.
     pub fn memory(&self) -> &Arc<Tracker> {
         &self.ctx.memory
+    }
+
+    /// Where goes what does not fit there.
+    pub fn spill_dir(&self) -> &Path {
+        &self.ctx.engine.spill_dir
     }
 
     pub fn command_came(&self) {

@@ -1,0 +1,134 @@
+//! The rows of a cursor, which outlast their statement: in the client's memory while they are few, otherwise in a temporary file.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ilmenite_base::memory::{Held, Tracker};
+use ilmenite_error::{Error, Result};
+use ilmenite_types::Datum;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+
+use super::spill::{BUFFER_BYTES, SpillReader, SpillWriter};
+
+/// More than this goes to a file: a cursor stays for as long as its client likes, whose statements need the quota, too.
+const MEMORY_BYTES: u64 = 1 << 20;
+/// Each file takes a descriptor, and the store must not run out of them.
+const FILES_OF_CONNECTION: usize = 32;
+const FILES_OF_PROCESS: usize = 1024;
+
+static FILES: Semaphore = Semaphore::const_new(FILES_OF_PROCESS);
+
+/// The files that the cursors of one connection may have.
+#[derive(Clone)]
+pub struct SpoolFiles(Arc<Semaphore>);
+
+impl Default for SpoolFiles {
+    fn default() -> Self {
+        SpoolFiles(Arc::new(Semaphore::new(FILES_OF_CONNECTION)))
+    }
+}
+
+/// Rows as they will be sent. All are pushed, then it is finished, then they are popped in the same order.
+pub struct Spool {
+    dir: PathBuf,
+    files: SpoolFiles,
+    /// For the rows, or for the buffer of their file.
+    held: Held,
+    rows: VecDeque<Bytes>,
+    writer: Option<SpillWriter>,
+    reader: Option<SpillReader>,
+    /// Of its file, among those of the connection and of the process.
+    _places: Option<(OwnedSemaphorePermit, SemaphorePermit<'static>)>,
+    is_finished: bool,
+}
+
+impl Spool {
+    pub fn new(dir: &Path, files: &SpoolFiles, memory: &Arc<Tracker>) -> Self {
+        Spool {
+            dir: dir.to_path_buf(),
+            files: files.clone(),
+            held: memory.holder(),
+            rows: VecDeque::new(),
+            writer: None,
+            reader: None,
+            _places: None,
+            is_finished: false,
+        }
+    }
+
+    pub fn push(&mut self, row: Vec<u8>) -> Result<()> {
+        if let Some(writer) = &mut self.writer {
+            return writer.write(&[Datum::Bytes(row.into())]);
+        }
+        let bytes = (size_of::<Bytes>() + row.len()) as u64;
+        let fits = self.held.bytes() + bytes <= MEMORY_BYTES && self.held.try_grow(bytes);
+        self.rows.push_back(Bytes::from(row.into_boxed_slice()));
+        if fits { Ok(()) } else { self.spill() }
+    }
+
+    fn spill(&mut self) -> Result<()> {
+        let own = self.files.0.clone().try_acquire_owned();
+        let own = own.map_err(|_| Error::too_many_cursors(FILES_OF_CONNECTION, "connection"))?;
+        let of_all = FILES.try_acquire();
+        let of_all = of_all.map_err(|_| Error::too_many_cursors(FILES_OF_PROCESS, "server"))?;
+        self._places = Some((own, of_all));
+        let mut writer = SpillWriter::new(&self.dir)?;
+        for row in std::mem::take(&mut self.rows) {
+            writer.write(&[Datum::Bytes(row)])?;
+        }
+        self.writer = Some(writer);
+        self.held.reset();
+        Ok(self.held.grow(BUFFER_BYTES as u64)?)
+    }
+
+    /// All rows are there.
+    pub fn finish(&mut self) -> Result<()> {
+        self.reader = self.writer.take().map(SpillWriter::finish).transpose()?;
+        self.is_finished = true;
+        Ok(())
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.is_finished
+    }
+
+    pub fn pop(&mut self) -> Result<Option<Bytes>> {
+        let Some(reader) = &mut self.reader else {
+            return Ok(self.rows.pop_front());
+        };
+        match reader.next()?.and_then(|mut row| row.pop()) {
+            None => Ok(None),
+            Some(Datum::Bytes(row)) => Ok(Some(row)),
+            Some(_) => Err(Error::bug(
+                "the file of a cursor has something else than its rows",
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_come_back_in_order_and_few_are_in_memory() {
+        for (count, is_in_file) in [(0u32, false), (100, false), (100_000, true)] {
+            let memory = Arc::new(Tracker::default());
+            let mut spool = Spool::new(&std::env::temp_dir(), &SpoolFiles::default(), &memory);
+            for n in 0..count {
+                spool.push(n.to_le_bytes().to_vec()).unwrap();
+                assert!((1..=MEMORY_BYTES).contains(&memory.used_bytes()));
+            }
+            spool.finish().unwrap();
+            assert_eq!(spool.reader.is_some(), is_in_file);
+            for n in 0..count {
+                assert_eq!(spool.pop().unwrap().unwrap().to_vec(), n.to_le_bytes());
+            }
+            assert!(spool.pop().unwrap().is_none());
+            drop(spool);
+            assert_eq!(memory.used_bytes(), 0);
+        }
+    }
+}
