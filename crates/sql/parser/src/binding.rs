@@ -10,6 +10,7 @@ use sqlparser::ast::{
 };
 
 use crate::ast::{BindingStatement, Statement};
+use crate::changes::is_delete_ignore;
 use crate::cursor::{Cursor, Parse, Stop};
 use crate::lexer::lossy;
 
@@ -48,7 +49,7 @@ fn piece(c: &mut Cursor, text: &[u8]) -> String {
     lossy(&text[start..c.offset()]).trim().to_owned()
 }
 
-/// The hints of a statement: of each of its SELECTs and of each of its tables, in their order.
+/// The hints of a statement: of each of its SELECTs, of its UPDATE or DELETE, and of each of its tables, in their order.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Hints {
     of_selects: Vec<Vec<OptimizerHint>>,
@@ -79,6 +80,21 @@ fn exchange<T: Clone>(own: &mut Vec<T>, given: &[Vec<T>], taken: &mut Vec<Vec<T>
 
 impl VisitorMut for Exchange<'_> {
     type Break = ();
+
+    fn pre_visit_statement(&mut self, statement: &mut sql::Statement) -> ControlFlow<()> {
+        let (given, taken) = (&self.given.of_selects, &mut self.taken.of_selects);
+        match statement {
+            sql::Statement::Update(update) => exchange(&mut update.optimizer_hints, given, taken),
+            sql::Statement::Delete(delete) => {
+                // IGNORE is the last among them, and no hint.
+                let ignores = is_delete_ignore(delete).then(|| delete.optimizer_hints.pop());
+                exchange(&mut delete.optimizer_hints, given, taken);
+                delete.optimizer_hints.extend(ignores.flatten());
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let mut open = vec![&mut *query.body];

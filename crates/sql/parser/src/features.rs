@@ -661,7 +661,7 @@ pub const FEATURES: &[Feature] = &[
     ),
     done(
         Hint,
-        "HASH_JOIN, INL_JOIN, MERGE_JOIN, NO_HASH_JOIN, NO_INDEX_JOIN",
+        "HASH_JOIN, INL_JOIN, MERGE_JOIN, NO_HASH_JOIN, NO_INDEX_JOIN, NO_MERGE_JOIN, NO_SEMIJOIN",
         "SELECT /*+ HASH_JOIN(t) */ id FROM t",
     ),
     done(
@@ -671,7 +671,7 @@ pub const FEATURES: &[Feature] = &[
     ),
     done(
         Hint,
-        "USE_INDEX, FORCE_INDEX, INDEX, IGNORE_INDEX, NO_INDEX, USE_INDEX_MERGE, INDEX_MERGE",
+        "USE_INDEX, FORCE_INDEX, INDEX, IGNORE_INDEX, NO_INDEX, USE_INDEX_MERGE, INDEX_MERGE, NO_INDEX_MERGE",
         "SELECT /*+ USE_INDEX(t, PRIMARY) */ id FROM t",
     ),
     other(

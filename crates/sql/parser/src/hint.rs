@@ -8,9 +8,12 @@ pub struct Hint<'t> {
     pub arguments: &'t str,
 }
 
-/// What the planner goes by, behind SELECT. The names are TiDB's and MySQL's.
-const PLANNED: [&str; 17] = [
+/// What the planner goes by, behind SELECT, UPDATE and DELETE. The names are TiDB's and MySQL's.
+const PLANNED: [&str; 20] = [
     "MERGE_JOIN",
+    "NO_MERGE_JOIN",
+    "NO_INDEX_MERGE",
+    "NO_SEMIJOIN",
     "USE_INDEX_MERGE",
     "INDEX_MERGE",
     "NO_HASH_JOIN",
@@ -30,7 +33,7 @@ const PLANNED: [&str; 17] = [
 ];
 
 impl<'t> Hint<'t> {
-    /// Whether a SELECT is planned by it. Names of query blocks are not understood.
+    /// Whether a statement is planned by it. Names of query blocks are not understood.
     pub fn is_planned(&self) -> bool {
         PLANNED.iter().any(|name| name.eq_ignore_ascii_case(self.name)) && !self.arguments.contains('@')
     }

@@ -29,13 +29,11 @@ pub(crate) struct Aside {
 /// Takes out of the tokens what the grammar of queries and DML need not know of.
 pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
     let mut aside = Aside::default();
-    let is_select = |token: Option<&TokenWithSpan>| keyword(token) == Keyword::SELECT;
     let start = start_of_explained(tokens).unwrap_or(0);
     for at in 0..tokens.len() {
         match &tokens[at].token {
             Token::Whitespace(Whitespace::MultiLineComment(comment)) => {
-                let of_select = at > 0 && is_select(tokens.get(at - 1));
-                read_hints(comment, at == start + 1, of_select, &mut aside);
+                read_hints(comment, at == start + 1, verb_before(&tokens[..at]), &mut aside);
             }
             Token::Word(word) if word.value.starts_with("@@") => {
                 let name = match &word.value[2..] {
@@ -53,6 +51,17 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
     }
     take_modifiers(tokens, &mut aside);
     aside
+}
+
+/// SELECT, UPDATE or DELETE, where the tokens end with one that begins a statement or a query.
+fn verb_before(tokens: &[TokenWithSpan]) -> Option<Keyword> {
+    let (last, before) = tokens.split_last()?;
+    match (keyword(before.last()), keyword(Some(last))) {
+        (_, Keyword::SELECT) => Some(Keyword::SELECT),
+        (Keyword::KEY | Keyword::FOR | Keyword::ON, _) => None,
+        (_, verb @ (Keyword::UPDATE | Keyword::DELETE)) => Some(verb),
+        _ => None,
+    }
 }
 
 fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut Aside) {
@@ -105,15 +114,18 @@ fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut Aside) {
     });
     if update_ignore {
         // As the grammar of queries and DML has it.
-        let ignore = tokens.windows(2).position(|pair| {
-            keyword(pair.first()) == Keyword::UPDATE && keyword(pair.get(1)) == Keyword::IGNORE
-        });
-        if let Some(update) = ignore {
+        let is_behind_update = |at: usize| {
+            let mut before = tokens[..at].iter();
+            keyword(before.rfind(|token| !matches!(token.token, Token::Whitespace(_)))) == Keyword::UPDATE
+        };
+        let ignore =
+            (0..tokens.len()).find(|at| keyword(tokens.get(*at)) == Keyword::IGNORE && is_behind_update(*at));
+        if let Some(ignore) = ignore {
             let or = TokenWithSpan {
                 token: Token::make_word("OR", None),
-                span: tokens[update + 1].span,
+                span: tokens[ignore].span,
             };
-            tokens.insert(update + 1, or);
+            tokens.insert(ignore, or);
         }
     }
 }
@@ -132,8 +144,9 @@ fn text(token: Option<&TokenWithSpan>) -> &str {
     }
 }
 
-/// `of_the_statement`: they stand behind its first word; `of_select`: behind a SELECT.
-fn read_hints(comment: &str, of_the_statement: bool, of_select: bool, aside: &mut Aside) {
+/// `of_the_statement`: they stand behind its first word; `verb`: right behind this, which is planned.
+fn read_hints(comment: &str, of_the_statement: bool, verb: Option<Keyword>, aside: &mut Aside) {
+    let of_select = verb == Some(Keyword::SELECT);
     for hint in hints(comment).take(MAX_WARNINGS - aside.warnings.len().min(MAX_WARNINGS)) {
         let hint = match hint {
             Ok(hint) => hint,
@@ -151,7 +164,7 @@ fn read_hints(comment: &str, of_the_statement: bool, of_select: bool, aside: &mu
             .filter(|_| of_the_statement && of_select && hint.name.eq_ignore_ascii_case("MAX_EXECUTION_TIME"))
         {
             Some(limit) => aside.max_execution_time_ms = Some(limit),
-            None if of_select && hint.is_planned() => {}
+            None if verb.is_some() && hint.is_planned() => {}
             None => aside.warnings.push(Error::hint_ignored(hint.name)),
         }
     }

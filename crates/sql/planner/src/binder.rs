@@ -2,7 +2,7 @@
 
 mod slots;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ilmenite_catalog::{ColumnInfo, TableRef};
@@ -109,6 +109,8 @@ pub(crate) struct Binder<'a> {
     /// Subqueries that may be joins, by number; and the one that was bound last.
     pub joinable: BTreeMap<usize, Joinable>,
     pub last_joinable: Option<Joinable>,
+    /// Subqueries that a hint keeps as they are written, by number.
+    pub as_written: BTreeSet<usize>,
     /// Of subqueries that read much and nothing of the rows around, by number: see `join::by_row`.
     pub origins: BTreeMap<usize, Origin>,
     /// Queries that were planned again.
@@ -137,6 +139,7 @@ impl<'a> Binder<'a> {
             views: Vec::new(),
             joinable: BTreeMap::new(),
             last_joinable: None,
+            as_written: BTreeSet::new(),
             origins: BTreeMap::new(),
             planned_again: 0,
             outermost_read: usize::MAX,

@@ -1,4 +1,4 @@
-//! Hints in the comment behind SELECT: how tables are joined, in which order, and by which indexes they are read.
+//! Hints in the comment behind SELECT, UPDATE or DELETE: how tables are joined, in which order, and by which indexes they are read.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Hint, hints};
@@ -8,7 +8,7 @@ use crate::binder::{Binder, IndexHints, same_name};
 use crate::context::TableUse;
 use crate::switches::Optimization;
 
-/// Of one SELECT. Tables are sources, as bits.
+/// Of one SELECT, UPDATE or DELETE. Tables are sources, as bits.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JoinHints {
     /// Looked up by an index for each row they are joined to.
@@ -17,6 +17,10 @@ pub(crate) struct JoinHints {
     pub by_hash: u64,
     /// … those of them that are read beside the other side, both in order.
     pub by_merge: u64,
+    /// Not read beside the other side, though that costs less.
+    pub not_by_merge: u64,
+    /// Not read by several of their keys at once.
+    pub by_one_key: u64,
     /// Joined first, one after another.
     pub first: Vec<u64>,
 }
@@ -38,7 +42,7 @@ impl JoinHints {
 }
 
 impl Binder<'_> {
-    /// Reads the hints of a SELECT whose FROM is bound. Whether its tables are to be joined as they are written.
+    /// Reads the hints of a block whose tables are bound. Whether its tables are to be joined as they are written.
     pub(crate) fn take_hints(&mut self, level: usize, comments: &[OptimizerHint]) -> bool {
         let all_unless = |optimization| if self.env.may(optimization) { 0 } else { u64::MAX };
         let (by_index, by_hash) = (
@@ -49,7 +53,7 @@ impl Binder<'_> {
             by_index: by_index & !by_hash,
             by_hash,
             by_merge: by_index & by_hash,
-            first: Vec::new(),
+            ..JoinHints::default()
         };
         let mut as_written = false;
         for comment in comments {
@@ -65,10 +69,23 @@ impl Binder<'_> {
         if matches!(&name[..], "STRAIGHT_JOIN" | "JOIN_FIXED_ORDER") {
             return true;
         }
-        if name.contains("INDEX") && !name.ends_with("JOIN") {
-            self.take_index_hint(level, &name, hint);
-            return false;
+        let is_of_all = hint.names().next().is_none();
+        match &name[..] {
+            "NO_MERGE_JOIN" if is_of_all => self.blocks[level].hints.not_by_merge = u64::MAX,
+            "NO_INDEX_MERGE" if is_of_all => self.blocks[level].hints.by_one_key = u64::MAX,
+            // The query around asks for it, by `forbids_semi_join`. MySQL's strategies, which it may name, are not ours.
+            "NO_SEMIJOIN" if is_of_all => {}
+            "NO_SEMIJOIN" => self.warn_of(&hint),
+            _ if name.contains("INDEX") && !name.ends_with("JOIN") => {
+                self.take_index_hint(level, &name, hint)
+            }
+            _ => self.take_join_hint(level, &name, hint),
         }
+        false
+    }
+
+    /// `HASH_JOIN(table, …)`
+    fn take_join_hint(&mut self, level: usize, name: &str, hint: Hint<'_>) {
         let mut sources = Vec::new();
         for table in hint.names() {
             match self.source_called(level, table) {
@@ -78,13 +95,13 @@ impl Binder<'_> {
         }
         let all = sources.iter().fold(0, |all, source| all | source);
         let hints = &mut self.blocks[level].hints;
-        match &name[..] {
+        match name {
             "INL_JOIN" | "NO_HASH_JOIN" => hints.by_index |= all,
             "HASH_JOIN" | "NO_INDEX_JOIN" => hints.by_hash |= all,
             "MERGE_JOIN" => (hints.by_hash, hints.by_merge) = (hints.by_hash | all, hints.by_merge | all),
+            "NO_MERGE_JOIN" => hints.not_by_merge |= all,
             _ => hints.first = sources,
         }
-        false
     }
 
     /// `USE_INDEX(table, index, …)`
@@ -102,6 +119,14 @@ impl Binder<'_> {
         if !indexes.iter().all(is_there) {
             return self.warn_of(&hint);
         }
+        if name == "NO_INDEX_MERGE" {
+            // It is all of a table's keys or none.
+            match indexes.is_empty() {
+                true => self.blocks[level].hints.by_one_key |= 1 << source,
+                false => self.warn_of(&hint),
+            }
+            return;
+        }
         let hints = &mut self.blocks[level].sources[source].hints;
         hints.merges |= name.ends_with("MERGE");
         match name {
@@ -109,6 +134,11 @@ impl Binder<'_> {
             "IGNORE_INDEX" | "NO_INDEX" => hints.ignore.extend(indexes),
             _ => hints.only.get_or_insert_default().extend(indexes),
         }
+    }
+
+    /// May the source be read by several of its keys at once?
+    pub(crate) fn may_merge_indexes(&self, level: usize, source: usize) -> bool {
+        self.env.may(Optimization::IndexMerge) && self.blocks[level].hints.by_one_key & (1 << source) == 0
     }
 
     fn source_called(&self, level: usize, table: &str) -> Option<usize> {
@@ -120,6 +150,17 @@ impl Binder<'_> {
         let hint = format!("{}({})", hint.name, hint.arguments);
         self.env.warn(Error::hint_ignored(&hint));
     }
+}
+
+/// Has the subquery `NO_SEMIJOIN()`?
+pub(crate) fn forbids_semi_join(query: &ast::Query) -> bool {
+    let comments = match &*query.body {
+        ast::SetExpr::Select(select) => &select.optimizer_hints,
+        ast::SetExpr::Query(inner) => return forbids_semi_join(inner),
+        _ => return false,
+    };
+    let mut all = comments.iter().flat_map(|comment| hints(&comment.text).flatten());
+    all.any(|hint| hint.name.eq_ignore_ascii_case("NO_SEMIJOIN") && hint.names().next().is_none())
 }
 
 /// USE, FORCE and IGNORE INDEX behind a table.

@@ -16,6 +16,7 @@ use sqlparser::ast::{Expr as Ast, Query};
 use super::binder::{Binder, Block, Clause, same_name};
 use super::condition::same_expr;
 use crate::guard::work;
+use crate::hints::forbids_semi_join;
 use crate::names::BlockScope;
 use crate::ops::few_wanted;
 use crate::query::Asked;
@@ -261,6 +262,8 @@ impl Binder<'_> {
         let fixed = !volatile && carrier.outer.is_empty();
         // A try that fails gives its numbers out again.
         self.origins.remove(&id);
+        self.as_written.remove(&id);
+        self.as_written.extend(forbids_semi_join(query).then_some(id));
         let is_pure = calls == 0 && query.locks.is_empty() && !self.locks_within(id);
         if fixed && is_pure && enough.is_none() && work(&plan.root) > MUCH_WORK {
             let origin = self.origin(query, None);

@@ -5,7 +5,6 @@ use ilmenite_error::Result;
 
 use super::key::Key;
 use super::{Access, Choice};
-use crate::switches::Optimization;
 use crate::{Path, Readers, TableScan, TableUse, cost};
 
 /// Beside the one that is read by.
@@ -31,7 +30,9 @@ impl Access<'_> {
         if !(fetches && (may_pay || is_hinted))
             || self.request.available != 0
             || self.partitions.is_some()
-            || !self.binder.env.may(Optimization::IndexMerge)
+            || !self
+                .binder
+                .may_merge_indexes(self.request.level, self.request.source)
         {
             return;
         }

@@ -8,7 +8,6 @@ use super::{Choice, Request};
 use crate::binder::Binder;
 use crate::condition::{all_of, branches_of};
 use crate::cost;
-use crate::switches::Optimization;
 
 /// Of an OR, and ORs that are tried: each branch carries all other conditions.
 const MAX_BRANCHES: usize = 16;
@@ -32,7 +31,7 @@ impl Binder<'_> {
             choices: vec![single],
         };
         // Joins rely on the order of the table that leads them.
-        if request.about || !self.env.may(Optimization::IndexMerge) {
+        if request.about || !self.may_merge_indexes(request.level, request.source) {
             return Ok(best);
         }
         // An OR over one column is several ranges of one path already.

@@ -1,8 +1,8 @@
 //! UPDATE and DELETE: which rows of which tables, and what becomes of them.
 
 use sqlparser::ast::{
-    Delete, Expr as Ast, FromTable, ObjectName, OrderByExpr, SqliteOnConflict, TableFactor, TableWithJoins,
-    Update, Value,
+    Delete, Expr as Ast, FromTable, ObjectName, OptimizerHint, OrderByExpr, SqliteOnConflict, TableFactor,
+    TableWithJoins, Update, Value,
 };
 
 use super::plan::{AssignmentPlan, DeletePlan, RowCheck, TargetTable, UpdatePlan};
@@ -20,9 +20,20 @@ use ilmenite_expr::Expr;
 use ilmenite_parser::{is_delete_ignore, with_before};
 
 /// FROM of an UPDATE or DELETE; what may be done to its tables is checked by `make_target` and `check_reads`.
-fn bind_targets(binder: &mut Binder<'_>, level: usize, from: &[TableWithJoins]) -> Result<FromTree> {
+fn bind_targets(
+    binder: &mut Binder<'_>,
+    level: usize,
+    from: &[TableWithJoins],
+    hints: &[OptimizerHint],
+) -> Result<FromTree> {
     binder.changing = Some(level);
-    binder.bind_from(level, from)?.ok_or_else(|| Error::syntax("''"))
+    let mut tree = binder
+        .bind_from(level, from)?
+        .ok_or_else(|| Error::syntax("''"))?;
+    if binder.take_hints(level, hints) {
+        tree.keep_order();
+    }
+    Ok(tree)
 }
 
 /// The table that is a source; whether it may be changed is the caller's to check.
@@ -119,7 +130,12 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         binder.with(update, with, None)?;
     }
     let level = binder.open_block(None);
-    let tree = bind_targets(&mut binder, level, std::slice::from_ref(&update.table))?;
+    let tree = bind_targets(
+        &mut binder,
+        level,
+        std::slice::from_ref(&update.table),
+        &update.optimizer_hints,
+    )?;
     let mut sources: Vec<usize> = Vec::new();
     let mut assignments = Vec::with_capacity(update.assignments.len());
     for assignment in &update.assignments {
@@ -276,18 +292,22 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
         binder.with(delete, with, None)?;
     }
     let level = binder.open_block(None);
+    let hints = &delete.optimizer_hints;
     let (tree, names): (FromTree, Vec<ObjectName>) = if let Some(using) = &delete.using {
         // DELETE FROM t1, t2 USING …
         let names = listed
             .iter()
             .map(|item| table_name(&item.relation))
             .collect::<Result<_>>()?;
-        (bind_targets(&mut binder, level, using)?, names)
+        (bind_targets(&mut binder, level, using, hints)?, names)
     } else if !delete.tables.is_empty() {
         // DELETE t1, t2 FROM …
-        (bind_targets(&mut binder, level, listed)?, delete.tables.clone())
+        (
+            bind_targets(&mut binder, level, listed, hints)?,
+            delete.tables.clone(),
+        )
     } else {
-        (bind_targets(&mut binder, level, listed)?, Vec::new())
+        (bind_targets(&mut binder, level, listed, hints)?, Vec::new())
     };
     let multiple = !names.is_empty();
     if multiple && delete.limit.is_some() {

@@ -46,6 +46,9 @@ impl Binder<'_> {
             return None;
         };
         let [x] = &condition.args[..] else { return None };
+        if self.as_written.contains(&id.0) {
+            return None;
+        }
         let whole = &self.subqueries.get(id.0)?.as_ref()?.plan;
         let (input, last, at) = whole.last_filter()?;
         let costly = last.iter().filter(|condition| self.is_late(condition));

@@ -73,7 +73,10 @@ impl Binder<'_> {
             return None;
         };
         let subquery = self.subqueries.get(id.0)?.as_ref()?;
-        let keyed = subquery.keyed.as_ref()?;
+        let keyed = subquery
+            .keyed
+            .as_ref()
+            .filter(|_| !self.as_written.contains(&id.0))?;
         let of_subquery = work(&keyed.plan.root);
         // Aggregates of no rows are a row too.
         if keyed.groups_all || !keyed.conditions.is_empty() || of_subquery > MAX_WORK {

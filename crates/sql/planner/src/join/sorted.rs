@@ -26,7 +26,8 @@ impl Binder<'_> {
     pub(super) fn merged(&self, level: usize, sides: &mut Sides, right: &mut Node) -> Option<Vec<Pair>> {
         let hinted = self.blocks[level].hints.by_merge;
         let is_hinted = sides.left_set & !hinted == 0 || sides.right_set & !hinted == 0;
-        let is_worth_it = right.rows >= MANY_ROWS && sides.left.rows >= MANY_ROWS / 10.0;
+        let may_be = (sides.left_set | sides.right_set) & self.blocks[level].hints.not_by_merge == 0;
+        let is_worth_it = may_be && right.rows >= MANY_ROWS && sides.left.rows >= MANY_ROWS / 10.0;
         if !is_hinted && !is_worth_it {
             return None;
         }

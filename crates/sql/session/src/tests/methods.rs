@@ -188,3 +188,55 @@ async fn a_join_by_a_key_reads_the_whole_table_for_many_rows() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hints_forbid_methods_and_count_in_update_and_delete() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    let or = "SELECT /*+ ? */ name FROM t WHERE id = 1 OR a = 100";
+    let and = "SELECT /*+ ? */ name FROM t WHERE a = 1 AND b = 2";
+    let exists = "FROM t WHERE EXISTS (SELECT /*+ ? */ * FROM pair WHERE x = t.id)";
+    let (select, delete) = (format!("SELECT name {exists}"), format!("DELETE {exists}"));
+    // What the plan has without the hint, and has not with it.
+    for (text, hint, part) in [
+        (or, "NO_INDEX_MERGE()", "type: union"),
+        (or, "NO_INDEX_MERGE(t)", "type: union"),
+        (and, "NO_INDEX_MERGE(t)", "type: intersection"),
+        (&select[..], "NO_SEMIJOIN()", "Join"),
+        (&delete[..], "NO_SEMIJOIN()", "each of subquery"),
+        (
+            "UPDATE /*+ ? */ t SET c = 0 WHERE a = 100",
+            "NO_INDEX(t a)",
+            "index:a",
+        ),
+        (
+            "UPDATE /*+ ? */ IGNORE t SET c = 0 WHERE a = 100",
+            "USE_INDEX(t, PRIMARY)",
+            "index:a",
+        ),
+        (
+            "DELETE /*+ ? */ IGNORE FROM t WHERE a = 100",
+            "IGNORE_INDEX(t, a)",
+            "index:a",
+        ),
+        (
+            "DELETE /*+ ? */ t FROM t JOIN pair ON x = t.id",
+            "HASH_JOIN(t)",
+            "IndexJoin",
+        ),
+    ] {
+        let shown = plan(s, &text.replace("/*+ ? */", "")).await.unwrap();
+        assert!(shown.contains(part), "{text}: {shown}");
+        let shown = plan(s, &text.replace('?', hint)).await.unwrap();
+        assert!(!shown.contains(part), "{hint} in {text}: {shown}");
+    }
+    for (hint, is_ignored) in [
+        ("NO_INDEX_MERGE(t)", false),
+        ("NO_INDEX_MERGE(t a)", true),
+        ("NO_SEMIJOIN(FIRSTMATCH)", true),
+    ] {
+        rows(s, &or.replace('?', hint)).await;
+        assert_eq!(s.warnings.count() > 0, is_ignored, "{hint}");
+    }
+    node.stop().await;
+}
