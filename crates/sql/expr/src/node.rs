@@ -405,10 +405,16 @@ impl Expr {
         let is_moment = match &self.op {
             Op::Const { written, .. } => *written == Written::Moment,
             Op::DateArith { .. } => true,
-            Op::Func(def) => matches!(def.name, "ADDTIME" | "SUBTIME"),
+            Op::Func(def) => matches!(def.name, "ADDTIME" | "SUBTIME") || self.is_extreme_of_dates(),
             _ => false,
         };
         is_moment && types::eval_type(&self.ty) == types::EvalType::String
+    }
+
+    /// GREATEST or LEAST with a date among the arguments: all are compared as moments, and one of those is the result.
+    pub(crate) fn is_extreme_of_dates(&self) -> bool {
+        matches!(self.op, Op::Func(def) if matches!(def.name, "GREATEST" | "LEAST"))
+            && self.args.iter().any(|arg| arg.ty.is_time())
     }
 
     /// Whether it says if something is so: true and false in JSON, 1 and 0 elsewhere.

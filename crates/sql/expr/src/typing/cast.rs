@@ -338,7 +338,7 @@ impl Expr {
     pub(crate) fn into_moment(self) -> Expr {
         let is_date = match &self.op {
             Op::Const { value, .. } => !crate::value::to_text(value).contains(&b':'),
-            op => matches!(op, Op::DateArith { .. }),
+            op => matches!(op, Op::DateArith { .. }) || self.is_extreme_of_dates(),
         };
         if is_date && self.is_moment_as_text() {
             implicit(self, types::datetime(6))
