@@ -25,9 +25,11 @@ fn bytes_of(value: &Datum) -> usize {
 
 impl ExprBuilder<'_> {
     pub(super) fn finish(&mut self, mut expr: Expr) -> Result<Expr> {
-        // Constants that were converted to meet the others.
+        // Constants that were converted to meet the others, but not those that may yet be asked for their own number.
+        let chooses = expr.chooses_own_number();
         for arg in &mut expr.args {
-            if matches!(arg.op, Op::Cast { implicit: true, .. }) {
+            let is_kept = chooses && arg.behind_text().is_some();
+            if matches!(arg.op, Op::Cast { implicit: true, .. }) && !is_kept {
                 *arg = self.fold(std::mem::replace(arg, Expr::null()));
             }
         }

@@ -73,6 +73,9 @@ impl Expr {
                     let number = || value::number_of_moment(&moment, ctx);
                     (*moment != Datum::Null).then(|| Ok(number()? != 0.0)).transpose()
                 }
+                None if self.chooses_own_number() => {
+                    Ok(self.chosen_number(row, ctx)?.map(|number| number != 0.0))
+                }
                 None => value::truth(&*self.eval_ref(row, ctx)?, ctx),
             },
         }

@@ -1,5 +1,6 @@
 //! Evaluation: the dispatch over operators. Operands are evaluated here, what is done with their values is the kernels'.
 
+mod chosen;
 mod condition;
 mod subquery;
 
@@ -98,21 +99,13 @@ impl Expr {
                 Ok(value)
             }),
             Op::SystemVariable { name, global } => system_variable(name, *global, ctx),
-            Op::Case => self.case(row, ctx),
+            Op::Case => match self.branch(row, ctx)? {
+                Some(branch) => branch.eval_exact(row, ctx),
+                None => Ok(Datum::Null),
+            },
             Op::Coalesce => self.coalesce(row, ctx),
             Op::NullIf(comparer) => self.null_if(comparer, row, ctx),
-            Op::Cast { target, .. } => {
-                let from = match **target {
-                    cast::CastTarget::Time { .. } => self.args[0].as_moment(operand(0)?),
-                    _ => operand(0)?,
-                };
-                let value = cast::cast(&from, &self.args[0].ty, target, ctx)?;
-                match (&*from, &value) {
-                    // Most often the same text.
-                    (Datum::Bytes(from), Datum::Bytes(to)) if to.len() <= from.len() => Ok(value),
-                    _ => ctx.made(value),
-                }
-            }
+            Op::Cast { target, .. } => self.converted(target, row, ctx),
             Op::ArithInt(op) => {
                 let (l, r) = (operand(0)?, operand(1)?);
                 if let (Datum::Int(l), Datum::Int(r)) = (&*l, &*r)
@@ -177,17 +170,32 @@ impl Expr {
         arith::arith(self.target(), op, kind, l, r, ctx)
     }
 
-    fn case(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+    fn converted(&self, target: &cast::CastTarget, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+        let x = &self.args[0];
+        let from = match target {
+            cast::CastTarget::Double if x.chooses_own_number() => {
+                return Ok(x.chosen_number(row, ctx)?.map_or(Datum::Null, Datum::Double));
+            }
+            cast::CastTarget::Time { .. } => x.as_moment(x.eval_ref(row, ctx)?),
+            _ => x.eval_ref(row, ctx)?,
+        };
+        let value = cast::cast(&from, &x.ty, target, ctx)?;
+        match (&*from, &value) {
+            // Most often the same text.
+            (Datum::Bytes(from), Datum::Bytes(to)) if to.len() <= from.len() => Ok(value),
+            _ => ctx.made(value),
+        }
+    }
+
+    /// The result that a CASE takes for this row.
+    fn branch(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<&Expr>> {
         let mut args = self.args.chunks_exact(2);
         for pair in args.by_ref() {
             if pair[0].eval_bool(row, ctx)? == Some(true) {
-                return pair[1].eval_exact(row, ctx);
+                return Ok(Some(&pair[1]));
             }
         }
-        match args.remainder() {
-            [otherwise] => otherwise.eval_exact(row, ctx),
-            _ => Ok(Datum::Null),
-        }
+        Ok(args.remainder().first())
     }
 
     fn coalesce(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {

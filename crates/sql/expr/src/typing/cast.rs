@@ -291,38 +291,11 @@ pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
 }
 
 impl Expr {
-    /// Where a double is wanted. A choice between a document and a number is a text, but the document that is chosen is asked for its
-    /// number, not for its quotes.
-    pub(crate) fn into_chosen_number(mut self) -> Expr {
-        if !self.chooses_document() {
-            return self;
-        }
-        if !matches!(self.op, Op::Case) {
-            return implicit(self.args.remove(0), types::double());
-        }
-        let last = self.args.len() - 1;
-        let args = self
-            .args
-            .into_iter()
-            .enumerate()
-            .map(|(at, arg)| match at % 2 == 1 || at == last {
-                true => coerced(arg.into_chosen_number(), &types::double()),
-                false => arg,
-            });
-        Expr::new(Op::Case, args.collect(), types::double())
-    }
-
-    fn chooses_document(&self) -> bool {
-        match (&self.op, &self.args[..]) {
-            _ if !self.ty.is_string() => false,
-            (Op::Cast { implicit: true, .. }, [of]) => of.ty.tp == TypeCode::Json,
-            (Op::Case, args) => args
-                .iter()
-                .skip(1)
-                .step_by(2)
-                .chain(args.last())
-                .any(Expr::chooses_document),
-            _ => false,
+    /// Where a double is wanted: the conversion asks a choice for the number of what it chooses.
+    pub(crate) fn into_chosen_number(self) -> Expr {
+        match self.chooses_own_number() {
+            true => implicit(self, types::double()),
+            false => self,
         }
     }
 

@@ -191,7 +191,7 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
     if !by_itself && numbers > 0 && numbers < kinds.len() {
         [x, low, high]
             .into_iter()
-            .for_each(|side| convert(side, Expr::into_number));
+            .for_each(|side| convert(side, |side| side.into_number().into_chosen_number()));
         return Ok((Comparer::Real, Comparer::Real));
     }
     if !by_itself && x.ty.tp == TypeCode::Duration && kinds.contains(&EvalType::String) {
