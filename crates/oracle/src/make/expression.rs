@@ -130,7 +130,11 @@ impl Maker {
         }
         let not_mariadbs = self.dialect != Dialect::MariaDb && self.chance.percent(20);
         match self.function(if not_mariadbs { NOT_MARIADBS } else { FUNCTIONS }, letter) {
-            Some(function) => self.call(function, depth),
+            Some(function) => {
+                // COALESCE and its kin give what their arguments are, whatever was asked for.
+                self.mixes += usize::from(function.2 == 'a');
+                self.call(function, depth)
+            }
             None => self.atom(letter, false),
         }
     }
@@ -293,4 +297,25 @@ fn letter_of(class: Class) -> Letter {
         .into_iter()
         .find(|letter| fits(*letter, class))
         .unwrap_or('a')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::Style;
+
+    #[test]
+    fn a_choice_among_any_values_is_not_taken_for_one_whose_order_is_total() {
+        let without = ["scalar subquery".to_owned(), "subquery".to_owned()];
+        let mut choices = 0;
+        for seed in 0..1000 {
+            let (tree, class) = Maker::new(seed, Dialect::Ilmenite, &without).any_value(1);
+            let sql = tree.sql(Style::Plain);
+            if sql.starts_with("CASE WHEN ") && sql.contains(" ELSE ") {
+                choices += 1;
+                assert!(!is_strict(class), "{sql}");
+            }
+        }
+        assert!(choices > 0);
+    }
 }
