@@ -17,14 +17,29 @@ use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("REGEXP_LIKE", 2, 3, t_like, regexp_like),
-    pure("REGEXP_REPLACE", 3, 6, t_long_first, regexp_replace),
-    pure("REGEXP_SUBSTR", 2, 5, t_first, regexp_substr),
-    pure("REGEXP_INSTR", 2, 6, t_int, regexp_instr),
+    pure("REGEXP_REPLACE", 3, 6, t_replace, regexp_replace),
+    pure("REGEXP_SUBSTR", 2, 5, t_substr, regexp_substr),
+    pure("REGEXP_INSTR", 2, 6, t_instr, regexp_instr),
 ];
 
 fn t_like(args: &mut [Expr], options: &BuildOptions) -> Typed {
     collation::of_operands(&[&args[0], &args[1]], "regexp_like")?;
     t_bool(args, options)
+}
+
+fn t_replace(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    collation::of_operands(&[&args[0], &args[1]], "regexp_replace")?;
+    t_long_first(args, options)
+}
+
+fn t_substr(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    collation::of_operands(&[&args[0], &args[1]], "regexp_substr")?;
+    t_first(args, options)
+}
+
+fn t_instr(args: &mut [Expr], options: &BuildOptions) -> Typed {
+    collation::of_operands(&[&args[0], &args[1]], "regexp_instr")?;
+    t_int(args, options)
 }
 
 /// An argument's characters. Where bytes are searched, they are each a byte.

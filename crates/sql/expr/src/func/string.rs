@@ -9,8 +9,8 @@ use ilmenite_types::{Collation, Datum};
 use super::args::{arg, int, text};
 use super::define::{MANY, pure, t_first, t_int, t_sum};
 use super::string_types::{
-    t_char, t_concat_ws, t_elt, t_field, t_insert, t_make_set, t_pad, t_part, t_quote, t_repeat, t_replace,
-    t_space, t_strcmp,
+    t_char, t_concat_ws, t_elt, t_field, t_find_in_set, t_insert, t_make_set, t_pad, t_part, t_quote,
+    t_repeat, t_replace, t_space, t_strcmp,
 };
 use crate::kernel::compare::Comparer;
 use crate::kernel::search::{find, find_chars, places};
@@ -51,7 +51,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("ORD", 1, 1, t_int, ord),
     pure("CHAR", 1, MANY, t_char, char),
     pure("FIELD", 2, MANY, t_field, field),
-    pure("FIND_IN_SET", 2, 2, t_int, find_in_set),
+    pure("FIND_IN_SET", 2, 2, t_find_in_set, find_in_set),
     pure("MAKE_SET", 2, MANY, t_make_set, make_set),
     pure("ELT", 2, MANY, t_elt, elt),
     pure("SPACE", 1, 1, t_space, space),
@@ -351,24 +351,24 @@ fn position(s: &Bytes, needle: &Bytes, from: i64, collation: Collation, binary: 
 }
 
 /// How a text is searched: by its own collation, whatever that of the other text is.
-fn searched_by(a: &Args<'_>, at: usize, name: &str) -> Result<Collation> {
-    let common = collation::of_operands(&[&a.expr.args[0], &a.expr.args[1]], name)?;
-    match types::eval_type(a.ty(at)) {
-        types::EvalType::String if !common.is_binary() => Ok(a.ty(at).collation),
-        _ => Ok(common),
+fn searched_by(a: &Args<'_>, at: usize) -> Collation {
+    let is_text = types::eval_type(a.ty(at)) == types::EvalType::String;
+    match collation::of_operands(&[&a.expr.args[0], &a.expr.args[1]], "locate") {
+        Ok(common) if common.is_binary() || !is_text => common,
+        _ => a.ty(at).collation,
     }
 }
 
 fn instr(a: &Args<'_>) -> Result<Datum> {
     let (s, needle) = (arg!(a.text(0)), arg!(a.text(1)));
-    let collation = searched_by(a, 0, "instr")?;
+    let collation = searched_by(a, 0);
     position(&s, &needle, 1, collation, a.is_binary(0) || a.is_binary(1))
 }
 
 fn locate(a: &Args<'_>) -> Result<Datum> {
     let (needle, s) = (arg!(a.text(0)), arg!(a.text(1)));
     let from = if a.len() > 2 { arg!(a.int(2)) } else { 1 };
-    let collation = searched_by(a, 1, "locate")?;
+    let collation = searched_by(a, 1);
     position(&s, &needle, from, collation, a.is_binary(0) || a.is_binary(1))
 }
 
