@@ -13,8 +13,8 @@ use super::runtime::Runtime;
 use super::tables::WritableTable;
 use super::update::{Assigning, changed};
 use super::write::{
-    Placed, RowNumbers, SpareIds, WriteContext, changed_handle, column_value, constant_default,
-    default_value, derived, follow, id_of, number_rows, positive,
+    Placed, RowNumbers, WriteContext, changed_handle, column_value, constant_default, default_value, derived,
+    follow, id_of, number_rows, positive,
 };
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -237,41 +237,31 @@ pub(crate) async fn write_rows(
     let mut numbers = number_rows(table, &mut rows, write, inserted).await?;
     let zone = Some(&write.eval.time_zone);
     let given = rows.len();
-    let (mut refused, mut spare) = (Vec::new(), SpareIds::default());
-    for (at, (row, numbers)) in rows.iter_mut().zip(&mut numbers).enumerate() {
+    let mut refused = Vec::new();
+    for (at, row) in rows.iter_mut().enumerate() {
         let number = inserted.records + at as u64 + 1;
         write.eval.row_number.store(number, Ordering::Relaxed);
-        spare.renumber(table, row, numbers, write.eval)?;
         table.writer.complete(zone, row)?;
-        match derived(table, row, zone, write.eval)? {
-            true => spare.taken(id_of(table, row)),
-            false => refused.push(at),
+        if !derived(table, row, zone, write.eval)? {
+            refused.push(at);
         }
     }
-    spare.give_back(&mut inserted.reserved, write);
     for at in refused.into_iter().rev() {
         rows.remove(at);
         numbers.remove(at);
     }
+    let handles = rows.iter().zip(&numbers);
+    let handles = handles.map(|(row, numbers)| table.handle(row, numbers.handle, zone));
+    let handles = handles.collect::<Result<Vec<Handle>>>()?;
     inserted.records += given as u64;
+    let batch: Vec<WriteRow<'_>> = rows
+        .iter()
+        .zip(&handles)
+        .map(|(datums, handle)| WriteRow { handle, datums })
+        .collect();
     match collision {
         Collision::Fail | Collision::Skip => {
-            let outcomes = match collision {
-                Collision::Skip if table.auto_increment.is_some() => {
-                    let reserved = &mut inserted.reserved;
-                    // On the heap: other statements do not have room for it.
-                    Box::pin(insert_without_gaps(
-                        table,
-                        &mut rows,
-                        &mut numbers,
-                        reserved,
-                        txn,
-                        write,
-                    ))
-                    .await?
-                }
-                _ => insert_all(table, &rows, &numbers, txn, write).await?,
-            };
+            let outcomes = table.writer.insert(txn, &batch, write.options()).await?;
             for ((row, numbers), outcome) in rows.iter().zip(&numbers).zip(outcomes) {
                 match write.refusal(table, &outcome, row)? {
                     Some(error) => {
@@ -289,7 +279,7 @@ pub(crate) async fn write_rows(
         Collision::Replace | Collision::Update(..) => {
             // Usually nothing collides. When something does, row by row: each must see what was made of those before it.
             let before = txn.savepoint();
-            let outcomes = insert_all(table, &rows, &numbers, txn, write).await?;
+            let outcomes = table.writer.insert(txn, &batch, write.options()).await?;
             if outcomes.iter().all(|outcome| *outcome == RowOutcome::Written) {
                 for (row, numbers) in rows.iter().zip(&numbers) {
                     inserted.written(table, row, numbers);
@@ -297,17 +287,8 @@ pub(crate) async fn write_rows(
                 return follow(table, inserted.greatest_given.take(), write).await;
             }
             txn.rollback_to(before);
-            let mut spare = SpareIds::default();
-            for (mut datums, mut numbers) in rows.into_iter().zip(numbers) {
+            for (row, numbers) in batch.iter().zip(&numbers) {
                 write.env.statement.turn().await?;
-                if spare.renumber(table, &mut datums, &mut numbers, write.eval)? {
-                    derive_again(table, &mut datums, write.eval)?;
-                }
-                let handle = table.handle(&datums, numbers.handle, zone)?;
-                let row = WriteRow {
-                    handle: &handle,
-                    datums: &datums,
-                };
                 let is_new = match collision {
                     Collision::Update(update) => {
                         let beyond = update
@@ -315,88 +296,17 @@ pub(crate) async fn write_rows(
                             .get(numbers.at)
                             .map(Vec::as_slice)
                             .unwrap_or_default();
-                        insert_or_update(table, &row, beyond, update, txn, inserted).await?
+                        insert_or_update(table, row, beyond, update, txn, inserted).await?
                     }
-                    _ => replace(table, &row, txn, write, inserted).await?,
+                    _ => replace(table, row, txn, write, inserted).await?,
                 };
                 if is_new {
-                    inserted.written(table, &datums, &numbers);
+                    inserted.written(table, row.datums, numbers);
                 }
-                // Of an update, too: it may have given its row the new id.
-                spare.taken(inserted.last_id);
             }
-            spare.give_back(&mut inserted.reserved, write);
         }
     }
     follow(table, inserted.greatest_given.take(), write).await
-}
-
-/// Inserts complete rows at once: what became of each.
-async fn insert_all(
-    table: &WritableTable,
-    rows: &[Row],
-    numbers: &[RowNumbers],
-    txn: &mut Transaction,
-    write: &WriteContext<'_>,
-) -> Result<Vec<RowOutcome>> {
-    let zone = Some(&write.eval.time_zone);
-    let handles = rows.iter().zip(numbers);
-    let handles = handles.map(|(row, numbers)| table.handle(row, numbers.handle, zone));
-    let handles = handles.collect::<Result<Vec<Handle>>>()?;
-    let batch: Vec<WriteRow<'_>> = rows
-        .iter()
-        .zip(&handles)
-        .map(|(datums, handle)| WriteRow { handle, datums })
-        .collect();
-    Ok(table.writer.insert(txn, &batch, write.options()).await?)
-}
-
-/// The same where those that are left out use up no automatic id. Which they are is known afterwards: then the others are inserted
-/// once more, with the ids that are theirs.
-async fn insert_without_gaps(
-    table: &WritableTable,
-    rows: &mut [Row],
-    numbers: &mut [RowNumbers],
-    reserved: &mut Range<u64>,
-    txn: &mut Transaction,
-    write: &WriteContext<'_>,
-) -> Result<Vec<RowOutcome>> {
-    let may_move = numbers.iter().skip(1).any(|numbers| numbers.auto_id.is_some());
-    let before = may_move.then(|| txn.savepoint());
-    let mut outcomes = insert_all(table, rows, numbers, txn, write).await?;
-    let (mut spare, mut moved, mut written) = (SpareIds::default(), false, Vec::new());
-    for (at, outcome) in outcomes.iter().enumerate() {
-        if *outcome != RowOutcome::Written {
-            spare.add(numbers[at].auto_id);
-            continue;
-        }
-        if spare.renumber(table, &mut rows[at], &mut numbers[at], write.eval)? {
-            derive_again(table, &mut rows[at], write.eval)?;
-            moved = true;
-        }
-        spare.taken(id_of(table, &rows[at]));
-        written.push(at);
-    }
-    spare.give_back(reserved, write);
-    if moved && let Some(before) = before {
-        txn.rollback_to(before);
-        let rows: Vec<Row> = written.iter().map(|at| rows[*at].clone()).collect();
-        let numbers: Vec<RowNumbers> = written.iter().map(|at| numbers[*at]).collect();
-        let again = insert_all(table, &rows, &numbers, txn, write).await?;
-        for (at, outcome) in written.into_iter().zip(again) {
-            outcomes[at] = outcome;
-        }
-    }
-    Ok(outcomes)
-}
-
-/// For a complete row that has got another id: a column that is being changed has a copy of it.
-fn derive_again(table: &WritableTable, row: &mut [Datum], eval: &EvalContext) -> Result<()> {
-    // They were given the first time.
-    let warned = eval.warnings.mark();
-    table.writer.derive(row, Some(&eval.time_zone), eval)?;
-    eval.warnings.back_to(&warned);
-    Ok(())
 }
 
 /// The public columns of a row that is there, as statements write them.

@@ -1,6 +1,5 @@
 //! From values to rows that a table can hold: conversion, NULL and default rules, automatic inserted.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use ilmenite_catalog::{SchemaState, TableId, TableInfo};
@@ -337,63 +336,6 @@ pub(crate) async fn number_rows(
         }
     }
     Ok(numbers)
-}
-
-/// Automatic ids that no row has in the table so far, the least first. That of a row which is left out, or becomes an update, goes to
-/// the next one, as in MySQL: clients count on from the first id of a statement.
-#[derive(Default)]
-pub(crate) struct SpareIds(VecDeque<u64>);
-
-impl SpareIds {
-    /// That of the next row, if it was numbered.
-    pub(crate) fn add(&mut self, id: Option<u64>) {
-        self.0.extend(id);
-    }
-
-    /// Gives the next row, if it was numbered, the least id there is. Whether that is another than it had.
-    pub(crate) fn renumber(
-        &mut self,
-        table: &WritableTable,
-        row: &mut Row,
-        numbers: &mut RowNumbers,
-        eval: &EvalContext,
-    ) -> Result<bool> {
-        let (Some(own), Some(at)) = (numbers.auto_id, table.auto_increment) else {
-            return Ok(false);
-        };
-        self.0.push_back(own);
-        let id = self.0[0];
-        if id == own {
-            return Ok(false);
-        }
-        numbers.auto_id = Some(id);
-        let (info, from) = (&table.info().columns[at], FieldType::new(TypeCode::LongLong));
-        row[at] = convert_for_column(
-            Datum::UInt(id),
-            &from,
-            &info.field_type,
-            &info.name.original,
-            eval,
-        )?;
-        Ok(true)
-    }
-
-    /// A row has this id: those behind it get greater ones.
-    pub(crate) fn taken(&mut self, id: Option<u64>) {
-        while self.0.front().is_some_and(|spare| Some(*spare) <= id) {
-            self.0.pop_front();
-        }
-    }
-
-    /// What is left goes to the statement's later rows, where it lies right before what is reserved for those.
-    pub(crate) fn give_back(self, reserved: &mut Range<u64>, write: &WriteContext<'_>) {
-        let increment = write.env.settings.auto_increment_increment.max(1);
-        for id in self.0.into_iter().rev() {
-            if id.saturating_add(increment) == reserved.start {
-                reserved.start = id;
-            }
-        }
-    }
 }
 
 /// Is a row with this in its AUTO_INCREMENT column to be given a number?
