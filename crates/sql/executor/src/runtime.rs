@@ -22,7 +22,7 @@ use crate::env::StatementEnv;
 use crate::members::extremes;
 use crate::profile::{Counted, operator_of};
 use crate::result::Row;
-use crate::statement::{LONG_BYTES, compute_aside};
+use crate::statement::{LONG_BYTES, StatementContext, compute_aside};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Calls, EvalContext, Expr, Subqueries, SubqueryId};
 use ilmenite_planner::{Needs, Node, NodeKind, SubqueryPlan, Wanted};
@@ -279,7 +279,11 @@ pub(crate) struct MemoryGuard {
 
 impl MemoryGuard {
     pub(crate) fn new(rt: &Runtime<'_>) -> Self {
-        let memory = &rt.env.statement.memory;
+        MemoryGuard::of(rt.env.statement)
+    }
+
+    pub(crate) fn of(statement: &StatementContext) -> Self {
+        let memory = &statement.memory;
         MemoryGuard {
             held: memory.holder(),
             first_bytes: memory.quota_bytes() / FIRST_SHARE,

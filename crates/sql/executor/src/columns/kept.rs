@@ -1,9 +1,9 @@
 //! Rows that are kept until all are there.
 
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::Batch;
 
-use super::stream::{Pipeline, Stream};
+use super::stream::{Pipeline, Stream, is_too_large};
 use crate::runtime::{MemoryGuard, Runtime};
 
 /// Gives up where the operators of rows would go on on disk: they take over then, and nobody has to end for it.
@@ -14,12 +14,10 @@ pub(super) fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Re
     }
 }
 
-/// `None`: it has given up for want of memory, and there may be another way.
+/// `None`: it [`is_too_large`].
 pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<Option<T>> {
     match made {
-        Err(e) if e.code == code::query_memory_exceeded && !rt.env.statement.cancel.is_cancelled() => {
-            Ok(None)
-        }
+        Err(e) if is_too_large(&e, rt.env.statement) => Ok(None),
         made => made.map(Some),
     }
 }

@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ilmenite_base::memory::Held;
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_expr::columns::Batch;
 use ilmenite_planner::{Join, Slot, TableScan};
@@ -18,6 +17,7 @@ use super::needed::Needed;
 use super::runtime_filter::RuntimeFilter;
 use super::scan::{Reading, TableSource};
 use crate::profile::{Operator, operator_of};
+use crate::runtime::MemoryGuard;
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
 
@@ -46,7 +46,7 @@ pub(super) struct Found {
     matches: Matches,
     /// Ranges of keys that were looked at for them: an IN has many for each left row.
     ranges: usize,
-    _memory: Held,
+    _memory: MemoryGuard,
 }
 
 impl LookupStep {
@@ -115,7 +115,7 @@ impl LookupStep {
         // Rows that ask for the same get the same.
         let mut ranges: Vec<&KeyRange> = wanted.iter().map(|(range, _)| range).collect();
         ranges.dedup();
-        let mut rows = Rows::new(self, reading, statement);
+        let mut rows = Rows::new(self, lefts, reading, statement);
         let mut left: Vec<u32> = (0..ranges.len() as u32).collect();
         while !left.is_empty() {
             // Once, unless some ranges overlap.
@@ -171,19 +171,37 @@ struct Rows<'s> {
     pieces: Vec<Batch>,
     /// Each with the number of its range.
     found: Vec<(u32, Place)>,
-    memory: Held,
+    memory: MemoryGuard,
+    /// They are those of one left row, and cannot be fewer.
+    are_of_one: bool,
 }
 
 impl<'s> Rows<'s> {
-    fn new(step: &'s LookupStep, reading: &'s Reading, statement: &'s StatementContext) -> Rows<'s> {
+    fn new(
+        step: &'s LookupStep,
+        lefts: &Batch,
+        reading: &'s Reading,
+        statement: &'s StatementContext,
+    ) -> Rows<'s> {
         Rows {
             step,
             reading,
             statement,
             pieces: Vec::new(),
             found: Vec::new(),
-            memory: statement.memory.holder(),
+            memory: MemoryGuard::of(statement),
+            are_of_one: lefts.rows == 1,
         }
+    }
+
+    /// Those of several left rows leave some of the quota to other workers.
+    fn hold(&mut self, bytes: u64) -> Result<()> {
+        if self.are_of_one {
+            self.memory.grow(bytes)?;
+        } else if !self.memory.take(bytes) {
+            return Err(Error::query_memory_exceeded(self.statement.memory.owner()));
+        }
+        Ok(())
     }
 
     /// Reads those of the ranges whose numbers are given: they ascend and have nothing in common.
@@ -217,7 +235,7 @@ impl<'s> Rows<'s> {
             let places = named.iter().enumerate();
             self.found
                 .extend(places.map(|(row, at)| (whose[*at as usize], (piece, row as u32))));
-            self.memory.grow(batch.memory_bytes() as u64)?;
+            self.hold(batch.memory_bytes() as u64)?;
             self.pieces.push(batch);
         }
         Ok(())

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use futures::future::BoxFuture;
 use ilmenite_base::memory::Held;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::Expr;
 use ilmenite_expr::columns::{Batch, rows_where};
 use ilmenite_planner::{Node, Slot};
@@ -131,6 +131,8 @@ struct Work {
 
 struct Morsels {
     left: VecDeque<Morsel>,
+    /// None is begun.
+    are_all_left: bool,
     /// Where the parts of each come out, in order; `None` once all are begun.
     begun: Option<mpsc::UnboundedSender<mpsc::Receiver<Result<Part>>>>,
 }
@@ -173,6 +175,7 @@ impl Stream {
             },
             morsels: Mutex::new(Morsels {
                 left: morsels,
+                are_all_left: true,
                 begun: Some(sender),
             }),
             ahead: Semaphore::new(places.len() * MORSELS_AHEAD),
@@ -250,10 +253,10 @@ impl Work {
     async fn run(&self, statement: &StatementContext) {
         while let Ok(place) = self.ahead.acquire().await {
             place.forget();
-            let Some((morsel, parts)) = self.begin_next() else {
+            let Some((morsel, is_first, parts)) = self.begin_next() else {
                 return;
             };
-            let done = self.run_morsel(morsel, statement, &parts).await;
+            let done = self.run_morsel(morsel, is_first, statement, &parts).await;
             let failed = done.is_err();
             // Who takes no more parts has gone.
             if parts.send(done.map(|()| Part::End)).await.is_err() || failed {
@@ -262,7 +265,8 @@ impl Work {
         }
     }
 
-    fn begin_next(&self) -> Option<(Morsel, Parts)> {
+    /// With whether it is the first.
+    fn begin_next(&self) -> Option<(Morsel, bool, Parts)> {
         let mut morsels = self.morsels.lock();
         let Some(morsel) = morsels.left.pop_front() else {
             morsels.begun = None;
@@ -272,13 +276,20 @@ impl Work {
         };
         let (parts, taker) = mpsc::channel(PARTS);
         morsels.begun.as_ref()?.send(taker).ok()?;
-        Some((morsel, parts))
+        Some((morsel, std::mem::take(&mut morsels.are_all_left), parts))
     }
 
-    async fn run_morsel(&self, morsel: Morsel, statement: &StatementContext, parts: &Parts) -> Result<()> {
+    async fn run_morsel(
+        &self,
+        morsel: Morsel,
+        is_first: bool,
+        statement: &StatementContext,
+        parts: &Parts,
+    ) -> Result<()> {
         let mut out = Out {
             groups: self.grouping.as_ref().map(Groups::new),
             memory: statement.memory.holder(),
+            may_give_up: is_first,
             statement,
             parts,
         };
@@ -374,7 +385,10 @@ impl Work {
                     let more = (groups.memory_bytes() as u64).saturating_sub(out.memory.bytes());
                     Ok(out.memory.grow(more)?)
                 }
-                _ => send(out.parts, Part::Batch(batch)).await,
+                _ => {
+                    out.may_give_up = false;
+                    send(out.parts, Part::Batch(batch)).await
+                }
             }
         })
     }
@@ -385,12 +399,20 @@ impl Work {
     async fn look_up(&self, at: usize, lookup: &LookupStep, batch: Batch, out: &mut Out<'_>) -> Result<()> {
         let rows = all(batch.rows);
         let mut left = &rows[..];
-        let mut at_once = lookup.lefts();
+        let (mut at_once, mut most) = (lookup.lefts(), usize::MAX);
         while !left.is_empty() {
             let mut began = Instant::now();
-            let (now, later) = left.split_at(at_once.min(left.len()));
+            let (now, later) = left.split_at(at_once.min(most).min(left.len()));
             let lefts = batch.take(now);
-            let found = lookup.find(&lefts, &self.reading, out.statement).await?;
+            let found = match lookup.find(&lefts, &self.reading, out.statement).await {
+                Ok(found) => found,
+                // How long the right rows are is not known before.
+                Err(e) if now.len() > 1 && !out.may_give_up && is_too_large(&e, out.statement) => {
+                    most = now.len().div_ceil(4);
+                    continue;
+                }
+                Err(e) => return Err(e),
+            };
             at_once = found.next_lefts(now.len());
             let mut probe = lookup.probe(lefts, &found);
             while let Some(joined) = probe.next(&self.reading.eval)? {
@@ -405,6 +427,11 @@ impl Work {
     }
 }
 
+/// Has it given up for want of memory? There may be another way then.
+pub(super) fn is_too_large(error: &Error, statement: &StatementContext) -> bool {
+    error.code == code::query_memory_exceeded && !statement.cancel.is_cancelled()
+}
+
 fn count(operator: &Option<Arc<Operator>>, rows: usize, began: Instant) {
     if let Some(operator) = operator {
         operator.add(rows, began);
@@ -416,6 +443,8 @@ struct Out<'w> {
     groups: Option<Groups>,
     /// What the groups take, until they are handed over.
     memory: Held,
+    /// No row has been handed over before these: where memory is wanting, the operators of rows can still take over.
+    may_give_up: bool,
     statement: &'w StatementContext,
     parts: &'w Parts,
 }

@@ -189,6 +189,36 @@ async fn a_join_by_a_key_reads_the_whole_table_for_many_rows() {
     node.stop().await;
 }
 
+/// With the table `notes`, of 3 MB.
+async fn with_long_rows(node: &Node) -> SessionContext {
+    let mut s = node.session();
+    numbers(&mut s).await;
+    for sql in [
+        "CREATE TABLE notes (id INT PRIMARY KEY, v INT, note TEXT)",
+        "INSERT INTO notes SELECT n, n % 2, REPEAT('x', 3000) FROM numbers WHERE n < 1000",
+        "ANALYZE TABLE numbers, notes",
+        "SET ilmenite_vectorized_min_rows = 0",
+    ] {
+        ok(&mut s, sql).await;
+    }
+    s
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_rows_that_do_not_fit_are_looked_up_a_few_at_a_time() {
+    let node = Node::open().await;
+    let s = &mut with_long_rows(&node).await;
+    ok(s, "SET tidb_mem_quota_query = 1048576").await;
+    // The first left rows find nothing, and have been given when the others do.
+    let query = "SELECT /*+ INL_JOIN(r) */ LENGTH(r.note) FROM numbers LEFT JOIN notes r ON r.id = n - 3000 \
+                 WHERE n < 4000";
+    assert_eq!(
+        rows(s, query).await,
+        [vec!["NULL"; 3000], vec!["3000"; 1000]].concat()
+    );
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hints_forbid_methods_and_count_in_update_and_delete() {
     let node = Node::open().await;
