@@ -29,6 +29,8 @@ const KEPT_SHARE: u64 = 8;
 const SPREAD: usize = 8;
 /// Fewer lookups take no longer than to begin a scan.
 const FEW_LOOKUPS: usize = 64;
+/// Long rows take a scan as long as one row for each so many of their bytes, about.
+const ROW_BYTES: u64 = 256;
 
 fn kept_bytes(rt: &Runtime<'_>) -> u64 {
     KEPT_BYTES.min(rt.env.statement.memory.quota_bytes() / KEPT_SHARE)
@@ -120,7 +122,8 @@ async fn by_scan(
     let (start, end) = ilmenite_codec::record_range(scan.table.id);
     let regions = rt.view.store.regions(&KeyRange::new(start, end)).await?;
     let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
-    if stored as f64 >= most_rows {
+    let bytes: u64 = regions.iter().map(|region| region.approximate_bytes).sum();
+    if stored.max(bytes / ROW_BYTES) as f64 >= most_rows {
         return Ok(None);
     }
     let whole = Arc::new(scan.whole(planned.max(stored as f64))?);

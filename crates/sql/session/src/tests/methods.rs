@@ -220,6 +220,17 @@ async fn long_rows_that_do_not_fit_are_looked_up_a_few_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_of_long_rows_is_not_read_whole_for_some_of_them() {
+    let node = Node::open().await;
+    let s = &mut with_long_rows(&node).await;
+    let query = "EXPLAIN ANALYZE SELECT SUM(r.v) FROM numbers LEFT JOIN notes r ON r.id = n WHERE n < 80";
+    let shown = rows(s, query).await.join("\n");
+    assert!(shown.contains("IndexJoin"), "{shown}");
+    assert!(!shown.contains("left out by runtime filters"), "{shown}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hints_forbid_methods_and_count_in_update_and_delete() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
