@@ -203,8 +203,11 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
                 Datum::Time(t) => i64::from(t.year()),
                 // All of its number counts: '1e1' is 2010.
                 Datum::Bytes(_) => value::to_f64(x, ctx)?.round() as i64,
-                // Cut, as when it is stored; a decimal is rounded.
-                Datum::Float(_) | Datum::Double(_) => value::to_f64(x, ctx)?.floor() as i64,
+                // Cut, as when it is stored; a decimal is rounded. What is beyond the last year stays so.
+                Datum::Float(_) | Datum::Double(_) => match value::to_f64(x, ctx)? {
+                    beyond if beyond > 2155.0 => beyond.ceil() as i64,
+                    within => within.floor() as i64,
+                },
                 other => value::to_i64(other, ctx)?,
             };
             let from_text = matches!(x, Datum::Bytes(text) if is_short_year(text));
