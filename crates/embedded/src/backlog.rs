@@ -12,13 +12,10 @@ use lsm_tree::compaction::Leveled;
 use lsm_tree::{AbstractTree, AnyTree, SeqNo, SequenceNumberCounter};
 
 use crate::journal;
-use crate::keyspaces::Keyspaces;
 use crate::registry;
-use ilmenite_store::Result;
 
 /// Tasks that the engine may find: fewer than its queue takes, to leave room for the first writes.
 pub(crate) const MAX_TASKS: usize = 900;
-pub(crate) const MANY_MEMTABLES: usize = 200;
 /// Levels that are too large are merged before level 0 is.
 const MAX_COMPACTIONS: usize = 1000;
 
@@ -55,20 +52,6 @@ pub(crate) fn reduce(store: &Path, max_tasks: usize) -> lsm_tree::Result<()> {
     Ok(())
 }
 
-/// When its journals are too long, the engine asks its threads to seal the memtables that have entries of the oldest. Each of them then
-/// waits for room in the queue that they alone empty. So where those are many they are sealed before, by the caller.
-pub(crate) fn forestall(keyspaces: &Keyspaces, many_memtables: usize) -> Result<()> {
-    if keyspaces.db.journal_count() <= 2 {
-        return Ok(());
-    }
-    let mut unwritten = keyspaces.of_engine();
-    unwritten.retain(|keyspace| !keyspace.tree.active_memtable().is_empty());
-    match unwritten.len() > many_memtables {
-        true => keyspaces.seal(&unwritten),
-        false => Ok(()),
-    }
-}
-
 /// Of the keyspaces whose creation was finished.
 fn folders(store: &Path) -> std::io::Result<Vec<PathBuf>> {
     let registry = registry::folder(store);
@@ -95,8 +78,6 @@ mod tests {
     use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 
     use super::*;
-    use crate::compaction::Turns;
-    use crate::options::EmbeddedOptions;
 
     fn engine(store: &Path, threads: usize) -> (Database, Vec<Keyspace>) {
         let db = Database::builder(store).worker_threads_unchecked(threads);
@@ -144,40 +125,5 @@ mod tests {
         fs::write(store.join("0.jnl"), sealed).unwrap();
         reduce(store, 0).unwrap();
         assert_eq!(tasks(), 0);
-    }
-
-    #[test]
-    fn many_memtables_are_sealed_once_journals_pile_up() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = dir.path();
-        // With two keyspaces that stay empty, and do not count.
-        let options = EmbeddedOptions {
-            two_phase: true,
-            ..EmbeddedOptions::default()
-        };
-        for (journals, left) in [(1, 2), (2, 2), (3, 0)] {
-            // Without threads no memtable is written, and so no journal goes.
-            let db = Database::builder(store)
-                .worker_threads_unchecked(0)
-                .open()
-                .unwrap();
-            let keyspaces = Keyspaces::open(db, store.into(), &options, Turns::new(), 1 << 20).unwrap();
-            assert_eq!(keyspaces.db.journal_count(), journals);
-            let written = [keyspaces.meta.clone(), keyspaces.all()[0].inner.clone()];
-            for keyspace in &written {
-                keyspace.insert("a", "1").unwrap();
-            }
-            for (many_memtables, expected) in [(2, 2), (1, left)] {
-                forestall(&keyspaces, many_memtables).unwrap();
-                let memtables = written.iter().map(|keyspace| keyspace.tree.active_memtable());
-                let unsealed = memtables.filter(|memtable| !memtable.is_empty()).count();
-                assert_eq!(
-                    unsealed, expected,
-                    "{journals} journals, many are {many_memtables}"
-                );
-            }
-            drop((written, keyspaces));
-            fs::File::create(store.join(format!("{journals}.jnl"))).unwrap();
-        }
     }
 }

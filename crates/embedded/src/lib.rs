@@ -16,6 +16,7 @@
 //! (`commit::committer`), one thread, makes one batch of the engine of all that wait, takes commit timestamps from the
 //! oracle, numbers the batch (`watermark`) and has it synced (into blocks that `preallocate` has ready); then it tells the range
 //! caches, lets the oracle show the timestamps, and the callers go on. What became garbage by it is counted (`garbage`).
+//! `memtables` bounds what commits leave in memory and in journals.
 //!
 //! **The life of a read.** `read` of one key: from the range cache, which has the newest rows of ranges that are read often
 //! (`range_cache`, filled by `range_cache::fill`), or the newest version at the timestamp in a snapshot of the engine.

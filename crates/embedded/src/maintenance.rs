@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use crate::backlog;
 use crate::core::Core;
 use crate::log::NewRecord;
 use crate::space::{self, Purpose};
@@ -24,9 +23,6 @@ pub(crate) fn run(core: &Core) {
         }
         for keyspace in core.keyspaces.all() {
             keyspace.cache.tick();
-        }
-        if let Err(e) = backlog::forestall(&core.keyspaces, backlog::MANY_MEMTABLES) {
-            tracing::warn!(error = %e, "sealing memtables failed");
         }
         let room = || core.check_space(Purpose::System);
         core.failure.look(&core.keyspaces.db, &core.path, room);

@@ -1,12 +1,20 @@
-//! What large commits leave in memory is bounded. The engine's threads seal a memtable that is full, and write it to a table, when
-//! they come to it: on a busy machine one grew to ten times its size meanwhile, and so did the process. So whoever adds much
-//! seals it himself, and waits until the one before is written. Small commits go on.
+//! What commits leave in memory is bounded.
+//!
+//! Of one keyspace: the engine's threads seal a memtable that is full, and write it to a table, when they come to it: on a busy
+//! machine one grew to ten times its size meanwhile, and so did the process. So whoever adds much seals it himself, and waits
+//! until the one before is written. Small commits go on.
+//!
+//! Of all together the engine knows no bound: while no memtable is full it writes none, and begins no new journal. So a thread
+//! watches them, and the journals, which a restart replays and which keep the memtables of dropped keyspaces.
 
-use std::time::Duration;
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
 
-use fjall::AbstractTree;
+use fjall::{AbstractTree, Keyspace};
 
 use crate::keyspaces::Keyspaces;
+use crate::shutdown::Shutdown;
+use crate::space;
 use ilmenite_base::off_the_runtime;
 use ilmenite_store::{Mutation, Result};
 
@@ -16,6 +24,19 @@ const MAX_SEALED: usize = 1;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Of a commit, whatever it writes to. After half a minute it goes on: the engine has its own way of holding up writers.
 const PAUSES: usize = 3000;
+
+/// All memtables together hold as much as so many full ones, and so do the journals besides the newest.
+const FULL_MEMTABLES: u64 = 4;
+/// A journal's file is so long from its beginning.
+const JOURNAL_BYTES: u64 = 64 << 20;
+/// Between two looks at all keyspaces, while much is written and otherwise.
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
+const QUIET_PAUSE: Duration = Duration::from_secs(2);
+/// A store is at rest when its memtables have changed by less than so much for so long.
+const REST_BYTES: u64 = 1 << 20;
+const REST: Duration = Duration::from_secs(30);
+/// The engine finds out which is its oldest snapshot whenever so many were closed. It cannot be asked to.
+const SNAPSHOTS_PER_LOOK: usize = 10_000;
 
 /// Before a commit of so many bytes is written. `check_open`: the store's.
 pub(crate) async fn make_room(
@@ -44,4 +65,199 @@ pub(crate) async fn make_room(
         }
     }
     Ok(())
+}
+
+/// The thread that watches.
+pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
+    let mut watch = Watch::new(Instant::now());
+    while !shutdown.sleep(BUSY_PAUSE) {
+        if let Err(error) = watch.look(keyspaces, Instant::now()) {
+            tracing::warn!(%error, "memtables could not be sealed or freed");
+        }
+    }
+}
+
+struct Watch {
+    looked: Instant,
+    /// What the engine counted in its memtables when that last changed much. It never takes off those of dropped keyspaces.
+    counted_bytes: u64,
+    /// When that was. `None`: the store has come to rest since.
+    changed: Option<Instant>,
+    /// The least that the journals took since all was sealed. They go only when it is written, and until then sealing more
+    /// is of no use.
+    least_journal_bytes: u64,
+}
+
+impl Watch {
+    fn new(now: Instant) -> Self {
+        Watch {
+            looked: now,
+            counted_bytes: 0,
+            changed: Some(now),
+            least_journal_bytes: 0,
+        }
+    }
+
+    fn look(&mut self, keyspaces: &Keyspaces, now: Instant) -> Result<()> {
+        let counted_bytes = keyspaces.db.write_buffer_size();
+        if counted_bytes.abs_diff(self.counted_bytes) >= REST_BYTES {
+            (self.counted_bytes, self.changed) = (counted_bytes, Some(now));
+        } else if now - self.looked < QUIET_PAUSE {
+            return Ok(());
+        }
+        self.looked = now;
+        let mut all = keyspaces.of_engine();
+        free_written(keyspaces, &all).map_err(|e| keyspaces.map_error(e))?;
+        all.retain(|keyspace| !keyspace.tree.active_memtable().is_empty());
+        let in_memory: u64 = all.iter().map(active_bytes).sum();
+        let most_bytes = FULL_MEMTABLES * keyspaces.memtable_bytes;
+
+        let journal_bytes = keyspaces.db.journal_disk_space();
+        let journal_bytes = journal_bytes.map_err(|e| keyspaces.map_error(e))?;
+        self.least_journal_bytes = self.least_journal_bytes.min(journal_bytes);
+        if journal_bytes >= most_bytes.max(self.least_journal_bytes) + JOURNAL_BYTES {
+            self.least_journal_bytes = journal_bytes;
+            return keyspaces.seal(&all);
+        }
+        if in_memory > most_bytes {
+            // The largest, which make the fewest tables, until there is room for a full one.
+            let mut too_many = in_memory - most_bytes + keyspaces.memtable_bytes;
+            all.sort_by_cached_key(|keyspace| Reverse(active_bytes(keyspace)));
+            all.retain(|keyspace| {
+                let goes = too_many > 0;
+                too_many = too_many.saturating_sub(active_bytes(keyspace));
+                goes
+            });
+            return keyspaces.seal(&all);
+        }
+        let comes_to_rest = self.changed.take_if(|changed| now - *changed >= REST).is_some();
+        let keeps_much = in_memory > keyspaces.memtable_bytes / 2 || keyspaces.db.journal_count() > 1;
+        if comes_to_rest && keeps_much && in_memory <= space::free_bytes(&keyspaces.path)? / 2 {
+            return keyspaces.seal(&all);
+        }
+        Ok(())
+    }
+}
+
+fn active_bytes(keyspace: &Keyspace) -> u64 {
+    keyspace.tree.active_memtable().size()
+}
+
+/// A memtable that is written stays for the snapshots from before, and so do tables that were merged. The engine looks whether
+/// there are any only when it seals the next: in a quiet store never.
+fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<()> {
+    let has_old = |keyspace: &&Keyspace| keyspace.tree.version_free_list_len() > 0;
+    let with_old: Vec<&Keyspace> = all.iter().filter(has_old).collect();
+    if with_old.is_empty() {
+        return Ok(());
+    }
+    for _ in 0..SNAPSHOTS_PER_LOOK {
+        drop(keyspaces.db.snapshot());
+    }
+    let unseen_before = keyspaces.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+    for keyspace in with_old {
+        let mut versions = keyspace.tree.get_version_history_lock();
+        // Freeing a memtable takes long, and readers wait for the lock.
+        let oldest = versions.get_version_for_snapshot(0);
+        versions.maintenance(keyspace.path(), unseen_before)?;
+        drop(versions);
+        drop(oldest);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use fjall::{Database, Readable};
+
+    use super::*;
+    use crate::compaction::Turns;
+    use crate::options::EmbeddedOptions;
+
+    const MEMTABLE_BYTES: usize = 1 << 20;
+
+    /// Without threads no memtable is written, and so no journal goes.
+    fn open(store: &Path, threads: usize) -> Keyspaces {
+        let options = EmbeddedOptions {
+            memtable_bytes: MEMTABLE_BYTES as u64,
+            ..EmbeddedOptions::default()
+        };
+        let db = Database::builder(store).worker_threads_unchecked(threads);
+        Keyspaces::open(db.open().unwrap(), store.into(), &options, Turns::new(), 1 << 20).unwrap()
+    }
+
+    /// A keyspace with so many tenths of a full memtable.
+    fn filled(keyspaces: &Keyspaces, name: u8, tenths: usize) -> Keyspace {
+        let keyspace = keyspaces.obtain(&[name], &keyspaces.pin()).unwrap().inner.clone();
+        keyspace
+            .insert("a", vec![7u8; MEMTABLE_BYTES / 10 * tenths])
+            .unwrap();
+        keyspace
+    }
+
+    fn sealed(all: &[Keyspace]) -> Vec<usize> {
+        all.iter()
+            .map(|keyspace| keyspace.tree.sealed_memtable_count())
+            .collect()
+    }
+
+    #[test]
+    fn memtables_that_are_not_full_are_bounded_together_and_go_at_rest() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 0);
+        let began = Instant::now();
+        let mut watch = Watch::new(began);
+        let mut all: Vec<Keyspace> = (0..5).map(|name| filled(&keyspaces, name, 5)).collect();
+        watch.look(&keyspaces, began).unwrap();
+        assert_eq!(sealed(&all), [0; 5]);
+        all.extend([filled(&keyspaces, 5, 9), filled(&keyspaces, 6, 8)]);
+        watch.look(&keyspaces, began).unwrap();
+        assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
+        watch.look(&keyspaces, began + REST / 2).unwrap();
+        assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
+        watch.look(&keyspaces, began + REST).unwrap();
+        assert_eq!(sealed(&all), [1; 7]);
+    }
+
+    #[test]
+    fn all_is_sealed_once_when_the_journals_have_grown() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 0);
+        let began = Instant::now();
+        let mut watch = Watch::new(began);
+        let journal = std::fs::File::options()
+            .write(true)
+            .open(dir.path().join("0.jnl"));
+        let journal = journal.unwrap();
+        for (look, journals, expected) in [(1, 1, 0), (2, 2, 1), (3, 2, 1), (4, 3, 2)] {
+            let all = [filled(&keyspaces, 0, 0)];
+            journal.set_len(journals * JOURNAL_BYTES).unwrap();
+            watch.look(&keyspaces, began + QUIET_PAUSE * look).unwrap();
+            assert_eq!(sealed(&all), [expected], "look {look}");
+        }
+    }
+
+    #[test]
+    fn a_memtable_that_is_written_goes_with_the_last_snapshot_from_before() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 1);
+        let all = [filled(&keyspaces, 0, 5)];
+        let memtable = Arc::downgrade(&all[0].tree.active_memtable());
+        let snapshot = keyspaces.db.snapshot();
+        all[0].rotate_memtable_and_wait().unwrap();
+        keyspaces.meta.insert("later", "1").unwrap();
+        free_written(&keyspaces, &all).unwrap();
+        assert!(snapshot.get(&all[0], "a").unwrap().is_some());
+        drop(snapshot);
+        free_written(&keyspaces, &all).unwrap();
+        // The thread that wrote it may still have it for a moment.
+        let began = Instant::now();
+        while memtable.strong_count() > 0 {
+            assert!(began.elapsed().as_secs() < 60, "it is still there");
+            std::thread::sleep(PAUSE);
+        }
+    }
 }

@@ -18,6 +18,7 @@ use crate::keyspaces::Keyspaces;
 use crate::locks::LockTable;
 use crate::log;
 use crate::maintenance;
+use crate::memtables;
 use crate::meta;
 use crate::options::EmbeddedOptions;
 use crate::oracle::{Clock, Oracle, PersistBound};
@@ -32,8 +33,6 @@ use crate::watermark::{self, Batches, Opened};
 use ilmenite_store::format::Format;
 use ilmenite_store::{Result, Timestamp};
 
-/// The journal is as long as so many memtables: that bounds what a restart must replay, and what memtables hold.
-const JOURNAL_MEMTABLES: u64 = 4;
 /// One part in so many of the memory for blocks is for rows of the range cache.
 const RANGE_CACHE_SHARE: u64 = 8;
 
@@ -119,7 +118,9 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
         fjall::Database::builder(path)
             .worker_threads(compaction::THREADS)
             .cache_size(options.cache_bytes - range_cache_bytes)
-            .max_journaling_size(JOURNAL_MEMTABLES * options.memtable_bytes)
+            // `memtables` bounds the journals. The engine would ask its threads to seal memtables, each of which then waits for
+            // room in the queue that they alone empty: with many keyspaces for ever.
+            .max_journaling_size(u64::MAX)
             .with_compaction_filter_factories(Arc::new(move |_| Some(filters.clone())))
             .open()
     })?;
@@ -189,9 +190,13 @@ fn persist_bound(keyspaces: Arc<Keyspaces>, options: &EmbeddedOptions, sync: boo
 
 fn start_threads(core: &Arc<Core>) -> Result<()> {
     type Main = fn(&Core);
-    let mains: [(&str, Main); 2] = [
+    let mains: [(&str, Main); 3] = [
         ("store-commit", committer::run),
         ("store-maintenance", maintenance::run),
+        // By itself: a round of garbage collection may take minutes.
+        ("store-memtables", |core| {
+            memtables::run(&core.keyspaces, &core.shutdown)
+        }),
     ];
     for (name, main) in mains {
         let shared = core.clone();

@@ -15,7 +15,7 @@ pub struct EmbeddedOptions {
     /// Memory for blocks read from tables, and rows of ranges with many old versions.
     pub cache_bytes: u64,
     /// Written entries are kept in memory until there are so many bytes of one keyspace, and no more than four times as many
-    /// of all: then they go to a table. At least 16 MiB.
+    /// of all: then they go to a table.
     pub memtable_bytes: u64,
     /// Which keys have a keyspace of their own: those of a table, of an index.
     pub partition: PartitionFn,
