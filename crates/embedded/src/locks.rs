@@ -30,6 +30,8 @@ pub(crate) use guards::{CommitLocks, HeldKeys, Taken};
 pub use waits::LockWait;
 
 const SHARDS: usize = 64;
+/// A shard that grew for a large transaction keeps room for about so many locks.
+const SHARD_KEPT_LOCKS: usize = 512;
 /// What a lock takes besides the bytes of its key, about.
 const LOCK_OVERHEAD_BYTES: usize = 160;
 /// A commit that finds other commits on its keys this often in a row gives up.
@@ -423,6 +425,9 @@ impl LockTable {
         }
         if lock.holder == Holder::Shared(Vec::new()) {
             shard.remove(key);
+            if shard.capacity() > 2 * SHARD_KEPT_LOCKS && shard.len() < shard.capacity() / 8 {
+                shard.shrink_to(SHARD_KEPT_LOCKS.max(2 * shard.len()));
+            }
         }
     }
 

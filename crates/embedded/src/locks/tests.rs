@@ -288,3 +288,15 @@ async fn a_commit_is_refused_a_key_that_others_share() {
     t.unlock(Timestamp(1), None);
     assert_eq!((t.bytes(), t.len()), (0, 0));
 }
+
+#[test]
+fn the_room_of_many_locks_goes_with_them() {
+    let t = LockTable::new(1 << 30, 1 << 30);
+    let most_room = || t.shards.iter().map(|shard| shard.lock().capacity()).max();
+    for n in 0..SHARDS * SHARD_KEPT_LOCKS * 4 {
+        t.try_lock(Timestamp(1), &key(&n.to_string())).unwrap();
+    }
+    assert!(most_room() > Some(2 * SHARD_KEPT_LOCKS));
+    t.unlock(Timestamp(1), None);
+    assert!(most_room() <= Some(2 * SHARD_KEPT_LOCKS));
+}
