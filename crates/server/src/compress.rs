@@ -9,6 +9,8 @@ use bytes::{Buf, BytesMut};
 use flate2::{Compress, Decompress, FlushCompress, FlushDecompress, Status};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use crate::stream::take_read;
+
 const HEADER_BYTES: usize = 7;
 /// What fits into the 3 bytes of a length.
 const PIECE_BYTES_MAX: usize = (1 << 24) - 1;
@@ -85,7 +87,7 @@ impl Compression {
         self.sequence = self.sequence.wrapping_add(1);
         self.packed.advance(4);
         let unpacked = self.packed.get_uint_le(3) as usize;
-        let piece = self.packed.split_to(length);
+        let piece = take_read(&mut self.packed, length);
         match unpacked {
             0 => out.extend_from_slice(&piece),
             n => self.unpack(&piece, n, out)?,

@@ -13,13 +13,11 @@ use rustls::ServerConnection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::compress::Compression;
-use crate::stream::Stream;
+use crate::stream::{Stream, take_read};
 
 pub(crate) const PAYLOAD_MAX: usize = (1 << 24) - 1;
 /// Written out once so much has gathered.
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
-/// A read buffer that grew beyond this for one large packet is given back after it.
-const READ_BUFFER_KEPT_BYTES: usize = 256 << 10;
 /// Of a payload that is passed over, so much is kept: its command, and what that is about.
 const BEGIN_BYTES: usize = 16;
 
@@ -146,10 +144,7 @@ impl PacketIo {
             self.fill(4 + length, false).await?;
             self.count_on();
             self.read.advance(4);
-            let part = self.read.split_to(length);
-            if self.read.is_empty() && self.read.capacity() > READ_BUFFER_KEPT_BYTES {
-                self.read = BytesMut::new();
-            }
+            let part = take_read(&mut self.read, length);
             let payload = match (&mut whole, length == PAYLOAD_MAX) {
                 (None, false) => part.freeze(),
                 (None, true) => {
@@ -502,6 +497,16 @@ mod tests {
             assert_eq!(&b.read_packet().await.unwrap()[..], [7]);
             sender.await.unwrap();
         }
+    }
+
+    #[tokio::test]
+    async fn the_buffer_of_a_large_packet_is_not_kept() {
+        let (mut a, mut b) = pair().await;
+        a.put(|out| out.extend_from_slice(&vec![7; 1 << 20]));
+        let (sent, read) = tokio::join!(a.flush(), b.read_packet());
+        sent.unwrap();
+        drop(read.unwrap());
+        assert!(!b.read.try_reclaim(1 << 20));
     }
 
     #[tokio::test]

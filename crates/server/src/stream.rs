@@ -4,12 +4,26 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use rustls::ServerConnection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+
+/// A read buffer that grew beyond this for one large packet goes with it.
+const READ_BUFFER_KEPT_BYTES: usize = 256 << 10;
+
+/// The first bytes of what was read.
+pub(crate) fn take_read(buffer: &mut BytesMut, length: usize) -> BytesMut {
+    // Afterwards it tells only of the room behind them, though it keeps all.
+    let is_large = buffer.capacity() > READ_BUFFER_KEPT_BYTES;
+    let taken = buffer.split_to(length);
+    if is_large && buffer.is_empty() {
+        *buffer = BytesMut::new();
+    }
+    taken
+}
 
 pub(crate) enum Stream {
     Plain(TcpStream),
