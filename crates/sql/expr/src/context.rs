@@ -129,6 +129,8 @@ impl UserVariable {
     pub fn new(value: Datum, ty: &FieldType) -> Self {
         let value = match value {
             Datum::Bit(bits) => Datum::UInt(bits),
+            // It may be a part of something large, which the variable would keep. A large one is counted as it is.
+            Datum::Bytes(bytes) if bytes.len() < LARGE_VALUE_BYTES => Datum::Bytes(bytes.to_vec().into()),
             value => value,
         };
         let as_text = match value {
@@ -488,5 +490,22 @@ impl StatementFacts {
             .entry(call)
             .or_insert_with(|| SeededRandom::new(seed))
             .next()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ilmenite_types::TypeCode;
+
+    use super::*;
+
+    #[test]
+    fn a_variable_does_not_keep_what_its_string_is_a_part_of() {
+        let whole = Bytes::from(vec![b'x'; LARGE_VALUE_BYTES]);
+        let part = Datum::Bytes(whole.slice(..3));
+        let variable = UserVariable::new(part, &FieldType::new(TypeCode::VarString));
+        assert!(whole.is_unique());
+        assert_eq!(variable.value, Datum::text("xxx"));
     }
 }
