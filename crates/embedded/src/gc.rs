@@ -83,6 +83,12 @@ impl Gc {
         Ok(())
     }
 
+    /// `check_readable`, after something has begun to hold back the safe point at `ts`: also of a move that has not seen it.
+    pub(crate) fn check_held(&self, ts: Timestamp) -> Result<()> {
+        let _state = self.state.lock();
+        self.check_readable(ts)
+    }
+
     pub(crate) fn goal(&self) -> Timestamp {
         Timestamp(self.goal.load(Ordering::SeqCst))
     }

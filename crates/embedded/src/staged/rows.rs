@@ -68,6 +68,8 @@ pub(super) async fn add(
         writing: Arc::downgrade(writing),
     };
     core.keyspaces.staged.change(|pieces| pieces.insert(ts, piece));
+    // A replica takes a transaction from before the safe point for one that has ended, and so does `forget`.
+    core.gc.check_held(txn)?;
     let row = piece_row(txn, partitions);
     let format = Format::of_this_program(FORMAT_WITH_PIECES).encode().to_vec();
     let rows = [(meta::FORMAT.to_vec(), format), (piece_key(ts), row)];
@@ -186,8 +188,8 @@ pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Forgets pieces that no reader asks for any more: those committed at the safe point or before, and those of which no
-/// version is left.
+/// Forgets pieces that no reader asks for any more: those committed at the safe point or before, and those of
+/// transactions from before it of which no version is left.
 pub(crate) fn forget(core: &Core) -> Result<()> {
     let keyspaces = &core.keyspaces;
     let Some(known) = keyspaces.staged.current().1 else {
@@ -199,7 +201,10 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
         Fate::Committed(commit_ts) => commit_ts <= safe_point,
         Fate::RolledBack => {
             let is_there = |prefix: &Bytes| keyspaces.lookup(prefix).is_some();
-            piece.writing.strong_count() == 0 && !piece.partitions.iter().any(is_there)
+            // Not while its transaction may commit, which must tell a replica that the piece has no part in that.
+            piece.txn < safe_point
+                && piece.writing.strong_count() == 0
+                && !piece.partitions.iter().any(is_there)
         }
     };
     let done = known.pieces.iter().filter(|(_, piece)| is_done(piece));

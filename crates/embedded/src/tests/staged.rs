@@ -43,6 +43,15 @@ async fn lock(
     s.lock(request).await
 }
 
+/// A sweep leaves a piece until the thread that wrote it has let go, which may be a moment after the write returned.
+async fn until_garbage(s: &EmbeddedStore) {
+    let began = std::time::Instant::now();
+    while s.core.keyspaces.staged.garbage(b"pA").is_empty() {
+        assert!(began.elapsed().as_secs() < 60, "it is still being written");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
 #[tokio::test]
 async fn nothing_is_kept_of_the_memory_that_a_piece_came_in() {
     let dir = tempfile::tempdir().unwrap();
@@ -113,7 +122,7 @@ async fn whoever_wants_a_staged_key_waits_for_the_end() {
 #[tokio::test]
 async fn what_was_rolled_back_goes_with_a_sweep() {
     let dir = tempfile::tempdir().unwrap();
-    let s = open(&dir);
+    let s = super::gc::open_gc(&dir);
     write(&s, &[("pA1", Some("old"))]).await;
     let large = s.begin_timestamp().await.unwrap();
     stage(&s, large, &[("pA1", None), ("pB1", Some("new"))])
@@ -126,21 +135,52 @@ async fn what_was_rolled_back_goes_with_a_sweep() {
         count.sum::<usize>()
     };
     let before = entries(&s);
-    // A sweep leaves it until the thread that wrote it has let go, which may be a moment after the write returned.
-    let end = std::time::Instant::now() + Duration::from_secs(20);
-    let mut removed = s.run_gc().unwrap();
-    while removed == 0 && std::time::Instant::now() < end {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-        removed = s.run_gc().unwrap();
-    }
-    assert_eq!(removed, 2);
+    until_garbage(&s).await;
+    assert_eq!(s.run_gc().unwrap(), 2);
     assert_eq!(entries(&s), before - 2);
+    super::gc::settle().await;
     s.run_gc().unwrap();
     assert!(s.core.keyspaces.meta.prefix(crate::meta::STAGED).next().is_none());
     assert_eq!(
         s.get(b"pA1", s.timestamp().await.unwrap()).await.unwrap(),
         Some(b("old"))
     );
+}
+
+/// A replica has its versions still, and knows no more than the rows say.
+#[tokio::test]
+async fn a_commit_disowns_an_undone_piece_that_was_swept_before() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = super::gc::open_gc(&dir);
+    let large = s.begin_timestamp().await.unwrap();
+    let mut pieces = s.stage(large, false).unwrap();
+    let piece = |key: &str| vec![mutation(key, Some("v"), Check::Unchanged)];
+    pieces.write(piece("pA1")).await.unwrap();
+    pieces.undo_to(0);
+    until_garbage(&s).await;
+    assert_eq!(s.run_gc().unwrap(), 1);
+    pieces.write(piece("pA2")).await.unwrap();
+    commit(&s, large).await;
+    let rows = s.core.keyspaces.meta.prefix(crate::meta::STAGED);
+    let rows: Vec<_> = rows.map(|row| row.into_inner().unwrap().1).collect();
+    let owners: Vec<_> = rows.iter().map(|row| &row[..8]).collect();
+    assert_eq!(owners, [&[0u8; 8][..], &large.0.to_be_bytes()[..]]);
+}
+
+#[tokio::test]
+async fn a_transaction_that_the_safe_point_has_passed_gets_no_pieces() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = EmbeddedOptions {
+        gc_life_time: Duration::ZERO,
+        max_transaction_age: Duration::ZERO,
+        ..test_options()
+    };
+    let s = EmbeddedStore::open(dir.path().join("db"), options).unwrap();
+    let large = s.begin_timestamp().await.unwrap();
+    super::gc::settle().await;
+    s.run_gc().unwrap();
+    let refused = stage(&s, large, &[("pA1", Some("v"))]).await;
+    assert!(matches!(refused, Err(Error::SnapshotTooOld { .. })));
 }
 
 #[tokio::test]
