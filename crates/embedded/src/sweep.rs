@@ -53,7 +53,11 @@ pub(crate) fn sweep(
         let dropped = keyspaces
             .lookup(&keyspace.prefix)
             .is_none_or(|current| !Arc::ptr_eq(&current, keyspace));
-        if ended || dropped {
+        // The partition may have another keyspace by now, and the pieces may lie there.
+        if dropped {
+            break;
+        }
+        if ended {
             keyspaces.staged.removed(&keyspace.prefix, rolled_back);
             break;
         }

@@ -147,6 +147,26 @@ async fn what_was_rolled_back_goes_with_a_sweep() {
     );
 }
 
+#[tokio::test]
+async fn the_sweep_of_a_dropped_keyspace_says_nothing_of_the_next() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = super::gc::open_gc(&dir);
+    let (keyspaces, shutdown) = (&s.core.keyspaces, &s.core.shutdown);
+    write(&s, &[("pA1", Some("old"))]).await;
+    // As by a round that takes long to come to it.
+    let dropped = keyspaces.lookup(b"pA").unwrap();
+    s.delete_range(KeyRange::prefix(b"pA")).await.unwrap();
+    let large = s.begin_timestamp().await.unwrap();
+    stage(&s, large, &[("pA1", Some("new"))]).await.unwrap();
+    s.unlock(large, None).await.unwrap();
+    until_garbage(&s).await;
+    let rolled_back = keyspaces.staged.garbage(b"pA");
+    crate::sweep::sweep(keyspaces, &dropped, Timestamp::ZERO, &rolled_back, shutdown).unwrap();
+    super::gc::settle().await;
+    s.run_gc().unwrap();
+    assert_eq!(s.get(b"pA1", s.timestamp().await.unwrap()).await.unwrap(), None);
+}
+
 /// A replica has its versions still, and knows no more than the rows say.
 #[tokio::test]
 async fn a_commit_disowns_an_undone_piece_that_was_swept_before() {
