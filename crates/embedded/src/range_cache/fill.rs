@@ -6,6 +6,7 @@ use super::{RANGE_BYTES, Rows};
 use crate::entries::Entries;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
+use crate::meta;
 use crate::metrics::METRICS;
 use crate::staged::View;
 use crate::tables::Reach;
@@ -44,7 +45,9 @@ pub(super) fn read(
 ) -> Result<Option<Arc<Rows>>> {
     let thresholds = &keyspaces.thresholds;
     let mut pairs = KvBatch::with_capacity(thresholds.cache_range_rows, 2 * RANGE_BYTES);
-    let mut since = Timestamp::ZERO;
+    // A scan goes on in its snapshot when the safe point has passed it. This one may lack what it sees: a row that was deleted
+    // since leaves no trace.
+    let mut since = Timestamp(keyspaces.meta_u64(meta::GC_SAFE_POINT)?.unwrap_or(0));
     let mut end: Option<Arc<[u8]>> = limit.map(Arc::from);
     let mut decided: Option<Vec<u8>> = None;
     let mut passed = 0;

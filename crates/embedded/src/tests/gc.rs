@@ -28,6 +28,23 @@ pub(super) async fn settle() {
 }
 
 #[tokio::test]
+async fn a_scan_that_the_safe_point_has_passed_takes_no_later_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open_gc(&dir);
+    let ts = write(&s, &[("pA1", Some("1")), ("pA2", Some("2"))]).await;
+    let range = KeyRange::prefix(b"pA");
+    let mut scan = s.scan(range, ts, ScanOptions::default()).unwrap();
+    write(&s, &[("pA2", None)]).await;
+    settle().await;
+    assert_eq!(s.run_gc().unwrap(), 2);
+    let keyspaces = &s.core.keyspaces;
+    crate::range_cache::fill::fill(keyspaces, &keyspaces.lookup(b"pA").unwrap(), b"");
+    let mut batch = KvBatch::new();
+    assert!(scan.next_batch(&mut batch).await.unwrap());
+    assert_eq!(batch.len(), 2);
+}
+
+#[tokio::test]
 async fn versions_nobody_can_read_go() {
     let dir = tempfile::tempdir().unwrap();
     let s = open_gc(&dir);
