@@ -9,6 +9,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, FilterPolicy};
@@ -26,6 +27,7 @@ use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::registry;
+use crate::shutdown::Shutdown;
 use crate::staged::{Staged, View};
 use crate::tables::Seen;
 
@@ -35,6 +37,9 @@ const META_NAME: &str = "meta";
 const LOCKS_NAME: &str = "locks";
 const STATUS_NAME: &str = "transactions";
 pub(crate) const MAX_PREFIX_BYTES: usize = 100;
+/// Sealed memtables that wait for a thread of the engine, before `seal` adds one. Each brings a task for every thread after it.
+pub(crate) const MAX_FLUSHES: usize = 16;
+const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) struct VersionedKeyspace {
     /// Empty for the default keyspace.
@@ -378,7 +383,7 @@ impl Keyspaces {
     /// For a disk that is short of room. A journal keeps the files of a dropped keyspace for as long as it has something of
     /// it, and goes only once everything in it is in tables: in a quiet store perhaps never. So, if any was dropped
     /// since the last call, memtables become tables, provided that these take at most `room_bytes`.
-    pub(crate) fn free_dropped(&self, room_bytes: u64) -> Result<()> {
+    pub(crate) fn free_dropped(&self, room_bytes: u64, shutdown: &Shutdown) -> Result<()> {
         let all = self.of_engine();
         let in_memory: u64 = all
             .iter()
@@ -387,7 +392,7 @@ impl Keyspaces {
         if in_memory > room_bytes || !self.any_dropped.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
-        self.seal(&all)
+        self.seal(&all, shutdown)
     }
 
     /// All that the engine has: those of rows, and our own.
@@ -397,9 +402,23 @@ impl Keyspaces {
         of_rows.chain(own.chain([&self.meta]).cloned()).collect()
     }
 
-    /// Has their memtables written to tables.
-    pub(crate) fn seal(&self, keyspaces: &[Keyspace]) -> Result<()> {
+    /// Has their memtables written to tables, a few at a time: who finds the engine's queue full waits for room whatever happens,
+    /// and each of its threads ends with a write that fails.
+    pub(crate) fn seal(&self, keyspaces: &[Keyspace], shutdown: &Shutdown) -> Result<()> {
         for keyspace in keyspaces {
+            loop {
+                if shutdown.has_begun() {
+                    return Ok(());
+                }
+                // Only asks whether a write has failed.
+                self.db
+                    .persist(PersistMode::Buffer)
+                    .map_err(|e| self.map_error(e))?;
+                if self.db.outstanding_flushes() < MAX_FLUSHES {
+                    break;
+                }
+                shutdown.sleep(FLUSH_PAUSE);
+            }
             keyspace.rotate_memtable().map_err(|e| self.map_error(e))?;
         }
         Ok(())

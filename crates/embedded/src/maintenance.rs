@@ -45,7 +45,8 @@ pub(crate) fn run(core: &Core) {
 
 /// Half of what is free may be used for it.
 fn free_dropped(core: &Core) -> Result<()> {
-    core.keyspaces.free_dropped(space::free_bytes(&core.path)? / 2)
+    core.keyspaces
+        .free_dropped(space::free_bytes(&core.path)? / 2, &core.shutdown)
 }
 
 /// One round of garbage collection; `any`: wherever there is any garbage. Returns how many versions it removed.

@@ -69,7 +69,7 @@ pub(crate) async fn make_room(
 
 /// The thread that watches.
 pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
-    let mut watch = Watch::new(Instant::now());
+    let mut watch = Watch::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
         if let Err(error) = watch.look(keyspaces, Instant::now()) {
             tracing::warn!(%error, "memtables could not be sealed or freed");
@@ -77,7 +77,8 @@ pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
     }
 }
 
-struct Watch {
+struct Watch<'s> {
+    shutdown: &'s Shutdown,
     looked: Instant,
     /// What the engine counted in its memtables when that last changed much. It never takes off those of dropped keyspaces.
     counted_bytes: u64,
@@ -88,9 +89,10 @@ struct Watch {
     least_journal_bytes: u64,
 }
 
-impl Watch {
-    fn new(now: Instant) -> Self {
+impl<'s> Watch<'s> {
+    fn new(now: Instant, shutdown: &'s Shutdown) -> Self {
         Watch {
+            shutdown,
             looked: now,
             counted_bytes: 0,
             changed: Some(now),
@@ -111,13 +113,17 @@ impl Watch {
         all.retain(|keyspace| !keyspace.tree.active_memtable().is_empty());
         let in_memory: u64 = all.iter().map(active_bytes).sum();
         let most_bytes = FULL_MEMTABLES * keyspaces.memtable_bytes;
+        // A table that does not fit would close the store for writes, and again after each start: nothing could be dropped.
+        let free_bytes = space::free_bytes(&keyspaces.path)?;
 
         let journal_bytes = keyspaces.db.journal_disk_space();
         let journal_bytes = journal_bytes.map_err(|e| keyspaces.map_error(e))?;
         self.least_journal_bytes = self.least_journal_bytes.min(journal_bytes);
-        if journal_bytes >= most_bytes.max(self.least_journal_bytes) + JOURNAL_BYTES {
+        if journal_bytes >= most_bytes.max(self.least_journal_bytes) + JOURNAL_BYTES
+            && in_memory <= free_bytes
+        {
             self.least_journal_bytes = journal_bytes;
-            return keyspaces.seal(&all);
+            return keyspaces.seal(&all, self.shutdown);
         }
         if in_memory > most_bytes {
             // The largest, which make the fewest tables, until there is room for a full one.
@@ -128,12 +134,15 @@ impl Watch {
                 too_many = too_many.saturating_sub(active_bytes(keyspace));
                 goes
             });
-            return keyspaces.seal(&all);
+            if all.iter().map(active_bytes).sum::<u64>() > free_bytes {
+                return Ok(());
+            }
+            return keyspaces.seal(&all, self.shutdown);
         }
         let comes_to_rest = self.changed.take_if(|changed| now - *changed >= REST).is_some();
         let keeps_much = in_memory > keyspaces.memtable_bytes / 2 || keyspaces.db.journal_count() > 1;
-        if comes_to_rest && keeps_much && in_memory <= space::free_bytes(&keyspaces.path)? / 2 {
-            return keyspaces.seal(&all);
+        if comes_to_rest && keeps_much && in_memory <= free_bytes / 2 {
+            return keyspaces.seal(&all, self.shutdown);
         }
         Ok(())
     }
@@ -175,6 +184,7 @@ mod tests {
 
     use super::*;
     use crate::compaction::Turns;
+    use crate::keyspaces::MAX_FLUSHES;
     use crate::options::EmbeddedOptions;
 
     const MEMTABLE_BYTES: usize = 1 << 20;
@@ -209,7 +219,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
-        let mut watch = Watch::new(began);
+        let shutdown = Shutdown::default();
+        let mut watch = Watch::new(began, &shutdown);
         let mut all: Vec<Keyspace> = (0..5).map(|name| filled(&keyspaces, name, 5)).collect();
         watch.look(&keyspaces, began).unwrap();
         assert_eq!(sealed(&all), [0; 5]);
@@ -227,7 +238,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
-        let mut watch = Watch::new(began);
+        let shutdown = Shutdown::default();
+        let mut watch = Watch::new(began, &shutdown);
         let journal = std::fs::File::options()
             .write(true)
             .open(dir.path().join("0.jnl"));
@@ -238,6 +250,23 @@ mod tests {
             watch.look(&keyspaces, began + QUIET_PAUSE * look).unwrap();
             assert_eq!(sealed(&all), [expected], "look {look}");
         }
+    }
+
+    #[test]
+    fn many_are_sealed_a_few_at_a_time_and_not_beyond_the_shutdown() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 0);
+        let names = 0..=MAX_FLUSHES as u8;
+        let all: Vec<Keyspace> = names.map(|name| filled(&keyspaces, name, 0)).collect();
+        let shutdown = Shutdown::default();
+        std::thread::scope(|scope| {
+            let sealing = scope.spawn(|| keyspaces.seal(&all, &shutdown).unwrap());
+            while keyspaces.db.outstanding_flushes() < MAX_FLUSHES && !sealing.is_finished() {
+                std::thread::sleep(PAUSE);
+            }
+            shutdown.begin();
+        });
+        assert_eq!(keyspaces.db.outstanding_flushes(), MAX_FLUSHES);
     }
 
     #[test]

@@ -399,10 +399,10 @@ async fn what_was_dropped_gives_its_room_back() {
         folder.exists(),
         "nothing to be done: the engine frees it by itself"
     );
-    keyspaces.free_dropped(0).unwrap();
+    keyspaces.free_dropped(0, &s.core.shutdown).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(200));
     assert!(folder.exists(), "no room for it");
-    keyspaces.free_dropped(u64::MAX).unwrap();
+    keyspaces.free_dropped(u64::MAX, &s.core.shutdown).unwrap();
     let began = std::time::Instant::now();
     while folder.exists() {
         assert!(began.elapsed().as_secs() < 60, "its files are still there");
