@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, Keyspace};
 
+use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::shutdown::Shutdown;
 use crate::space;
 use ilmenite_base::off_the_runtime;
-use ilmenite_store::{Mutation, Result};
+use ilmenite_store::{Mutation, Result, Timestamp};
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// Sealed ones of a keyspace that may wait to be written, while a large commit goes on.
@@ -87,6 +88,8 @@ struct Watch<'s> {
     /// The least that the journals took since all was sealed. They go only when it is written, and until then sealing more
     /// is of no use.
     least_journal_bytes: u64,
+    /// What they took when all was sealed, until it is written.
+    journal_bytes_at_sealing: Option<u64>,
 }
 
 impl<'s> Watch<'s> {
@@ -97,6 +100,7 @@ impl<'s> Watch<'s> {
             counted_bytes: 0,
             changed: Some(now),
             least_journal_bytes: 0,
+            journal_bytes_at_sealing: None,
         }
     }
 
@@ -110,6 +114,9 @@ impl<'s> Watch<'s> {
         self.looked = now;
         let mut all = keyspaces.of_engine();
         free_written(keyspaces, &all).map_err(|e| keyspaces.map_error(e))?;
+        let all_written = all
+            .iter()
+            .all(|keyspace| keyspace.tree.sealed_memtable_count() == 0);
         all.retain(|keyspace| !keyspace.tree.active_memtable().is_empty());
         let in_memory: u64 = all.iter().map(active_bytes).sum();
         let most_bytes = FULL_MEMTABLES * keyspaces.memtable_bytes;
@@ -118,11 +125,19 @@ impl<'s> Watch<'s> {
 
         let journal_bytes = keyspaces.db.journal_disk_space();
         let journal_bytes = journal_bytes.map_err(|e| keyspaces.map_error(e))?;
+        if let Some(before) = self.journal_bytes_at_sealing.take_if(|_| all_written)
+            && journal_bytes >= before
+            && keyspaces.db.journal_count() > 1
+            && free_bytes >= JOURNAL_BYTES
+        {
+            return release_journals(keyspaces, self.shutdown);
+        }
         self.least_journal_bytes = self.least_journal_bytes.min(journal_bytes);
         if journal_bytes >= most_bytes.max(self.least_journal_bytes) + JOURNAL_BYTES
             && in_memory <= free_bytes
         {
             self.least_journal_bytes = journal_bytes;
+            self.journal_bytes_at_sealing = Some(journal_bytes);
             return keyspaces.seal(&all, self.shutdown);
         }
         if in_memory > most_bytes {
@@ -142,6 +157,7 @@ impl<'s> Watch<'s> {
         let comes_to_rest = self.changed.take_if(|changed| now - *changed >= REST).is_some();
         let keeps_much = in_memory > keyspaces.memtable_bytes / 2 || keyspaces.db.journal_count() > 1;
         if comes_to_rest && keeps_much && in_memory <= free_bytes / 2 {
+            self.journal_bytes_at_sealing = Some(journal_bytes);
             return keyspaces.seal(&all, self.shutdown);
         }
         Ok(())
@@ -150,6 +166,27 @@ impl<'s> Watch<'s> {
 
 fn active_bytes(keyspace: &Keyspace) -> u64 {
     keyspace.tree.active_memtable().size()
+}
+
+/// For journals that stay although all in them is written. The engine keeps one, and all behind it, until each keyspace has in its
+/// tables something as new as its last entry there. If that was a removal, a compaction may have dropped it for good. So those
+/// that were written no more since they were compacted get the removal of an entry that cannot be.
+fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
+    let all = keyspaces.all();
+    let mut compacted: Vec<Keyspace> = all.iter().map(|keyspace| keyspace.inner.clone()).collect();
+    compacted
+        .retain(|keyspace| keyspace.tree.l0_run_count() == 0 && keyspace.tree.active_memtable().is_empty());
+    let mut batch = keyspaces.db.batch();
+    for keyspace in &compacted {
+        // Of a key that is there: regions are cut by the first and last keys of tables.
+        let version = keyspace.tree.current_version();
+        let table = version.iter_tables().next();
+        let first = table.and_then(|table| format::split(table.metadata.key_range.min()));
+        let key = first.map_or(&[0u8; 2][..], |(key, _)| key);
+        batch.remove(keyspace, [key, &format::suffix(Timestamp::MAX)[..]].concat());
+    }
+    batch.commit().map_err(|e| keyspaces.map_error(e))?;
+    keyspaces.seal(&compacted, shutdown)
 }
 
 /// A memtable that is written stays for the snapshots from before, and so do tables that were merged. The engine looks whether
@@ -249,6 +286,40 @@ mod tests {
             journal.set_len(journals * JOURNAL_BYTES).unwrap();
             watch.look(&keyspaces, began + QUIET_PAUSE * look).unwrap();
             assert_eq!(sealed(&all), [expected], "look {look}");
+        }
+    }
+
+    #[test]
+    fn a_journal_goes_whose_last_entry_of_a_keyspace_was_compacted_away() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 0);
+        filled(&keyspaces, 0, 0).remove("a").unwrap();
+        drop(keyspaces);
+        // The one that has it is sealed by one that follows.
+        std::fs::File::create(dir.path().join("1.jnl")).unwrap();
+        let keyspaces = open(dir.path(), 0);
+        let write_sealed = || {
+            for keyspace in keyspaces.of_engine() {
+                keyspace.tree.flush(&keyspace.tree.get_flush_lock(), 0).unwrap();
+            }
+        };
+        let journals = || {
+            write_sealed();
+            // The engine looks at them when it seals.
+            keyspaces.meta.insert("later", "1").unwrap();
+            keyspaces.meta.rotate_memtable().unwrap();
+            write_sealed();
+            keyspaces.db.journal_count()
+        };
+        write_sealed();
+        let emptied = keyspaces.lookup(&[0]).unwrap();
+        emptied.inner.tree.major_compact(1 << 20, u64::MAX).unwrap();
+        let began = Instant::now();
+        let shutdown = Shutdown::default();
+        let mut watch = Watch::new(began, &shutdown);
+        for (after, expected) in [(REST, 2), (REST + QUIET_PAUSE, 1)] {
+            watch.look(&keyspaces, began + after).unwrap();
+            assert_eq!(journals(), expected);
         }
     }
 
