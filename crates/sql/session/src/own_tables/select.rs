@@ -94,6 +94,8 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let mut table = (**filled.ok_or_else(|| Error::bug("the table that was filled is gone"))?).clone();
     let id = table.id;
     let (auto_id, row_ids) = catalog.private_counters(id);
+    // Others write to it before this session hears of the job's end: what they got from these, the store would give out again.
+    catalog.forget_private_counters(id);
     let counts = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     if table.columns.iter().any(|column| counts(column.field_type.flags)) {
         table.auto_inc_id = auto_id.saturating_add(1) as i64;
@@ -111,7 +113,6 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     submit_and_wait(ctx, statement).await?;
     // Its rows are everybody's now.
     ctx.own_tables.tables.retain(|table| table.info.id != id);
-    catalog.forget_private_counters(id);
     Ok(())
 }
 

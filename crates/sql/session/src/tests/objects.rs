@@ -1,5 +1,10 @@
 //! Views, temporary tables and CREATE TABLE … SELECT: whose rights count, which table a name means, and what is left of them.
 
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::maybe_done;
+
 use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::own_tables::remove_abandoned;
@@ -226,5 +231,22 @@ async fn a_table_made_of_a_query_is_there_whole_or_not_at_all() {
     ok(other, "INSERT INTO c VALUES (3, 3)").await;
     ok(other, "ADMIN CHECK TABLE c").await;
     assert_eq!(rows(s, "SELECT COUNT(*) FROM c").await, ["3"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_stay_that_others_write_before_the_maker_of_a_table_has_its_answer() {
+    let node = Node::open().await;
+    let (s, other) = (&mut node.session(), &mut node.session());
+    let mut making = Box::pin(maybe_done(ok(s, "CREATE TABLE c SELECT 1 AS a")));
+    // It goes on only until its table is there.
+    while node.engine.catalog.view().table("test", "c").is_none() {
+        let _ = making.as_mut().now_or_never();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    ok(other, "INSERT INTO c VALUES (2)").await;
+    making.await;
+    ok(other, "INSERT INTO c VALUES (3)").await;
+    assert_eq!(rows(other, "SELECT a FROM c ORDER BY a").await, ["1", "2", "3"]);
     node.stop().await;
 }
