@@ -483,12 +483,13 @@ impl Catalog {
             }
         };
         let next = Arc::new(next);
-        // Before anyone looks for pins on older versions: see `mdl`.
-        self.local.view.store(next.clone());
+        // First: who writes by the new version must find no ids in hand that it has given to other rows.
         match rebased {
             Some(rebased) => self.auto_ids.retain(&next, &rebased),
             None => self.auto_ids.clear(),
         }
+        // Before anyone looks for pins on older versions: see `mdl`.
+        self.local.view.store(next.clone());
         METRICS.schema_version.set(version);
         METRICS.refresh_seconds.observe(began.elapsed().as_secs_f64());
         self.changed.send_replace(version);
