@@ -35,20 +35,21 @@ pub(super) async fn create_with_rows(
         return Err(Error::unknown_database(database));
     }
     let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
-    let Parsed::Query(query) = &parsed.statement else {
-        return Err(Error::syntax(format!("near '{text}' at line 1")));
+    let no_query = || Error::syntax(format!("near '{text}' at line 1"));
+    let Parsed::Query(statement) = &parsed.statement else {
+        return Err(no_query());
+    };
+    let Statement::Query(query) = &**statement else {
+        return Err(no_query());
     };
     if parsed.params > 0 {
         return Err(Error::unsupported_in_prepare());
     }
-    let (planned, tables) = describe_for_view(ctx, query).await?;
+    let (planned, tables) = describe_for_view(ctx, statement).await?;
     let selected = column_definitions(&planned, &tables)?;
     let columns: Vec<String> = selected.iter().map(|c| identifier(&c.name.original)).collect();
     let info = table_with(ctx, create, selected)?;
     ctx.add_own(&database, BEING_FILLED, info).await?;
-    let Statement::Query(query) = &**query else {
-        return Err(Error::syntax(format!("near '{text}' at line 1")));
-    };
     let filled = fill(ctx, &database, &columns, query, create.on_duplicate).await;
     let published = match filled {
         Ok(outcome) if create.temporary => {
