@@ -1,15 +1,13 @@
 //! What executors share: the snapshot they read, the statement's context, its subqueries; and how they are driven.
 
-mod gather;
+mod guard;
 mod runs;
 
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ilmenite_base::memory::Held;
 use ilmenite_base::off_the_runtime;
 use ilmenite_store::{KeyRange, Scan, ScanOptions, StoreRef, Timestamp, Transaction};
 use ilmenite_types::Datum;
@@ -19,13 +17,15 @@ use tokio::sync::OnceCell;
 use super::cte::KeptRows;
 use super::keyed::{Answer, Keyed, OfNothing, OnDemand};
 use crate::env::StatementEnv;
-use crate::members::extremes;
+use crate::members::{Members, extremes};
 use crate::profile::{Counted, operator_of};
 use crate::result::Row;
-use crate::statement::{LONG_BYTES, StatementContext, compute_aside};
+use crate::spill::SpillWriter;
+use crate::statement::{LONG_BYTES, compute_aside};
+pub(crate) use guard::MemoryGuard;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Calls, EvalContext, Expr, Subqueries, SubqueryId};
-use ilmenite_planner::{Needs, Node, NodeKind, SubqueryPlan, Wanted};
+use ilmenite_expr::{Calls, Comparer, EvalContext, Expr, Subqueries, SubqueryId};
+use ilmenite_planner::{Needs, Node, NodeKind, SemiJoin, SubqueryPlan, Wanted};
 pub use runs::SubqueryRows;
 use runs::{CACHED_ROWS, Run, RunCache};
 
@@ -268,46 +268,9 @@ pub(crate) fn detach(row: &mut [Datum]) {
     }
 }
 
-/// Of the quota, what `MemoryGuard::take` takes in any case.
-const FIRST_SHARE: u64 = 32;
-
-/// What an operator holds, taken of its client's quota and given back when dropped.
-pub(crate) struct MemoryGuard {
-    held: Held,
-    first_bytes: u64,
-}
-
 impl MemoryGuard {
     pub(crate) fn new(rt: &Runtime<'_>) -> Self {
         MemoryGuard::of(rt.env.statement)
-    }
-
-    pub(crate) fn of(statement: &StatementContext) -> Self {
-        let memory = &statement.memory;
-        MemoryGuard {
-            held: memory.holder(),
-            first_bytes: memory.quota_bytes() / FIRST_SHARE,
-        }
-    }
-
-    /// `try_grow`, but for the first bytes: those are taken even where others hold nearly all there is, since what is parted to need
-    /// less would need hardly less.
-    pub(crate) fn take(&mut self, bytes: u64) -> bool {
-        self.try_grow(bytes) || (self.bytes() + bytes <= self.first_bytes && self.grow(bytes).is_ok())
-    }
-}
-
-impl Deref for MemoryGuard {
-    type Target = Held;
-
-    fn deref(&self) -> &Held {
-        &self.held
-    }
-}
-
-impl DerefMut for MemoryGuard {
-    fn deref_mut(&mut self) -> &mut Held {
-        &mut self.held
     }
 }
 
@@ -341,6 +304,45 @@ impl<'a> SubqueryRunner<'a> {
     /// The rows that `prepare` has made ready.
     pub(crate) fn ready(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
         self.rows.rows(id)
+    }
+
+    /// Of a subquery of IN that reads nothing of the rows around it.
+    pub(crate) async fn members(&self, rt: &Runtime<'_>, id: usize) -> Result<Arc<Members>> {
+        let id = SubqueryId(id);
+        self.prepare(rt, &[id], &[]).await?;
+        self.ready(id)?;
+        self.rows
+            .members(id)
+            .ok_or_else(|| Error::bug("a semi join without members"))
+    }
+
+    /// `members`, or `None`: they do not fit, and are [`kept`](Self::kept) like the rows of a CTE, some of them more than once.
+    pub(crate) async fn members_that_fit(
+        &self,
+        rt: &Runtime<'_>,
+        join: &SemiJoin,
+    ) -> Result<Option<Arc<Members>>> {
+        let (id, plan) = (join.subquery, self.plan(join.subquery)?);
+        if self.kept[id].initialized() {
+            return Ok(None);
+        }
+        // A row that is NULL in part may equal one of any part.
+        let may_be_parted = !plan.volatile && (!join.negated || join.left.len() == 1);
+        let has_run = self.caches.lock()[id].runs.values().any(|run| run.rows.is_ok());
+        if let (Wanted::Members(comparers), true) = (&plan.wanted, may_be_parted && !has_run) {
+            let (run, rest) = gather_members(&plan.plan.root, comparers, true, rt).await?;
+            if let Some(mut file) = rest {
+                let first = run.rows.clone()?;
+                for (at, row) in first.iter().enumerate() {
+                    rt.env.statement.turn_at(at).await?;
+                    file.write(row)?;
+                }
+                self.keep(id, KeptRows::File(file.keep()?))?;
+                return Ok(None);
+            }
+            self.caches.lock()[id].keep(Vec::new(), run);
+        }
+        self.members(rt, id).await.map(Some)
     }
 
     pub(crate) fn set_working(&self, id: usize, rows: Arc<Vec<Row>>) {
@@ -472,7 +474,7 @@ impl<'a> SubqueryRunner<'a> {
         };
         let root = &plan.plan.root;
         match &plan.wanted {
-            Wanted::Members(comparers) => Ok(gather::members(root, comparers, false, &inner).await?.0),
+            Wanted::Members(comparers) => Ok(gather_members(root, comparers, false, &inner).await?.0),
             Wanted::Extremes(comparer) => {
                 let (mut executor, mut batch, mut rows) = (build(root)?, Vec::new(), Vec::new());
                 while executor.next(&inner, &mut batch).await? {
@@ -495,6 +497,44 @@ impl<'a> SubqueryRunner<'a> {
             }
         }
     }
+}
+
+/// Runs the node to its end. `may_spill`: once memory is refused, rows that are not among the members yet go to the file.
+async fn gather_members(
+    node: &Node,
+    comparers: &[Comparer],
+    may_spill: bool,
+    rt: &Runtime<'_>,
+) -> Result<(Run, Option<SpillWriter>)> {
+    let (mut executor, mut batch, mut memory) = (build(node)?, Vec::new(), MemoryGuard::new(rt));
+    let mut members = Members::new(comparers);
+    let mut rest: Option<SpillWriter> = None;
+    while executor.next(rt, &mut batch).await? {
+        rt.env.statement.turn().await?;
+        for row in batch.drain(..) {
+            if let Some(file) = &mut rest {
+                if !members.keeps(&row, &rt.eval)? {
+                    file.write(&row)?;
+                }
+            } else if let Some(kept) = members.add(row, &rt.eval)? {
+                detach(kept);
+                // Its key takes as much again.
+                let bytes = 2 * row_bytes(kept);
+                if !may_spill {
+                    memory.grow(bytes)?;
+                } else if !memory.take(bytes) {
+                    rest = Some(SpillWriter::new(rt.env.spill_dir)?);
+                }
+            }
+        }
+    }
+    let run = Run {
+        rows: Ok(members.rows.clone()),
+        members: Some(Arc::new(members)),
+        memory: Some(Arc::new(memory)),
+        warnings: None,
+    };
+    Ok((run, rest))
 }
 
 fn append_exact(value: &Datum, out: &mut Vec<u8>) {

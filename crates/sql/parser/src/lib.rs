@@ -262,16 +262,7 @@ fn parse_one(
     let from = (first.span.start.column as usize - 1).max(start);
     let to = (last.span.end.column as usize - 1).min(end);
     let params = number_placeholders(&mut tokens);
-    let strings: Vec<(usize, usize)> = tokens
-        .iter()
-        .filter(|t| {
-            matches!(
-                t.token,
-                Token::SingleQuotedString(_) | lexer::NotText(_) | Token::HexStringLiteral(_)
-            )
-        })
-        .map(|t| (t.span.start.column as usize - 1, t.span.end.column as usize - 1))
-        .collect();
+    let strings = places_of_strings(&tokens);
     let rows = values::take_rows(&mut tokens);
     let digest = Digest::of(text, &tokens);
     let explained_digest = Digest::of_explained(text, &tokens);
@@ -348,6 +339,18 @@ fn parse_one(
         reads_diagnostics: aside.asks_for_counts || is_diagnostic(&statement),
         statement,
     }))
+}
+
+/// Where each begins and ends in the text.
+fn places_of_strings(tokens: &[TokenWithSpan]) -> Vec<(usize, usize)> {
+    let is_string = |t: &&TokenWithSpan| {
+        matches!(
+            t.token,
+            Token::SingleQuotedString(_) | lexer::NotText(_) | Token::HexStringLiteral(_)
+        )
+    };
+    let place = |t: &TokenWithSpan| (t.span.start.column as usize - 1, t.span.end.column as usize - 1);
+    tokens.iter().filter(is_string).map(place).collect()
 }
 
 /// Each `?` carries its number from here on: what reads the tree does not see them in the order they are written. Tells how many.

@@ -8,7 +8,7 @@ use ilmenite_expr::{EvalContext, Subqueries, SubqueryId, Withheld};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
-use super::MemoryGuard;
+use super::guard::MemoryGuard;
 use crate::members::Members;
 use crate::result::Row;
 
