@@ -134,7 +134,8 @@ impl Captured {
 
 /// Runs a statement.
 pub(crate) async fn run(ctx: &mut SessionContext, text: &str) -> Result<Captured> {
-    run_with_file(ctx, text, Bytes::new()).await
+    // On the heap: not optimised, each caller would have it on the stack several times.
+    Box::pin(run_with_file(ctx, text, Bytes::new())).await
 }
 
 /// Runs a statement; the client has this file.
@@ -163,7 +164,12 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         }
         Statement::Explain(explain) => statement::explain(ctx, explain, &[], &mut captured).await?,
         Statement::Transaction(statement) => transaction(ctx, statement).await.map(done)?,
-        Statement::Set(items) => variables::run_set(ctx, items, &[]).await?,
+        Statement::Set(items) => {
+            let outcome = variables::run_set(ctx, items, &[]).await?;
+            // As a session does before its next statement.
+            ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
+            outcome
+        }
         Statement::Do(expressions) => {
             for expression in expressions {
                 statement::evaluate(ctx, expression, &[]).await?;

@@ -94,7 +94,6 @@ async fn rows_that_another_index_lacks_are_not_fetched() {
         for sql in before.split(';') {
             ok(s, sql).await;
         }
-        s.memory.set_quota(s.vars.mem_quota_query_bytes);
         for query in [hinted, query] {
             let whole = query
                 .replace("FROM t", "FROM t USE INDEX ()")
