@@ -3,12 +3,34 @@
 //! A lower priority alone is felt late: Linux lets a thread that runs finish its time slice, milliseconds, before one of
 //! a higher priority that woke up meanwhile has its turn, and a commit wakes up a thread several times. So what works
 //! long without a pause offers the processor several thousand times a second, and sleeps for a moment while statements come.
+//! Where these threads run meanwhile, and in which of the scheduler's classes, is up to the steward.
+
+mod runtime;
+#[cfg(target_os = "linux")]
+mod steward;
+#[cfg(target_os = "linux")]
+mod thread;
+
+/// Other systems place threads by themselves.
+#[cfg(not(target_os = "linux"))]
+mod steward {
+    pub fn start_steward() {}
+    pub fn leaves_a_processor(_per_second: f64) -> bool {
+        false
+    }
+    pub(super) fn enrol() {}
+    pub(super) fn at_work() -> bool {
+        false
+    }
+}
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::pacing::ALL;
+pub use runtime::Background;
+pub use steward::{leaves_a_processor, start_steward};
 
 /// How long a thread works before it lets others run.
 const TURN: Duration = Duration::from_micros(200);
@@ -118,6 +140,7 @@ impl Drop for Urgent {
 /// From now on this is a background thread. What it starts is not, by itself.
 pub fn enter() {
     TURNS.set(Some(Turn::begin(PATIENCE)));
+    steward::enrol();
 }
 
 /// From now on this, a thread of the engine, is one.
@@ -181,8 +204,8 @@ pub fn has_waited() {
 }
 
 /// After a turn, for work that has this share of the time. Beside statements it rests no less than work that is not held.
-fn held_for(worked: Duration, share: u32, statements_came: bool) -> Duration {
-    let least = if statements_came { REST } else { Duration::ZERO };
+fn held_for(worked: Duration, share: u32, is_in_the_way: bool) -> Duration {
+    let least = if is_in_the_way { REST } else { Duration::ZERO };
     (worked.min(MAX_HELD_TURN) * (ALL - share) / share).clamp(least, MAX_HELD)
 }
 
@@ -193,8 +216,11 @@ fn end_turn(turn: Turn, worked: Duration) {
     if may_be_held {
         HAS_WORKED.store(true, Ordering::Relaxed);
     }
+    // For the scheduler a processor with only the idle class on it is idle: no rest is needed to make it so.
+    let is_of_idle_class = turn.patience == PATIENCE && steward::at_work();
+    let is_in_the_way = statements() != turn.statements && !is_of_idle_class;
     if may_be_held && share < ALL {
-        std::thread::sleep(held_for(worked, share, statements() != turn.statements));
+        std::thread::sleep(held_for(worked, share, is_in_the_way));
         TURNS.set(Some(Turn {
             since: Instant::now(),
             statements: statements(),
@@ -207,10 +233,9 @@ fn end_turn(turn: Turn, worked: Duration) {
     let mut patience_micros = saved.min(MAX_PATIENCE_MICROS);
     let mut since = Instant::now();
     if patience_micros > 0 {
-        if statements() == turn.statements {
-            std::thread::yield_now();
-        } else {
-            std::thread::sleep(REST);
+        match is_in_the_way {
+            true => std::thread::sleep(REST),
+            false => std::thread::yield_now(),
         }
         let began = std::mem::replace(&mut since, Instant::now());
         patience_micros = (patience_micros - micros(since - began)).max(-MAX_OWED_MICROS);

@@ -1,5 +1,14 @@
 //! How busy the machine's processors are, whoever keeps them so. Linux tells; elsewhere nothing is known.
 
+use std::sync::LazyLock;
+
+/// How many this process may use. As it was when first asked: a background thread may be kept from one.
+pub fn count() -> usize {
+    static COUNT: LazyLock<usize> =
+        LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+    *COUNT
+}
+
 /// Since a moment.
 #[derive(Debug)]
 pub struct Busy(Option<Ticks>);

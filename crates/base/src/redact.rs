@@ -25,6 +25,10 @@ pub fn redact_uri(uri: &str) -> String {
         None => (uri, None),
     };
     let mut out = without_user(base).unwrap_or_else(|| base.to_string());
+    // Behind a mistyped `?`, where nobody knows what separates them.
+    if names_secret(&out) {
+        return format!("{}={REDACTED}", out.split('=').next().unwrap_or_default());
+    }
     if let Some(query) = query {
         let mut separator = '?';
         for pair in query.split('&') {
@@ -101,6 +105,11 @@ mod tests {
             ("", ""),
             ("?", "?"),
             (
+                "s3://b/p#secret-access-key=a&x=1",
+                "s3://b/p#secret-access-key=xxxxxx",
+            ),
+            ("s3://b/day=1?x=1", "s3://b/day=1?x=1"),
+            (
                 "s3://b?access-key=a&x=1&secret-access-key",
                 "s3://b?access-key=xxxxxx&x=1&secret-access-key",
             ),
@@ -109,7 +118,7 @@ mod tests {
                 "s3://b?SECRET_ACCESS_KEY=xxxxxx&secret%2Daccess%2Dkey=xxxxxx",
             ),
             ("s3://u:p@b/x?sas-token=s", "s3://xxxxxx@b/x?sas-token=xxxxxx"),
-            ("broken session-token=y", "broken session-token=y"),
+            ("broken session-token=y", "broken session-token=xxxxxx"),
             (
                 "s3://b?endpoint=http://u:p@h:9&region=r",
                 "s3://b?endpoint=http://xxxxxx@h:9&region=r",

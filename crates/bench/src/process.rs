@@ -170,7 +170,7 @@ fn parse_stat(stat: &str) -> Option<(u32, u64)> {
 }
 
 /// Processor ticks (hundredths of a second) of the processes and all below them so far.
-fn ticks_of(roots: &[u32]) -> u64 {
+pub(crate) fn ticks_of(roots: &[u32]) -> u64 {
     let Ok(entries) = std::fs::read_dir("/proc") else {
         return 0;
     };
@@ -227,12 +227,21 @@ pub(crate) fn reset_peak(pid: u32) {
 
 /// The most memory the process has had resident.
 pub(crate) fn peak_bytes(pid: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    parse_peak(&status)
+    memory_bytes(pid, "VmHWM:")
 }
 
-fn parse_peak(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|l| l.strip_prefix("VmHWM:"))?;
+/// What the processes have resident now.
+pub(crate) fn resident_bytes(pids: &[u32]) -> u64 {
+    pids.iter().filter_map(|&pid| memory_bytes(pid, "VmRSS:")).sum()
+}
+
+fn memory_bytes(pid: u32, name: &str) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    parse_memory(&status, name)
+}
+
+fn parse_memory(status: &str, name: &str) -> Option<u64> {
+    let line = status.lines().find_map(|l| l.strip_prefix(name))?;
     let kib: u64 = line.trim().trim_end_matches(" kB").parse().ok()?;
     Some(kib << 10)
 }
@@ -260,9 +269,13 @@ mod tests {
         let stat = "42 (a) b (c) S 7 42 42 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9";
         assert_eq!(parse_stat(stat), Some((7, 300)));
         assert_eq!(parse_stat("nonsense"), None);
-        assert_eq!(parse_peak("VmPeak:\t9 kB\nVmHWM:\t  12 kB\n"), Some(12 << 10));
+        assert_eq!(
+            parse_memory("VmPeak:\t9 kB\nVmHWM:\t  12 kB\n", "VmHWM:"),
+            Some(12 << 10)
+        );
         let me = std::process::id();
         assert!(peak_bytes(me).is_some_and(|bytes| bytes > 1 << 20));
+        assert!(resident_bytes(&[me]) > 1 << 20);
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -104,6 +104,14 @@ impl Histogram {
     }
 }
 
+/// `1.25 (1.10 to 1.40)`
+pub(crate) fn spread(values: impl IntoIterator<Item = f64>) -> String {
+    let values: Vec<f64> = values.into_iter().collect();
+    Summary::of(&values).map_or_else(String::new, |of| {
+        format!("{:.2} ({:.2} to {:.2})", of.median, of.min, of.max)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -251,6 +251,12 @@ impl AutoIds<'_> {
 
     /// Ids up to `at_least` are taken from now on: somebody used one of his own choice.
     pub(crate) async fn rebase(&self, at_least: u64) -> Result<()> {
+        if self.ids.private {
+            // The batch is the only counter there is: also when it is used up, it says how far ids went.
+            let mut batch = self.ids.batch.lock();
+            batch.next = batch.next.max(at_least.saturating_add(1));
+            return Ok(());
+        }
         if self.bounds().in_store {
             if self.ids.reached.load(Ordering::Relaxed) < at_least {
                 let moved = self.advance(move |last| (last < at_least).then_some(at_least));

@@ -4,6 +4,7 @@
 //! store, where only nodes write.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +16,10 @@ use tokio::time::Instant;
 
 use crate::catalog::Pause;
 use crate::error::Result;
+use crate::node::nodes_at;
 use crate::wake::Topic;
 use crate::{Catalog, NodeInfo, keys};
 
-/// How long answers are waited for. A node that runs gives its own within milliseconds.
-const ANSWER: Duration = Duration::from_secs(10);
 /// Between looks for answers: the first, and at most.
 const LOOK: Duration = Duration::from_millis(2);
 const LOOK_MAX: Duration = Duration::from_millis(100);
@@ -28,8 +28,9 @@ const MAILBOX_POLL: Duration = Duration::from_secs(1);
 /// Nobody waits any more for an answer to what is this old.
 const FORGOTTEN_MS: u64 = 60_000;
 
-/// What a node does when another asks. Returns at once.
-pub type Answerer = Arc<dyn Fn(&str) -> String + Send + Sync>;
+/// What a node does when another asks. It takes a moment at most: other questions wait for it.
+pub type Answerer = Arc<dyn Fn(String) -> Answer + Send + Sync>;
+pub type Answer = Pin<Box<dyn Future<Output = String> + Send>>;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct CallRow {
@@ -55,8 +56,15 @@ impl Catalog {
         });
     }
 
-    /// What the nodes answer, by node id. Those that do not in time are missing.
-    pub async fn call(&self, nodes: &[NodeInfo], question: &str) -> Result<BTreeMap<String, String>> {
+    /// What the nodes answer, by node id. Those that do not within `patience` are missing. One that has died counts as live until
+    /// its lease is over: once it is overdue with renewing that, it is waited for no longer than `if_overdue`.
+    pub async fn call(
+        &self,
+        nodes: &[NodeInfo],
+        question: &str,
+        patience: Duration,
+        if_overdue: Duration,
+    ) -> Result<BTreeMap<String, String>> {
         let call = rng::hex_id();
         let key = |node: &NodeInfo| (node.id.clone(), keys::call(&node.id, &call));
         let asked: BTreeMap<_, _> = nodes.iter().map(key).collect();
@@ -75,9 +83,9 @@ impl Catalog {
 
         let mut open = asked.clone();
         let mut answers = BTreeMap::new();
-        let deadline = Instant::now() + ANSWER;
+        let began = Instant::now();
         let mut pause = LOOK;
-        while !open.is_empty() && Instant::now() < deadline {
+        while !open.is_empty() && began.elapsed() < patience {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LOOK_MAX);
             let ts = self.store.timestamp().await?;
@@ -87,6 +95,12 @@ impl Catalog {
                     open.remove(&node);
                     answers.insert(node, answer);
                 }
+            }
+            if !open.is_empty() && began.elapsed() >= if_overdue {
+                // A lease is renewed when a third of it is gone.
+                let ahead = ts.plus(self.config.lease / 2);
+                let known = nodes_at(&self.store, ts).await?;
+                open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
             }
         }
         let mut change = Change::default();
@@ -104,8 +118,9 @@ impl Catalog {
             if call.value.answer.is_some() || call.value.asked_ms + FORGOTTEN_MS < ts.millis() {
                 continue;
             }
+            let answer = answerer(call.value.question.clone()).await;
             let answered = CallRow {
-                answer: Some(answerer(&call.value.question)),
+                answer: Some(answer),
                 ..call.value.clone()
             };
             let mut change = Change::default();

@@ -5,12 +5,14 @@
 //! of job that an older program would misread, is one: a step in `UPGRADES`, which makes of the rows of one format those of
 //! the next, as JSON and bytes, since the types of the older program are gone.
 
+mod locks;
 mod weights;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_store::format::Format;
 use ilmenite_store::rows::Change;
-use ilmenite_store::{CommitOptions, Precondition, StoreRef};
+use ilmenite_store::{CommitOptions, Precondition, StoreRef, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::keys;
@@ -20,11 +22,20 @@ use crate::keys;
 pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 
 /// The first leads from format 1, that of 0.1.0, to 2.
-pub(crate) const UPGRADES: &[Upgrade] = &[weights::keep];
+pub(crate) const UPGRADES: &[Upgrade] = &[weights::keep, locks::gather];
 
 /// The format that `upgrades` lead to.
 pub(crate) const fn newest(upgrades: &[Upgrade]) -> u32 {
     1 + upgrades.len() as u32
+}
+
+/// The store's format, and its row. Errors: the store's `NewerFormat`, when it is beyond `known`.
+pub(crate) async fn known_at(store: &StoreRef, ts: Timestamp, known: u32) -> Result<(Format, Bytes)> {
+    let raw = store.get(keys::BOOTSTRAP, ts).await?;
+    let raw = raw.ok_or_else(|| Error::Damaged("the row of the bootstrap is gone".into()))?;
+    let found = Format::decode("the row of the bootstrap", &raw)?;
+    found.check("the store", known)?;
+    Ok((found, raw))
 }
 
 /// Brings the rows to the newest format that this program knows, if they are older. `running`: the addresses of other nodes,
@@ -33,10 +44,7 @@ pub(crate) async fn upgrade(store: &StoreRef, upgrades: &[Upgrade], running: &[S
     let known = newest(upgrades);
     loop {
         let ts = store.timestamp().await?;
-        let raw = store.get(keys::BOOTSTRAP, ts).await?;
-        let raw = raw.ok_or_else(|| Error::Damaged("the row of the bootstrap is gone".into()))?;
-        let found = Format::decode("the row of the bootstrap", &raw)?;
-        found.check("the store", known)?;
+        let (found, raw) = known_at(store, ts, known).await?;
         let Some(step) = upgrades.get(found.version as usize - 1) else {
             return Ok(());
         };

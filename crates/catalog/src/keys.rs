@@ -38,9 +38,10 @@ pub(crate) fn call(node: &str, call: &str) -> Bytes {
     format!("{CALLS}{node}/{call}").into()
 }
 
-/// What an owner waits for, by job.
-pub(crate) fn wait(job_id: i64) -> Bytes {
-    format!("{WAITS}{job_id}").into()
+/// What an owner waits for. The few slots are used again and again: every node scans them for every schema version, and
+/// would pass the removed row of each job that has been.
+pub(crate) fn wait(slot: usize) -> Bytes {
+    format!("{WAITS}{slot}").into()
 }
 
 pub(crate) fn waits() -> KeyRange {

@@ -44,7 +44,7 @@ mod user_locks;
 mod view;
 mod wake;
 
-pub use calls::Answerer;
+pub use calls::{Answer, Answerer};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};
 pub use error::{Error, Result};

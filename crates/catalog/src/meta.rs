@@ -6,7 +6,9 @@
 //! - hash `DB:<id>`: `Table:<id>` → `TableInfo`; `TID:<id>` → the last auto-increment value reserved, in decimal;
 //!   `RowID:<id>` → the last hidden row id reserved
 //! - hash `IlmeniteSequences`: `<counter>` → how many values nodes have taken
-//! - hash `IlmeniteLocks`: `Table:<id>` → `TableLock`; string `IlmeniteReadOnly`: `ReadOnly`
+//! - strings `IlmeniteLocks:<n>`: the list of all `TableLock`s, cut into pieces; string `IlmeniteReadOnly`: `ReadOnly`
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fail::fail_point;
@@ -20,12 +22,15 @@ use crate::model::null_as_empty;
 use crate::{Name, Obstacle, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId, TableInfo, TableLock};
 
 const DBS: &[u8] = b"DBs";
-const LOCKS: &[u8] = b"IlmeniteLocks";
 const SEQUENCES: &[u8] = b"IlmeniteSequences";
 const READ_ONLY: &[u8] = b"IlmeniteReadOnly";
 const NEXT_GLOBAL_ID: &[u8] = b"NextGlobalID";
 const SCHEMA_VERSION: &[u8] = b"SchemaVersionKey";
 const TIDB_BOOTSTRAP: &[u8] = b"BootstrapKey";
+
+/// Locks share rows. With a row for each, every table that was ever dropped would leave a removed one in the way of who reads
+/// them, until its versions are collected. They are cut by bytes: a lock grows with its holders, and a store limits a row's size.
+pub(crate) const LOCKS_PIECE_BYTES: usize = 256 << 10;
 
 /// Diffs older than so many versions are removed: a node that far behind loads everything.
 pub(crate) const DIFFS_KEPT: SchemaVersion = 1024;
@@ -137,6 +142,10 @@ pub(crate) fn sequence_key(counter: i64) -> Vec<u8> {
 
 pub(crate) fn table_key(schema: SchemaId, table: TableId) -> Vec<u8> {
     hash_key(&schema_field(schema), &table_field(table))
+}
+
+fn locks_key(part: usize) -> Vec<u8> {
+    string_key(format!("IlmeniteLocks:{part}").as_bytes())
 }
 
 fn diff_key(version: SchemaVersion) -> Vec<u8> {
@@ -294,8 +303,25 @@ impl<'a> MetaReader<'a> {
     }
 
     /// By table.
-    pub async fn locks(&self) -> Result<Vec<TableLock>> {
-        self.hash(LOCKS, b"Table:").await
+    pub async fn locks(&self) -> Result<BTreeMap<TableId, TableLock>> {
+        let text = self.locks_text().await?;
+        if text.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let locks: Vec<TableLock> = decode(&locks_key(0), &text)?;
+        Ok(locks.into_iter().map(|lock| (lock.table_id, lock)).collect())
+    }
+
+    async fn locks_text(&self) -> Result<Vec<u8>> {
+        let mut text = Vec::new();
+        for part in 0.. {
+            let piece = self.get(&locks_key(part)).await?.unwrap_or_default();
+            text.extend_from_slice(&piece);
+            if piece.len() < LOCKS_PIECE_BYTES {
+                break;
+            }
+        }
+        Ok(text)
     }
 
     pub async fn read_only(&self) -> Result<ReadOnly> {
@@ -382,12 +408,21 @@ impl<'a> Meta<'a> {
         self.delete(auto_id_key(schema, id))
     }
 
-    pub fn put_lock(&mut self, lock: &TableLock) -> Result<()> {
-        self.put(hash_key(LOCKS, &table_field(lock.table_id)), encode(lock)?)
-    }
-
-    pub fn delete_lock(&mut self, table: TableId) -> Result<()> {
-        self.delete(hash_key(LOCKS, &table_field(table)))
+    /// All that there are from now on, by table.
+    pub async fn set_locks(&mut self, locks: &BTreeMap<TableId, TableLock>) -> Result<()> {
+        let before = self.read().locks_text().await?.len();
+        let locks: Vec<&TableLock> = locks.values().collect();
+        let text = match locks.is_empty() {
+            true => Bytes::new(),
+            false => encode(&locks)?,
+        };
+        for (part, piece) in text.chunks(LOCKS_PIECE_BYTES).enumerate() {
+            self.put(locks_key(part), text.slice_ref(piece))?;
+        }
+        for part in text.len().div_ceil(LOCKS_PIECE_BYTES)..before.div_ceil(LOCKS_PIECE_BYTES) {
+            self.delete(locks_key(part))?;
+        }
+        Ok(())
     }
 
     pub fn put_read_only(&mut self, read_only: ReadOnly) -> Result<()> {

@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::meta::MetaReader;
 use crate::metrics::METRICS;
 use crate::wake::Topic;
-use crate::{Catalog, SchemaVersion, keys};
+use crate::{Catalog, SchemaVersion, format, keys};
 
 /// Tells rows of this process from those of earlier ones.
 #[expect(
@@ -297,6 +297,8 @@ impl Catalog {
         let asked = self.local.lease.clock();
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let now = txn.start_ts();
+        // A node without a lease keeps nobody from upgrading the store.
+        format::known_at(&self.store, now, format::newest(format::UPGRADES)).await?;
         if self.store.exclusive() {
             for node in nodes_at(&self.store, now).await? {
                 if node.process != *PROCESS {

@@ -1,7 +1,7 @@
 //! Waiting until a schema version is everywhere: every node holds it, and no transaction goes by an older one.
 //!
 //! On the owner's own node that is a matter of memory. For the others the owner writes what it waits for
-//! (`i/mdl/<job>`); each node answers once its transactions allow (`i/sync/<job>/<node>`), or says who is in the way.
+//! (`i/mdl/<slot>`); each node answers once its transactions allow (`i/sync/<job>/<node>`), or says who is in the way.
 //! A node that does not answer is waited for until its lease ends, and no longer.
 
 use std::collections::{BTreeMap, HashMap};
@@ -46,18 +46,13 @@ fn same(a: &[Blocker], b: &[Blocker]) -> bool {
 /// What an owner waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct WaitRow {
+    /// 0 in what was left behind in format 2: nobody waits for that, and the first owner clears it away.
+    #[serde(default)]
+    job_id: i64,
     owner: String,
     epoch: u64,
     version: SchemaVersion,
     table_ids: Vec<TableId>,
-}
-
-/// The question is still there.
-fn asked(job_id: i64, question: Bytes) -> Precondition {
-    Precondition {
-        key: keys::wait(job_id),
-        value: Some(question),
-    }
 }
 
 /// A node's answer.
@@ -97,20 +92,34 @@ impl Drop for Waiting<'_> {
 /// Questions to other nodes that this node may have in the store.
 #[derive(Default)]
 pub(crate) struct Asked {
-    /// By job: whether it still waits for the answers.
-    jobs: BTreeMap<i64, bool>,
+    jobs: BTreeMap<i64, Question>,
     /// Those of earlier terms may be there too.
     of_others: bool,
 }
 
+#[derive(Clone, Copy)]
+struct Question {
+    /// Where it stands. No other job has the slot until the question is cleared away.
+    slot: usize,
+    /// The job still waits for the answers.
+    waits: bool,
+}
+
 impl Asked {
-    fn ask(&mut self, job_id: i64) {
-        self.jobs.insert(job_id, true);
+    /// The slot for the job's question.
+    fn ask(&mut self, job_id: i64) -> usize {
+        let mut free = 0;
+        while self.jobs.values().any(|question| question.slot == free) {
+            free += 1;
+        }
+        let slot = self.jobs.get(&job_id).map_or(free, |question| question.slot);
+        self.jobs.insert(job_id, Question { slot, waits: true });
+        slot
     }
 
     fn over(&mut self, job_id: i64) {
-        if let Some(waits) = self.jobs.get_mut(&job_id) {
-            *waits = false;
+        if let Some(question) = self.jobs.get_mut(&job_id) {
+            question.waits = false;
         }
     }
 
@@ -222,9 +231,9 @@ impl Catalog {
         table_ids: &[TableId],
         own: &[Blocker],
     ) -> Result<()> {
-        if self.asked.lock().jobs.get(&job_id) != Some(&true) {
+        let Some(Question { slot, waits: true }) = self.asked.lock().jobs.get(&job_id).copied() else {
             return Ok(());
-        }
+        };
         let term = self.owner_term().ok_or(Error::NotOwner)?;
         let report = ReportRow {
             version,
@@ -233,7 +242,10 @@ impl Catalog {
         let mut change = Change::guarded(term.guard());
         change.put(keys::report(job_id, &self.local.node_id), encode(&report)?);
         // Only as long as the question is there: answers are removed with it.
-        change.require(asked(job_id, self.question(version, table_ids, &term)?));
+        change.require(Precondition {
+            key: keys::wait(slot),
+            value: Some(self.question(job_id, version, table_ids, &term)?),
+        });
         self.commit_as_owner(change).await
     }
 
@@ -330,8 +342,15 @@ impl Catalog {
         Ok(blockers)
     }
 
-    fn question(&self, version: SchemaVersion, table_ids: &[TableId], term: &OwnerTerm) -> Result<Bytes> {
+    fn question(
+        &self,
+        job_id: i64,
+        version: SchemaVersion,
+        table_ids: &[TableId],
+        term: &OwnerTerm,
+    ) -> Result<Bytes> {
         let row = WaitRow {
+            job_id,
             owner: self.local.node_id.clone(),
             epoch: term.epoch,
             version,
@@ -348,9 +367,8 @@ impl Catalog {
         term: &OwnerTerm,
         ts: Timestamp,
     ) -> Result<()> {
-        let key = keys::wait(job_id);
-        let row = self.question(version, table_ids, term)?;
-        self.asked.lock().ask(job_id);
+        let row = self.question(job_id, version, table_ids, term)?;
+        let key = keys::wait(self.asked.lock().ask(job_id));
         if self.store.get(&key, ts).await?.as_ref() == Some(&row) {
             return Ok(());
         }
@@ -391,8 +409,8 @@ impl Catalog {
     pub(crate) async fn clear_questions(&self, term: &OwnerTerm) -> Result<()> {
         let (of_others, over) = {
             let asked = self.asked.lock();
-            let over = asked.jobs.iter().filter(|(_, waits)| !**waits);
-            let over: Vec<i64> = over.map(|(job_id, _)| *job_id).collect();
+            let over = asked.jobs.iter().filter(|(_, question)| !question.waits);
+            let over: Vec<(i64, usize)> = over.map(|(job_id, question)| (*job_id, question.slot)).collect();
             (asked.of_others, over)
         };
         if of_others {
@@ -401,20 +419,26 @@ impl Catalog {
             self.forget(keys::all_reports(), term).await?;
             self.asked.lock().of_others = false;
         }
-        for job_id in over {
-            self.forget_wait(job_id, term).await?;
+        for (job_id, slot) in over {
+            self.forget_wait(job_id, slot, term).await?;
             let mut asked = self.asked.lock();
-            if asked.jobs.get(&job_id) == Some(&false) {
+            let is_cleared = |question: &Question| !question.waits && question.slot == slot;
+            if asked.jobs.get(&job_id).is_some_and(is_cleared) {
                 asked.jobs.remove(&job_id);
             }
         }
         Ok(())
     }
 
-    async fn forget_wait(&self, job_id: i64, term: &OwnerTerm) -> Result<()> {
-        let question = KeyRange::new(keys::wait(job_id), [&keys::wait(job_id)[..], &[0]].concat());
+    async fn forget_wait(&self, job_id: i64, slot: usize, term: &OwnerTerm) -> Result<()> {
         // The question first: without it no answer is written any more, so that none is missed.
-        self.forget(question, term).await?;
+        let question: Option<Stored<WaitRow>> = rows::read(&self.store, keys::wait(slot)).await?;
+        // Somebody else may have cleared it away, and another job has the slot by now.
+        if let Some(question) = question.filter(|question| question.value.job_id == job_id) {
+            let mut change = Change::guarded(term.guard());
+            change.remove(&question);
+            self.commit_as_owner(change).await?;
+        }
         self.forget(keys::reports(job_id), term).await
     }
 
@@ -444,28 +468,22 @@ impl Catalog {
             follower.incarnation = incarnation;
         }
         let ts = self.store.timestamp().await?;
-        let range = keys::waits();
-        let mut questions = BTreeMap::new();
-        let waits: Vec<Stored<WaitRow>> =
-            rows::scan_at(&self.store, range.clone(), ts, ScanOptions::default()).await?;
-        for wait in waits {
-            let Ok(job_id) = keys::suffix(&range, &wait.key).parse::<i64>() else {
-                return Err(Error::Damaged(format!(
-                    "an owner's question: no job id in its key {}",
-                    wait.key.escape_ascii()
-                )));
-            };
-            if wait.value.owner != self.local.node_id {
-                questions.insert(job_id, (wait.value, wait.raw));
-            }
-        }
+        let mut waits: Vec<Stored<WaitRow>> =
+            rows::scan_at(&self.store, keys::waits(), ts, ScanOptions::default()).await?;
+        waits.retain(|wait| wait.value.owner != self.local.node_id);
+        // What was asked earlier for the same job may still stand in another slot, by an earlier owner or by a commit that came
+        // late: the newest counts.
+        waits.sort_by_key(|wait| (wait.value.epoch, wait.value.version));
+        let questions: BTreeMap<i64, Stored<WaitRow>> =
+            waits.into_iter().map(|wait| (wait.value.job_id, wait)).collect();
         follower
             .answered
             .retain(|job_id, _| questions.contains_key(job_id));
         // After the questions: so it is at least as new as any of them.
         let view = self.refreshed().await?;
         let mut open = false;
-        for (job_id, (row, raw)) in questions {
+        for (job_id, question) in questions {
+            let row = &question.value;
             if view.version() < row.version {
                 return Err(Error::Bug(format!(
                     "schema version {} is not in the store",
@@ -477,7 +495,7 @@ impl Catalog {
             open |= !blockers.is_empty();
             let known = follower.answered.get(&job_id);
             // The answer may have been cleared away with an earlier question of the same words.
-            if known.is_some_and(|a| a.question == raw && same(&a.blockers, &blockers))
+            if known.is_some_and(|a| a.question == question.raw && same(&a.blockers, &blockers))
                 && self
                     .store
                     .get(&keys::report(job_id, &self.local.node_id), ts)
@@ -490,10 +508,10 @@ impl Catalog {
                 version: row.version,
                 blockers,
             };
-            if self.answer(job_id, &raw, &report).await? {
+            if self.answer(&question, &report).await? {
                 let blockers = report.blockers;
                 let answered = Answered {
-                    question: raw,
+                    question: question.raw,
                     blockers,
                 };
                 follower.answered.insert(job_id, answered);
@@ -503,10 +521,11 @@ impl Catalog {
     }
 
     /// False when nobody waits for the answer any more.
-    async fn answer(&self, job_id: i64, question: &Bytes, report: &ReportRow) -> Result<bool> {
+    async fn answer(&self, question: &Stored<WaitRow>, report: &ReportRow) -> Result<bool> {
+        let job_id = question.value.job_id;
         let mut change = Change::default();
         change.put(keys::report(job_id, &self.local.node_id), encode(report)?);
-        change.require(asked(job_id, question.clone()));
+        change.expect(question);
         let answered = self.commit_relaxed(change).await? == Outcome::Written;
         if answered {
             self.wake_others(Topic::Answers);

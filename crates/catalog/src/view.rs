@@ -190,8 +190,7 @@ impl SchemaView {
     }
 
     async fn load_locks(&mut self, meta: &MetaReader<'_>) -> Result<()> {
-        let locks = meta.locks().await?.into_iter();
-        self.locks = locks.map(|lock| (lock.table_id, lock)).collect();
+        self.locks = meta.locks().await?;
         self.read_only = meta.read_only().await?;
         Ok(())
     }

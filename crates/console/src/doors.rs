@@ -1,5 +1,5 @@
 //! Who gets as far as a page or a figure: requests to this server by a name of its own, in clear only on this machine, and from
-//! elsewhere with an account.
+//! elsewhere with an account, or to the metrics with their token.
 //!
 //! A page of somebody else's may send a browser here under a name of its own that it lets point to this address. Such a request
 //! comes from this machine, and only the name gives it away.
@@ -18,7 +18,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ilmenite_session::Caller;
+use ilmenite_session::{Caller, same};
 
 use crate::client::{Account, Question};
 use crate::visit::{Console, Peer};
@@ -29,6 +29,9 @@ pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 /// To who has not said who they are.
 pub(crate) const CHALLENGE: [(HeaderName, &str); 1] =
     [(WWW_AUTHENTICATE, "Basic realm=\"Ilmenite\", charset=\"UTF-8\"")];
+
+/// What the token of scrapers opens: nothing that has a statement in it.
+const SCRAPED: [&str; 2] = ["/metrics", "/status"];
 
 /// For all requests.
 pub(crate) async fn by_own_name(
@@ -74,14 +77,15 @@ fn is_own_name(host: &str, names: &[String]) -> bool {
         || names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// For what programs read. On this machine they need no account; from elsewhere one that may see everybody's statements.
+/// For what programs read. On this machine they need no account; from elsewhere one that may see everybody's statements,
+/// or the token.
 pub(crate) async fn readers(
     State(console): State<Arc<Console>>,
     Extension(peer): Extension<Peer>,
     request: Request,
     next: Next,
 ) -> Response {
-    if peer.address.is_loopback() {
+    if peer.address.is_loopback() || is_scraper(console.metrics_token.as_deref(), &request) {
         return next.run(request).await;
     }
     let account = match account(&console, peer, request.headers()).await {
@@ -96,6 +100,12 @@ pub(crate) async fn readers(
         }
         Err(error) => (StatusCode::FORBIDDEN, format!("{}\n", error.message)).into_response(),
     }
+}
+
+fn is_scraper(token: Option<&str>, request: &Request) -> bool {
+    let both = token.zip(credentials(request.headers(), "bearer"));
+    SCRAPED.contains(&request.uri().path())
+        && both.is_some_and(|(token, shown)| same(shown.as_bytes(), token.as_bytes()))
 }
 
 /// The account that a program logs in to with each request, or why there is none.
@@ -137,15 +147,17 @@ pub(crate) async fn guarded(mut response: Response) -> Response {
     response
 }
 
+/// What a request shows under this scheme of authentication.
+fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
+}
+
 /// User and password.
 fn shown(headers: &HeaderMap) -> Option<(String, String)> {
-    let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, pair) = header.split_once(' ')?;
-    let pair = STANDARD.decode(pair.trim()).ok()?;
+    let pair = STANDARD.decode(credentials(headers, "basic")?).ok()?;
     let (user, password) = std::str::from_utf8(&pair).ok()?.split_once(':')?;
-    scheme
-        .eq_ignore_ascii_case("basic")
-        .then(|| (user.to_owned(), password.to_owned()))
+    Some((user.to_owned(), password.to_owned()))
 }
 
 /// Those of the hosts that are names.
@@ -184,6 +196,30 @@ mod tests {
             "db1",
         ] {
             assert!(!is_own_name(host, &names), "{host}");
+        }
+    }
+
+    #[test]
+    fn the_token_opens_metrics_and_status_and_no_more() {
+        let opens = |token: Option<&str>, path: &str, value: &str| {
+            let request = axum::http::Request::get(path).header(AUTHORIZATION, value);
+            is_scraper(token, &request.body(axum::body::Body::empty()).unwrap())
+        };
+        assert!(opens(Some("hush"), "/metrics", "Bearer hush"));
+        assert!(opens(Some("hush"), "/status?x=1", "bearer hush"));
+        for path in ["/", "/api/ddl/jobs", "/api/v1/jobs", "/status/../api/ddl/jobs"] {
+            assert!(!opens(Some("hush"), path, "Bearer hush"), "{path}");
+        }
+        for wrong in [
+            "Bearer ",
+            "Bearer hus",
+            "Bearer hushh",
+            "Bearer HUSH",
+            "Basic hush",
+            "hush",
+        ] {
+            assert!(!opens(Some("hush"), "/metrics", wrong), "{wrong}");
+            assert!(!opens(None, "/metrics", wrong), "{wrong}");
         }
     }
 

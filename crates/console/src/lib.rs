@@ -31,12 +31,12 @@ use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn_with_state, map_response};
 use ilmenite_base::lanes::Lanes;
 use ilmenite_session::Engine;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 pub use visit::Peer;
 
 use client::Client;
+use live::Followers;
 use visit::Console;
 use visitors::Visitors;
 
@@ -46,6 +46,8 @@ pub struct ConsoleConfig {
     pub statements: Lanes,
     /// By which others reach this server.
     pub hosts: Vec<String>,
+    /// Who shows it reads `/metrics` and `/status` without an account.
+    pub metrics_token: Option<String>,
     /// Ends pages that follow what happens.
     pub stop: CancellationToken,
 }
@@ -54,10 +56,10 @@ pub struct ConsoleConfig {
 pub fn router(config: ConsoleConfig, figures: Router) -> Router {
     let console = Arc::new(Console {
         names: doors::names(config.hosts),
+        metrics_token: config.metrics_token,
         client: Client::new(config.engine, config.statements),
         visitors: Visitors::default(),
-        followers: Arc::new(Semaphore::new(live::FOLLOWERS_MAX)),
-        redraws: Semaphore::new(live::REDRAWS),
+        followers: Followers::new(),
         stop: config.stop,
     });
     figures

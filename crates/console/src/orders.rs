@@ -8,8 +8,16 @@ use crate::answer::Answer;
 use crate::client::Question;
 
 /// How changes of schemas begin. EXPLAIN runs what begins otherwise, if it is told to.
-const VERBS: [&str; 5] = ["ALTER", "CREATE", "DROP", "RENAME", "TRUNCATE"];
-const WRONG_VERB: &str = "This is no schema change: those begin with ALTER, CREATE, DROP, RENAME or TRUNCATE. For other statements use a client.";
+const VERBS: [&str; 7] = [
+    "ALTER",
+    "CREATE",
+    "DROP",
+    "RENAME",
+    "TRUNCATE",
+    "RECOVER",
+    "FLASHBACK",
+];
+const WRONG_VERB: &str = "This is no schema change: those begin with ALTER, CREATE, DROP, RENAME, TRUNCATE, RECOVER or FLASHBACK. For other statements use a client.";
 
 /// What to ask, or what is wrong with the fields.
 pub(crate) type Asked = Result<Question, &'static str>;

@@ -101,9 +101,9 @@ pub(crate) fn state(state: &str) -> Markup {
     html! { span.state.(kind) { (state) } }
 }
 
-/// It is built, and its publish is postponed. As people read it, too.
+/// It is built, and its publish is postponed.
 pub(crate) fn awaits_word(job: Row<'_>) -> bool {
-    job.text("COMMENTS").contains("ADMIN COMPLETE DDL JOBS")
+    job.text("OFFERS") == "complete"
 }
 
 /// What such a job has for a state.

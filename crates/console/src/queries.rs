@@ -80,20 +80,29 @@ pub(crate) fn samples(id: i64) -> String {
     )
 }
 
-pub(crate) fn tables(database: &str) -> String {
-    let database = quoted(database);
+/// `search`: a part of their names.
+pub(crate) fn tables(database: &str, search: &str) -> String {
+    let (database, search) = (quoted(database), quoted(&search.trim().to_lowercase()));
     format!(
         "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH, INDEX_LENGTH FROM information_schema.TABLES \
-         WHERE TABLE_SCHEMA = {database} ORDER BY DATA_LENGTH + INDEX_LENGTH DESC, TABLE_NAME"
+         WHERE TABLE_SCHEMA = {database} AND LOCATE({search}, LOWER(TABLE_NAME)) > 0 \
+         ORDER BY DATA_LENGTH + INDEX_LENGTH DESC, TABLE_NAME"
     )
 }
 
+/// A further condition: of no other tables than this query has.
+fn among(tables: Option<&str>) -> String {
+    tables.map_or(String::new(), |tables| {
+        format!(" AND TABLE_NAME IN (SELECT TABLE_NAME FROM ({tables}) shown)")
+    })
+}
+
 /// A row for each of their columns.
-pub(crate) fn indexes(database: &str) -> String {
-    let database = quoted(database);
+pub(crate) fn indexes(database: &str, tables: Option<&str>) -> String {
+    let (database, among) = (quoted(database), among(tables));
     format!(
         "SELECT TABLE_NAME, INDEX_NAME, NON_UNIQUE, COLUMN_NAME, SUB_PART, EXPRESSION, IS_VISIBLE \
-         FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {database} \
+         FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {database}{among} \
          ORDER BY TABLE_NAME, INDEX_NAME, SEQ_IN_INDEX"
     )
 }
@@ -107,12 +116,12 @@ pub(crate) fn columns(database: &str, table: &str) -> String {
 }
 
 /// Of all nodes together.
-pub(crate) fn index_usage(database: &str) -> String {
-    let database = quoted(database);
+pub(crate) fn index_usage(database: &str, tables: Option<&str>) -> String {
+    let (database, among) = (quoted(database), among(tables));
     format!(
         "SELECT TABLE_NAME, INDEX_NAME, SUM(QUERY_TOTAL) AS QUERY_TOTAL, MAX(LAST_ACCESS_TIME) AS LAST_ACCESS_TIME, \
          MAX(COUNTED_SINCE) AS COUNTED_SINCE FROM information_schema.cluster_tidb_index_usage \
-         WHERE TABLE_SCHEMA = {database} GROUP BY TABLE_NAME, INDEX_NAME ORDER BY 1, 2"
+         WHERE TABLE_SCHEMA = {database}{among} GROUP BY TABLE_NAME, INDEX_NAME ORDER BY 1, 2"
     )
 }
 
@@ -145,5 +154,15 @@ pub(crate) fn settings(search: &str) -> String {
          FROM information_schema.variables_info i \
          JOIN performance_schema.global_variables g ON g.VARIABLE_NAME = i.VARIABLE_NAME \
          WHERE {search} = '' OR LOCATE({search}, i.VARIABLE_NAME) > 0 ORDER BY IS_CHANGED DESC, i.VARIABLE_NAME"
+    )
+}
+
+/// What nodes were started with, and variables that are not the same on all of them. A node that does not answer has no key.
+pub(crate) fn node_settings(search: &str) -> String {
+    let search = quoted(&search.trim().to_lowercase());
+    format!(
+        "SELECT * FROM information_schema.cluster_config WHERE `KEY` IS NULL OR \
+         ((`SOURCE` <> 'variable' OR DIFFERS_BY_NODE = 'YES') AND ({search} = '' OR LOCATE({search}, `KEY`) > 0)) \
+         ORDER BY `KEY`, INSTANCE"
     )
 }

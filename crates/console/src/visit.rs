@@ -7,14 +7,14 @@ use std::sync::Arc;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header::{ACCEPT, COOKIE, HOST, LOCATION, ORIGIN, SET_COOKIE};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use ilmenite_error::Result;
 use ilmenite_session::{TlsClient, same};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{Account, Answers, Client, Question};
+use crate::live::Followers;
 use crate::orders::{Asked, Fields, refusal};
 use crate::shell;
 use crate::visitors::{Visitor, Visitors};
@@ -31,12 +31,10 @@ pub struct Peer {
 pub(crate) struct Console {
     /// By which the server is known, beside its addresses.
     pub names: Vec<String>,
+    pub metrics_token: Option<String>,
     pub client: Client,
     pub visitors: Visitors,
-    /// Open pages that follow what happens.
-    pub followers: Arc<Semaphore>,
-    /// Those of them that are drawn anew at this moment: page after page, however many there are.
-    pub redraws: Semaphore,
+    pub followers: Followers,
     pub stop: CancellationToken,
 }
 
@@ -47,8 +45,8 @@ pub(crate) struct Visit {
     pub visitor: Arc<Visitor>,
     peer: Peer,
     cookie: Cookie,
-    /// It is the script of an open page that asks.
-    pub follows: bool,
+    /// It is the script of an open page that asks: its address, which is all that the page depends on.
+    pub follows: Option<String>,
 }
 
 /// They have something done: by a form of ours, which nobody else can send for them.
@@ -70,8 +68,8 @@ impl Visit {
         })
     }
 
-    /// Asks with the rights that the account has now. `None`: there is no such account any more, and the visit is over.
-    pub(crate) async fn ask(&self, question: Question) -> Option<Result<Answers>> {
+    /// With the rights that it has now. `None`: there is no such account any more, and the visit is over.
+    pub(crate) fn account(&self) -> Option<Account> {
         let engine = &self.console.client.engine;
         let caller = ilmenite_session::Caller {
             user: &self.visitor.user,
@@ -82,12 +80,17 @@ impl Visit {
             self.leave();
             return None;
         };
-        let account = Account {
+        Some(Account {
             user: self.visitor.user.clone(),
             host: self.peer.address.to_string(),
             login,
             tls: self.peer.tls.clone(),
-        };
+        })
+    }
+
+    /// `None`: the visit is over.
+    pub(crate) async fn ask(&self, question: Question) -> Option<Result<Answers>> {
+        let account = self.account()?;
         Some(self.console.client.ask(account, question).await)
     }
 
@@ -126,7 +129,9 @@ impl FromRequestParts<Arc<Console>> for Visit {
 
     async fn from_request_parts(parts: &mut Parts, console: &Arc<Console>) -> Result<Visit, Response> {
         let accept = parts.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
-        let follows = accept.is_some_and(|accept| accept.starts_with("text/event-stream"));
+        let follows = parts.method == Method::GET
+            && accept.is_some_and(|accept| accept.starts_with("text/event-stream"));
+        let address = parts.uri.path_and_query().map_or("/", |path| path.as_str());
         let found = parts.extensions.get::<Peer>().and_then(|peer| {
             let cookie = Cookie::of(&parts.headers)?;
             let visitor = console.visitors.find(&cookie.secret, peer.address)?;
@@ -135,12 +140,12 @@ impl FromRequestParts<Arc<Console>> for Visit {
                 visitor,
                 peer: peer.clone(),
                 cookie,
-                follows,
+                follows: follows.then(|| address.to_owned()),
             })
         });
         found.ok_or_else(|| match follows {
             true => StatusCode::UNAUTHORIZED.into_response(),
-            false => to_login(parts.uri.path_and_query().map_or("/", |path| path.as_str())),
+            false => to_login(address),
         })
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Visitors {
     visits: Mutex<HashMap<String, Visit>>,
 }
 
-fn secret() -> String {
+pub(crate) fn secret() -> String {
     rng::hex_id() + &rng::hex_id()
 }
 

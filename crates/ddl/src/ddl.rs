@@ -13,7 +13,7 @@ use crate::backfill::{Backfill, BackfillKind, FinishKind, StorageAt};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::import::{FirstRows, MakeRows};
-use crate::job::{Job, JobState, Rows, Stage};
+use crate::job::{Job, JobState, JobType, Rows, Stage};
 use crate::pacer::{Pace, Pacer};
 use crate::statement::{
     AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, Reversible, TableName, Undo,
@@ -70,6 +70,7 @@ impl Ddl {
             pacer: Pacer::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
             ended: Default::default(),
+            to_reap: Default::default(),
             rows: Rows::new(config.store.clone()),
             store: config.store,
             catalog: config.catalog,
@@ -220,6 +221,10 @@ impl Ddl {
 
     /// ADMIN RESUME DDL JOBS.
     pub async fn resume(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
+        let now = match self.worker.store.timestamp().await.map_err(DdlError::from) {
+            Ok(now) => now,
+            Err(error) => return ids.iter().map(|&id| (id, Err(error.clone()))).collect(),
+        };
         let shows = |state| matches!(state, JobState::Queueing | JobState::Running);
         let too_late = |id| DdlError::CannotResume {
             id,
@@ -227,7 +232,7 @@ impl Ddl {
         };
         self.each(ids, too_late, shows, |job| match job.state {
             JobState::Paused => {
-                job.go_on();
+                job.go_on(now);
                 // Whoever says so means now.
                 job.reorg.window.clear();
                 Ok(())
@@ -300,6 +305,9 @@ impl Ddl {
         let job = job.ok_or(DdlError::JobNotFound { id })?;
         let Some(undo) = job.undo else {
             return refuse(match job.state {
+                JobState::Synced if job.kind == JobType::DropSchema => {
+                    "FLASHBACK DATABASE brings back its tables".into()
+                }
                 JobState::Synced if job.kind.drops_tables() => {
                     "RECOVER TABLE brings back what it dropped".into()
                 }

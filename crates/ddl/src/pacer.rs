@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_base::pacing::{ALL, Governor, Latencies, Load};
-use ilmenite_base::processors::Busy;
+use ilmenite_base::processors::{self, Busy};
 use ilmenite_base::{background, memory};
 use ilmenite_catalog::{Catalog, NodeHealth, NodeInfo, NodePace};
 use ilmenite_sort::MemoryBudget;
@@ -29,6 +29,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const NEWS: u32 = ALL / 5;
 /// What a statement costs is judged by so many rounds.
 const COSTED_ROUNDS: usize = 5;
+/// But not by one with so many times fewer statements than there are now: whatever else the machine did was put down to those few.
+const TOO_FEW: f64 = 20.0;
 
 /// What the builds of a node are held to.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -64,9 +66,21 @@ impl Pacer {
         *self.pace.lock() = pace;
     }
 
+    pub(crate) fn pace(&self) -> Pace {
+        *self.pace.lock()
+    }
+
     /// See `BuildCost::load`.
     pub(crate) fn load(&self) -> f64 {
         self.demand.lock().load()
+    }
+
+    /// See `BuildCost::processors`.
+    pub(crate) fn processors(&self) -> u32 {
+        match background::leaves_a_processor(self.demand.lock().per_second) {
+            true => processors::count() as u32 - 1,
+            false => 0,
+        }
     }
 
     /// See `BuildCost::share`.
@@ -208,31 +222,38 @@ impl Meter {
 /// counting of rows for an estimate, is over when the build begins, and beside background work nothing is known of it.
 #[derive(Default)]
 struct Demand {
-    /// Seconds of the whole machine for a statement, in the last rounds that told.
-    costs: VecDeque<f64>,
+    /// Of the last rounds that told: statements a second, and seconds of the whole machine for each.
+    costs: VecDeque<(f64, f64)>,
+    /// Of the last round.
     per_second: f64,
+    busy: Option<f64>,
 }
 
 impl Demand {
     /// After a round in which so many statements ended. `busy`: `None`, if that is not known or background work had a part in it.
     fn note(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
+        self.busy = busy;
         if statements <= FEW_STATEMENTS {
             self.per_second = 0.0;
             return;
         }
         self.per_second = statements as f64 / round.as_secs_f64();
         if let Some(busy) = busy {
-            self.costs.push_front(busy / self.per_second);
+            self.costs.push_front((self.per_second, busy / self.per_second));
             self.costs.truncate(COSTED_ROUNDS);
         }
     }
 
-    /// From 0 to 1. By one of the lower costs, since other work only adds to them.
+    /// From 0 to 1. By one of the lower costs, since other work only adds to them; and no more than all work took just now.
     fn load(&self) -> f64 {
-        let mut costs: Vec<f64> = self.costs.iter().copied().collect();
+        let telling = self
+            .costs
+            .iter()
+            .filter(|round| round.0 * TOO_FEW >= self.per_second);
+        let mut costs: Vec<f64> = telling.map(|round| round.1).collect();
         costs.sort_by(f64::total_cmp);
         let cost = costs.get(costs.len() / 4);
-        cost.map_or(0.0, |cost| (cost * self.per_second).min(1.0))
+        cost.map_or(0.0, |cost| (cost * self.per_second).min(self.busy.unwrap_or(1.0)))
     }
 }
 
@@ -275,4 +296,10 @@ fn the_load_is_that_of_statements_whatever_else_the_machine_did() {
     assert_eq!(percent(9000, None), 100);
     let of_dearer_ones: Vec<u32> = (0..4).map(|_| percent(1000, Some(0.8))).collect();
     assert_eq!(of_dearer_ones, [50, 80, 80, 80]);
+    assert_eq!(percent(1000, Some(0.4)), 40, "cheaper ones have come");
+    for _ in 0..COSTED_ROUNDS {
+        percent(10, Some(0.1));
+    }
+    percent(1000, Some(0.5));
+    assert_eq!(percent(1000, None), 50, "after rounds with hardly any");
 }

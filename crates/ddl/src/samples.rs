@@ -58,9 +58,32 @@ pub struct JobSamples {
     pub samples: Vec<JobSample>,
     /// How often each two have become one.
     halvings: u32,
+    /// At the last look.
+    #[serde(default)]
+    allowed: Option<Allowed>,
+    /// When that was last seen to have changed, and the percentage then: the speed before tells nothing of the time to go.
+    #[serde(default)]
+    pub(crate) changed: Option<(u64, f64)>,
+}
+
+/// What people decide of a build's speed.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+struct Allowed {
+    threads: u32,
+    write_speed: u64,
+    time_percent: u32,
+    target_p99: Option<Duration>,
+    nodes: usize,
 }
 
 impl JobSamples {
+    fn note(&mut self, allowed: Allowed, at_ms: u64, percent: f64) {
+        let before = self.allowed.replace(allowed);
+        if before.is_some_and(|before| before != allowed) {
+            self.changed = Some((at_ms, percent));
+        }
+    }
+
     fn add(&mut self, sample: JobSample) {
         let whole_ms = (LOOK.as_millis() as u64) << self.halvings;
         // What lies before a pause is not continued.
@@ -129,6 +152,17 @@ impl Ddl {
                     job_id,
                     ..JobSamples::default()
                 });
+                if let Some(job) = self.job_details(job_id).await? {
+                    let pace = self.worker.pacer.pace();
+                    let allowed = Allowed {
+                        threads: job.reorg.concurrency,
+                        write_speed: job.reorg.max_write_speed,
+                        time_percent: pace.max_percent,
+                        target_p99: pace.target_p99,
+                        nodes: paces.len(),
+                    };
+                    samples.note(allowed, end_ms, now.percent);
+                }
                 samples.add(JobSample {
                     start_ms: *start_ms,
                     end_ms,
@@ -181,4 +215,15 @@ fn a_day_of_samples_fits_and_keeps_its_sums_and_its_peak() {
         (day.start_ms, day.end_ms, day.rows, day.p99_micros),
         (0, 86_400_000, 129_600, 1)
     );
+}
+
+#[cfg(test)]
+#[test]
+fn the_last_change_of_what_is_allowed_is_kept() {
+    let (mut all, first) = (JobSamples::default(), Allowed::default());
+    all.note(first, 2000, 10.0);
+    assert_eq!(all.changed, None);
+    all.note(Allowed { nodes: 2, ..first }, 4000, 20.0);
+    all.note(Allowed { nodes: 2, ..first }, 6000, 40.0);
+    assert_eq!(all.changed, Some((4000, 20.0)));
 }

@@ -96,6 +96,12 @@ pub enum DdlStatement {
         job: Option<JobId>,
         to: Option<TableName>,
     },
+    /// The database that was dropped last under this name, or by this job, is there again as `to`, with its tables that are kept.
+    RecoverDatabase {
+        name: Name,
+        job: Option<JobId>,
+        to: Name,
+    },
     AlterPartitions {
         table: TableName,
         change: PartitionChange,

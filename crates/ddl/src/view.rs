@@ -4,6 +4,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
 use ilmenite_codec::key::index_range;
 use ilmenite_store::{KeyRange, Timestamp};
+use ilmenite_table::whole_tables;
 use ilmenite_task::{Bottleneck, RetryStatus, TaskStatus};
 
 use crate::ddl::Ddl;
@@ -12,6 +13,9 @@ use crate::ids::JobId;
 use crate::job::{BuildCost, Job, JobState, JobType, Stage, VerifiedIndex};
 use crate::progress::JobProgress;
 use crate::statement::Verify;
+
+/// Of a job that has dropped more tables only so many are looked at: each takes requests to the store.
+const KEPT_TABLES_LOOKED_AT: usize = 16;
 
 /// One row of ADMIN SHOW DDL JOBS. Times are store timestamps; `None`: not yet.
 #[derive(Debug, Clone, PartialEq)]
@@ -47,6 +51,9 @@ pub struct JobRow {
     pub estimated: Option<BuildCost>,
     pub taken: Option<BuildCost>,
     pub verified: Vec<VerifiedIndex>,
+    pub undone_by: Option<JobId>,
+    /// What can be done with it now: `complete`, `undo` or `recover`.
+    pub offers: Option<&'static str>,
 }
 
 /// One row of information_schema.ddl_blockers.
@@ -55,6 +62,9 @@ pub struct BlockerRow {
     pub job_id: JobId,
     pub blocker: Blocker,
 }
+
+/// Of so many conflicts of a job the rows are shown.
+const CONFLICTS_WITH_ROWS: usize = 20;
 
 /// One row of information_schema.ddl_conflicts.
 #[derive(Debug, Clone, PartialEq)]
@@ -65,6 +75,9 @@ pub struct ConflictRow {
     pub index_name: String,
     pub entry: String,
     pub handles: String,
+    pub table_id: i64,
+    /// Of its rows, or none.
+    pub keys: Vec<Vec<u8>>,
 }
 
 /// One row of information_schema.ddl_subtasks.
@@ -96,14 +109,23 @@ impl Ddl {
 
     /// One job's row (without those of sub-jobs), live or finished.
     pub async fn job(&self, id: JobId) -> Result<Option<JobRow>> {
-        let job = match self.job_details(id).await? {
-            Some(job) => job,
-            None => return Ok(None),
+        Ok(self.rows_of(id).await?.into_iter().next())
+    }
+
+    /// The same, and behind it those of its sub-jobs; none where there is no such job.
+    pub async fn rows_of(&self, id: JobId) -> Result<Vec<JobRow>> {
+        let Some(job) = self.job_details(id).await? else {
+            return Ok(Vec::new());
+        };
+        let live = match job.state {
+            JobState::Queueing => self.worker.rows.jobs().await?,
+            _ => Vec::new(),
         };
         let blockers = self.blockers().await?;
+        let blocked_by = jobs_in_the_way(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
         let mut rows = Vec::new();
-        self.push_rows(&job, &blockers, Vec::new(), &mut rows).await?;
-        Ok(rows.into_iter().next())
+        self.push_rows(&job, &blockers, blocked_by, &mut rows).await?;
+        Ok(rows)
     }
 
     /// The whole of a job as it is stored. Holds no secret.
@@ -170,17 +192,13 @@ impl Ddl {
             .map(|s| s.value)
             .collect();
         jobs.extend(self.worker.rows.newest_history(history_limit).await?);
-        let rows = jobs.iter().flat_map(|job| {
-            job.conflicts.iter().map(|conflict| ConflictRow {
-                job_id: job.id,
-                db_name: job.schema_name.clone(),
-                table_name: job.table_name.clone(),
-                index_name: conflict.index.clone(),
-                entry: conflict.entry.clone(),
-                handles: conflict.handles.join(", "),
-            })
-        });
-        Ok(rows.collect())
+        Ok(jobs.iter().flat_map(conflict_rows).collect())
+    }
+
+    /// Those of one job, however old it is.
+    pub async fn conflicts_of(&self, id: JobId) -> Result<Vec<ConflictRow>> {
+        let job = self.job_details(id).await?;
+        Ok(job.iter().flat_map(conflict_rows).collect())
     }
 
     /// The subtasks of live builds.
@@ -225,7 +243,7 @@ impl Ddl {
         }
         let kept = self.samples_of(job.id).await?.unwrap_or_default();
         let earlier: Vec<(u64, f64)> = kept.samples.iter().map(|s| (s.end_ms, s.percent)).collect();
-        Ok(JobProgress::of(job, tasks, &earlier, now))
+        Ok(JobProgress::of(job, tasks, &earlier, kept.changed, now))
     }
 
     async fn push_rows(
@@ -248,7 +266,9 @@ impl Ddl {
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
         });
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
-        comments.extend(self.undo_comment(job, now).await?);
+        let way_back = self.undo_comment(job, now).await?;
+        let offers = offers(job, way_back.is_some());
+        comments.extend(way_back);
         comments.extend(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
             (Some(_), JobState::Running) => {
@@ -267,8 +287,6 @@ impl Ddl {
             }
             _ => None,
         };
-        let is_public = |part: &&str| !PRIVATE_COMMENTS.iter().any(|start| part.starts_with(start));
-        let public: Vec<&str> = comments.iter().map(String::as_str).filter(is_public).collect();
         let time = |ts: Timestamp| (ts != Timestamp::ZERO).then_some(ts);
         let parent = JobRow {
             job_id: job.id,
@@ -283,7 +301,7 @@ impl Ddl {
             start_time: time(job.real_start_ts),
             end_time: time(job.end_ts),
             state: job.state.as_str().to_owned(),
-            public_comments: public.join(", "),
+            public_comments: public_comments(&comments),
             comments: comments.join(", "),
             query: job.query.clone(),
             progress,
@@ -295,35 +313,10 @@ impl Ddl {
             estimated: job.estimated,
             taken: job.taken,
             verified: job.verified.clone(),
+            undone_by: undone_by(job),
+            offers,
         };
-        let children = if job.kind == JobType::MultiSchemaChange {
-            &job.subjobs[..]
-        } else {
-            &[]
-        };
-        let of_statement = children.iter().filter(|subjob| subjob.stands_in_for.is_none());
-        let rows_of_children = of_statement.map(|subjob| JobRow {
-            job_type: format!(
-                "{} /* subjob */",
-                job_type(job, JobType::of_action(&subjob.action))
-            ),
-            row_count: if subjob.added_index().is_some() {
-                parent.row_count
-            } else {
-                0
-            },
-            comments: String::new(),
-            public_comments: String::new(),
-            progress: None,
-            retry: None,
-            is_subjob: true,
-            estimated: None,
-            taken: None,
-            verified: Vec::new(),
-            bottleneck: None,
-            ..parent.clone()
-        });
-        let rows_of_children: Vec<JobRow> = rows_of_children.collect();
+        let rows_of_children = subjob_rows(job, &parent);
         rows.push(parent);
         rows.extend(rows_of_children);
         Ok(())
@@ -331,6 +324,12 @@ impl Ddl {
 
     /// How long the job can be undone, and what is kept for that.
     async fn undo_comment(&self, job: &Job, now: Timestamp) -> Result<Option<String>> {
+        if let Some(id) = undone_by(job) {
+            return Ok(Some(format!("undone by job {id}")));
+        }
+        if !job.kept_tables.is_empty() && job.state.is_finished() {
+            return self.recovery_comment(job, now).await;
+        }
         let left_ms = job
             .undo
             .as_ref()
@@ -338,11 +337,7 @@ impl Ddl {
         let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state.is_finished()) else {
             return Ok(None);
         };
-        let minutes = left_ms.div_ceil(60_000);
-        let mut text = match minutes {
-            ..120 => format!("can be undone for {minutes} min"),
-            _ => format!("can be undone for {} h", minutes / 60),
-        };
+        let mut text = format!("can be undone for {}", time_left(left_ms));
         let view = self.worker.catalog.view();
         let Some(table) = view.table_by_id(job.table_id) else {
             return Ok(None);
@@ -358,8 +353,7 @@ impl Ddl {
             let mut bytes = 0;
             for id in table.ids_of_index(&kept.index) {
                 let (start, end) = index_range(id, kept.index.id);
-                let regions = self.worker.store.regions(&KeyRange::new(start, end)).await?;
-                bytes += regions.iter().map(|region| region.approximate_bytes).sum::<u64>();
+                bytes += self.bytes_in(&KeyRange::new(start, end)).await?;
             }
             let name = &kept.index.name;
             text += &format!(
@@ -369,6 +363,112 @@ impl Ddl {
         }
         Ok(Some(text))
     }
+
+    /// How long the tables that it dropped can come back, and what they take. Without names: who sees the job need not see them all.
+    async fn recovery_comment(&self, job: &Job, now: Timestamp) -> Result<Option<String>> {
+        if now.millis() > job.end_ts.millis() + job.undo_seconds * 1000 {
+            return Ok(None);
+        }
+        let (mut tables, mut bytes, mut until_ms) = (0_usize, 0_u64, 0_u64);
+        for &id in job.kept_tables.iter().take(KEPT_TABLES_LOOKED_AT) {
+            // It may have come back, and have been dropped again since.
+            let dropped = self.worker.rows.dropped_table(id).await?;
+            if let Some(dropped) = dropped.filter(|kept| kept.job == job.id && kept.until_ms > now.millis()) {
+                tables += 1;
+                until_ms = dropped.until_ms;
+                for range in whole_tables(dropped.table.ids_in_keys()) {
+                    bytes += self.bytes_in(&range).await?;
+                }
+            }
+        }
+        let kept = match (tables, job.kept_tables.len()) {
+            (0, _) => return Ok(None),
+            (_, all) if all > KEPT_TABLES_LOOKED_AT => {
+                format!("up to {all} tables are kept until then and {tables} of them take")
+            }
+            (1, _) => "1 table is kept until then and takes".to_owned(),
+            _ => format!("{tables} tables are kept until then and take"),
+        };
+        let (left, kib) = (time_left(until_ms - now.millis()), bytes.div_ceil(1024));
+        Ok(Some(format!(
+            "can be recovered for {left}, {kept} about {kib} KiB"
+        )))
+    }
+
+    async fn bytes_in(&self, range: &KeyRange) -> Result<u64> {
+        let regions = self.worker.store.regions(range).await?;
+        Ok(regions.iter().map(|region| region.approximate_bytes).sum())
+    }
+}
+
+fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {
+    let children = if job.kind == JobType::MultiSchemaChange {
+        &job.subjobs[..]
+    } else {
+        &[]
+    };
+    let of_statement = children.iter().filter(|subjob| subjob.stands_in_for.is_none());
+    let rows = of_statement.map(|subjob| JobRow {
+        job_type: format!(
+            "{} /* subjob */",
+            job_type(job, JobType::of_action(&subjob.action))
+        ),
+        row_count: if subjob.added_index().is_some() {
+            parent.row_count
+        } else {
+            0
+        },
+        comments: String::new(),
+        public_comments: String::new(),
+        progress: None,
+        retry: None,
+        is_subjob: true,
+        estimated: None,
+        taken: None,
+        verified: Vec::new(),
+        bottleneck: None,
+        offers: None,
+        ..parent.clone()
+    });
+    rows.collect()
+}
+
+fn time_left(millis: u64) -> String {
+    match millis.div_ceil(60_000) {
+        minutes @ ..120 => format!("{minutes} min"),
+        minutes => format!("{} h", minutes / 60),
+    }
+}
+
+fn undone_by(job: &Job) -> Option<JobId> {
+    job.undo.as_ref()?.undone_by
+}
+
+fn offers(job: &Job, has_undo_comment: bool) -> Option<&'static str> {
+    let has_way_back = has_undo_comment && undone_by(job).is_none();
+    match (has_way_back, job.kept_tables.is_empty()) {
+        (true, true) => Some("undo"),
+        (true, false) => Some("recover"),
+        (false, _) => job.is_postponed().then_some("complete"),
+    }
+}
+
+fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
+    let rows = job.conflicts.iter().zip(0..).map(|(conflict, at)| ConflictRow {
+        job_id: job.id,
+        db_name: job.schema_name.clone(),
+        table_name: job.table_name.clone(),
+        index_name: conflict.index.clone(),
+        entry: conflict.entry.clone(),
+        handles: conflict.handles.join(", "),
+        table_id: job.table_id,
+        // The rows of an import never came into the table: what has their keys is another.
+        keys: match at < CONFLICTS_WITH_ROWS && !job.statement.imports() {
+            true => conflict.keys.clone(),
+            false => Vec::new(),
+        },
+    });
+    rows.collect()
 }
 
 fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {
@@ -399,6 +499,12 @@ const BLOCKED: &str = "blocked by connection";
 const ERROR: &str = "error";
 /// How those begin that not everybody may read.
 const PRIVATE_COMMENTS: [&str; 3] = [LAST_ERROR, BLOCKED, ERROR];
+
+fn public_comments(comments: &[String]) -> String {
+    let is_public = |part: &&str| !PRIVATE_COMMENTS.iter().any(|start| part.starts_with(start));
+    let public: Vec<&str> = comments.iter().map(String::as_str).filter(is_public).collect();
+    public.join(", ")
+}
 
 /// TiDB's tokens first, then what is going on and what went wrong.
 fn comments(

@@ -2,12 +2,16 @@
 
 mod common;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use common::*;
-use ilmenite_base::background;
+use ilmenite_base::clock::wall_ms;
 use ilmenite_base::pacing::ALL;
+use ilmenite_base::{Simulated, background, simulate};
 use ilmenite_ddl::*;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
 use tempfile::TempDir;
 
 const ROWS: i64 = 20_000;
@@ -76,6 +80,55 @@ async fn a_build_waits_for_its_window_and_goes_on_by_itself() {
     let drops = alter("t", vec![drop_index("k1")]);
     node.run_with(drops, window(&node, 3600).await).await.unwrap();
     node.check("t").await;
+    node.stop().await;
+}
+
+/// A node whose clock is so much behind its store's time: that begins by a clock which is ahead, and never goes back.
+async fn behind_its_store(directory: &Path, hours: u64) -> Node {
+    let ahead_ms = wall_ms() + hours * 3_600_000;
+    simulate(Some(Simulated {
+        rng: StdRng::seed_from_u64(hours),
+        wall_ms: Box::new(move || ahead_ms),
+    }));
+    let node = Node::open(directory).await;
+    simulate(None);
+    assert!(node.store.timestamp().await.unwrap().millis() >= ahead_ms);
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn windows_pauses_and_the_time_for_an_undo_go_by_the_stores_clock() {
+    let dir = TempDir::new().unwrap();
+    let node = behind_its_store(dir.path(), 12).await;
+    node.create(plain("t")).await;
+    node.insert("t", &[row(1, Some(1), "x")]).await;
+    let add_key = |name: &str| alter("t", vec![add(key(name, &["a"]))]);
+    let open_for_the_store = JobSettings {
+        undo_seconds: 3600,
+        ..window(&node, 0).await
+    };
+    let first = node.run_with(add_key("k1"), open_for_the_store).await.unwrap();
+    node.ddl.undoing(first.job_id).await.unwrap();
+
+    let open_for_the_node = window(&node, 12 * 3600 - 300).await;
+    let id = node.submit(add_key("k2"), open_for_the_node).await;
+    paused(&node, id).await;
+    let before_ms = node.store.timestamp().await.unwrap().millis();
+    assert!(node.ddl.resume(&[id]).await[0].1.is_ok());
+    node.wait(id).await.unwrap();
+    let job = serde_json::to_value(node.ddl.job_details(id).await.unwrap()).unwrap();
+    assert!(job["pauses"][0]["end"].as_u64() >= Some(before_ms), "{job}");
+
+    // Two hours pass for the store, and none for the node.
+    let id = node
+        .submit(add_key("k3"), window(&node, 2 * 3600 - 300).await)
+        .await;
+    paused(&node, id).await;
+    node.stop().await;
+    let node = behind_its_store(dir.path(), 14).await;
+    node.wait(id).await.unwrap();
+    let late = node.ddl.undoing(first.job_id).await.unwrap_err();
+    assert!(late.to_string().contains("have passed since"), "{late}");
     node.stop().await;
 }
 

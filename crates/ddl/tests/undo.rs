@@ -139,3 +139,34 @@ async fn an_undo_waits_for_the_jobs_before_it_and_sees_what_they_did() {
     assert_eq!(node.table("t").kept_indexes.len(), 1, "and it can be tried again");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_postponed_index_that_has_lost_an_entry_meanwhile_is_not_completed() {
+    use ilmenite_store::{Check, KeyRange, Transaction, TxnMode};
+
+    let dir = TempDir::new().unwrap();
+    let node = Node::open(dir.path()).await;
+    let t = table(&node, &[]).await;
+    let postponed = JobSettings {
+        postpones: true,
+        ..Default::default()
+    };
+    let id = node
+        .submit(alter("t", vec![add(key("k", &["a"]))]), postponed)
+        .await;
+    node.wait(id).await.unwrap();
+    let (start, end) = ilmenite_codec::key::index_range(t, node.table("t").indexes[0].id);
+    let entries = node.scan(KeyRange::new(start, end)).await;
+    assert_eq!(entries.len(), 50);
+    let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)
+        .await
+        .unwrap();
+    txn.delete(entries[7].0.clone(), Check::None).unwrap();
+    txn.commit(Default::default()).await.unwrap();
+
+    assert!(node.ddl.complete(&[id]).await[0].1.is_ok());
+    assert_eq!(node.wait(id).await.unwrap_err().code(), 8223);
+    node.assert_nothing_left(dir.path()).await;
+    assert!(node.table("t").indexes.is_empty());
+    node.stop().await;
+}

@@ -137,6 +137,15 @@ pub(crate) fn check(
     {
         return Err(conflict(holder));
     }
+    // What the transaction has read is often in the range cache, which does not know of its pieces.
+    if !view.times.has_own()
+        && let Some(value) = read::get_unchanged(&core.keyspaces, &m.key, start_ts)
+    {
+        return match m.check == Check::MustNotExist && value.is_some() {
+            true => Err(Error::KeyExists { key: m.key.to_vec() }),
+            false => Ok(value.is_some()),
+        };
+    }
     let newest = read::newest(&core.keyspaces, view, &m.key, Timestamp::MAX)?;
     // Under the transaction's own lock the version is the one it locked, however new.
     if let Some(v) = &newest

@@ -13,7 +13,6 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use fjall::compaction::filter::{
@@ -86,7 +85,7 @@ struct State {
 
 impl Turns {
     pub(crate) fn new() -> Arc<Self> {
-        let others = available_parallelism().map_or(1, |cores| cores.get() - 1);
+        let others = ilmenite_base::processors::count() - 1;
         Turns::at_once(others.clamp(1, MAX_MERGING))
     }
 

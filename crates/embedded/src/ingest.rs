@@ -118,7 +118,7 @@ impl EmbeddedIngest {
     /// Order, range, sizes, and that all keys belong to the partition `prefix`.
     fn check(&self, batch: &KvBatch, prefix: &[u8]) -> Result<()> {
         let mut last: &[u8] = &self.last_key;
-        for (key, value) in batch.iter() {
+        for (at, (key, value)) in batch.iter().enumerate() {
             if key <= last {
                 return Err(Error::IngestOrder(format!(
                     "key {} does not follow {}",
@@ -126,7 +126,9 @@ impl EmbeddedIngest {
                     hex::encode(last)
                 )));
             }
-            if self.core.keyspaces.partition_of(key) != prefix {
+            // What lies between two keys of a partition has their prefix; the keys of none lie all around the partitions.
+            let may_be_other = prefix.is_empty() || at == 0 || at + 1 == batch.len();
+            if may_be_other && self.core.keyspaces.partition_of(key) != prefix {
                 return Err(Error::IngestOrder(format!(
                     "key {} is of another partition than {}",
                     hex::encode(key),

@@ -11,7 +11,7 @@ use crate::entries::Entries;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::staged::View;
-use crate::tables::Reach;
+use crate::tables::{Reach, RowsWanted};
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// One partition's rows at a timestamp, read forward.
@@ -140,12 +140,28 @@ impl Lookup {
                 if first_only {
                     break;
                 }
+                self.copy_rows(end, batch, batch_bytes);
                 if batch.bytes() >= batch_bytes {
                     return Ok(End::OfBatch);
                 }
             }
         }
         Ok(End::OfRange)
+    }
+
+    /// Behind a row: those before `end` that follow it and need no deciding.
+    fn copy_rows(&mut self, end: Option<&[u8]>, batch: &mut KvBatch, batch_bytes: usize) {
+        let wanted = RowsWanted {
+            prefix: &self.keyspace.prefix,
+            end,
+            key_only: false,
+            rows: usize::MAX,
+            batch_bytes,
+        };
+        let (times, at) = (&self.view.times, self.ts);
+        if self.iter.copy_rows(&wanted, |ts| times.sees(ts, at), batch) > 0 {
+            batch.key(batch.len() - 1)[wanted.prefix.len()..].clone_into(&mut self.last);
+        }
     }
 }
 

@@ -36,6 +36,8 @@ const QUIET_PAUSE: Duration = Duration::from_secs(2);
 /// A store is at rest when its memtables have changed by less than so much for so long.
 const REST_BYTES: u64 = 1 << 20;
 const REST: Duration = Duration::from_secs(30);
+/// Of a full memtable, one part in so many may stay in memory then.
+const REST_SHARE: u64 = 8;
 /// The engine finds out which is its oldest snapshot whenever so many were closed. It cannot be asked to.
 const SNAPSHOTS_PER_LOOK: usize = 10_000;
 
@@ -141,27 +143,36 @@ impl<'s> Watch<'s> {
             return keyspaces.seal(&all, self.shutdown);
         }
         if in_memory > most_bytes {
-            // The largest, which make the fewest tables, until there is room for a full one.
-            let mut too_many = in_memory - most_bytes + keyspaces.memtable_bytes;
-            all.sort_by_cached_key(|keyspace| Reverse(active_bytes(keyspace)));
-            all.retain(|keyspace| {
-                let goes = too_many > 0;
-                too_many = too_many.saturating_sub(active_bytes(keyspace));
-                goes
-            });
+            // Until there is room for a full one.
+            keep_largest(&mut all, in_memory - most_bytes + keyspaces.memtable_bytes);
             if all.iter().map(active_bytes).sum::<u64>() > free_bytes {
                 return Ok(());
             }
             return keyspaces.seal(&all, self.shutdown);
         }
         let comes_to_rest = self.changed.take_if(|changed| now - *changed >= REST).is_some();
-        let keeps_much = in_memory > keyspaces.memtable_bytes / 2 || keyspaces.db.journal_count() > 1;
-        if comes_to_rest && keeps_much && in_memory <= free_bytes / 2 {
-            self.journal_bytes_at_sealing = Some(journal_bytes);
-            return keyspaces.seal(&all, self.shutdown);
+        if !comes_to_rest || in_memory > free_bytes / 2 {
+            return Ok(());
         }
-        Ok(())
+        if keyspaces.db.journal_count() > 1 {
+            self.journal_bytes_at_sealing = Some(journal_bytes);
+        } else if in_memory > keyspaces.memtable_bytes / 2 {
+            keep_largest(&mut all, in_memory - keyspaces.memtable_bytes / REST_SHARE);
+        } else {
+            return Ok(());
+        }
+        keyspaces.seal(&all, self.shutdown)
     }
+}
+
+/// The fewest that have so many bytes together: each becomes a table, and for each the engine goes through all keyspaces.
+fn keep_largest(all: &mut Vec<Keyspace>, mut bytes: u64) {
+    all.sort_by_cached_key(|keyspace| Reverse(active_bytes(keyspace)));
+    all.retain(|keyspace| {
+        let goes = bytes > 0;
+        bytes = bytes.saturating_sub(active_bytes(keyspace));
+        goes
+    });
 }
 
 fn active_bytes(keyspace: &Keyspace) -> u64 {
@@ -268,6 +279,18 @@ mod tests {
         assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
         watch.look(&keyspaces, began + REST).unwrap();
         assert_eq!(sealed(&all), [1; 7]);
+    }
+
+    #[test]
+    fn small_memtables_stay_at_rest() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 0);
+        let began = Instant::now();
+        let shutdown = Shutdown::default();
+        let mut watch = Watch::new(began, &shutdown);
+        let all = [(0, 0), (1, 7), (2, 0)].map(|(name, tenths)| filled(&keyspaces, name, tenths));
+        watch.look(&keyspaces, began + REST).unwrap();
+        assert_eq!(sealed(&all), [0, 1, 0]);
     }
 
     #[test]

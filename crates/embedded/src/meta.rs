@@ -22,3 +22,5 @@ pub(crate) const STAGED_COMMIT: &[u8] = b"staged/commit/";
 pub(crate) const LOG_POSITION: &[u8] = b"log/position";
 /// Empty: the directory follows the log of another store.
 pub(crate) const REPLICA: &[u8] = b"log/replica";
+/// Rows of the ranges that are being deleted in a store with a log, each as its record, see `delete_range`.
+pub(crate) const DELETING: &[u8] = b"log/deleting/";

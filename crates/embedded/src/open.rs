@@ -10,6 +10,7 @@ use crate::commit::committer;
 use crate::commit::queue::Queue;
 use crate::compaction::{self, Turns};
 use crate::core::Core;
+use crate::delete_range;
 use crate::failure::Failure;
 use crate::gc::Gc;
 use crate::gc_holds;
@@ -98,6 +99,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
 }
 
 fn start(core: Core) -> Result<Arc<Core>> {
+    delete_range::resume(&core)?;
     let core = Arc::new(core);
     if let Err(e) = start_threads(&core) {
         if let Err(e) = close(&core) {

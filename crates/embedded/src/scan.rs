@@ -24,6 +24,16 @@ pub(crate) use renewed::RenewedScan;
 
 /// Ranges that one scan copies to the cache: a long one passes most rows just once.
 const MAX_FILLS: u32 = 16;
+/// Room that a batch begins with, at most: what short ranges take.
+const FIRST_BYTES: usize = 32 << 10;
+
+/// Before a batch's first row, room for others like it, `rows` at most: one that grows from nothing is copied again and again.
+fn make_room(batch: &mut KvBatch, row_bytes: usize, rows: usize, options: &ScanOptions) {
+    if batch.is_empty() {
+        let rows = rows.min(options.batch_bytes.min(FIRST_BYTES) / row_bytes.max(1) + 1);
+        batch.reserve(rows, rows * row_bytes);
+    }
+}
 
 pub(crate) struct EmbeddedScan {
     keyspaces: Arc<Keyspaces>,
@@ -235,6 +245,8 @@ impl EmbeddedScan {
             let rows_may_follow = value.is_some() && !keyspace.is_default();
             if let Some(value) = value {
                 let value = if self.options.key_only { &[] } else { value };
+                let row_bytes = keyspace.prefix.len() + key.len() + value.len();
+                make_room(batch, row_bytes, self.remaining, &self.options);
                 if keyspace.is_default() {
                     cursor.segment.decode_key(key, &mut self.scratch)?;
                     batch.push(&self.scratch, value);
@@ -382,6 +394,8 @@ impl EmbeddedScan {
         if let Some(value) = value {
             let value = if self.options.key_only { &[] } else { value };
             cursor.segment.decode_key(key, &mut self.scratch)?;
+            let row_bytes = self.scratch.len() + value.len();
+            make_room(batch, row_bytes, self.remaining, &self.options);
             batch.push(&self.scratch, value);
             self.remaining -= 1;
         }

@@ -4,6 +4,7 @@
 //! was not begun for want of room is simply tried again later. So a part of the disk is kept in reserve, and the less of
 //! it is left, the more has to depend on a write: a full store can still be emptied.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use ilmenite_store::{Error, Result};
@@ -38,8 +39,15 @@ impl Purpose {
 
 /// Bytes that are free where `path` is.
 pub(crate) fn free_bytes(path: &Path) -> Result<u64> {
-    let fs = rustix::fs::statvfs(path).map_err(|e| map_io(path, &e.into()))?;
-    Ok(fs.f_bavail.saturating_mul(fs.f_frsize))
+    ilmenite_base::disk::free_bytes(path).map_err(|e| map_io(path, &e))
+}
+
+/// Are both on one file system? Where that cannot be told they may be.
+pub(crate) fn share_a_disk(one: &Path, other: &Path) -> bool {
+    match (one.metadata(), other.metadata()) {
+        (Ok(one), Ok(other)) => one.dev() == other.dev(),
+        _ => true,
+    }
 }
 
 /// Refuses to begin a write without room for it.

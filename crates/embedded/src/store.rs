@@ -301,6 +301,10 @@ impl Store for EmbeddedStore {
         self.core.check_space(Purpose::Data).is_ok()
     }
 
+    fn reserve_at(&self, dir: &std::path::Path) -> Option<u64> {
+        crate::space::share_a_disk(&self.core.path, dir).then_some(self.core.options.reserve_disk_bytes)
+    }
+
     fn shipping(&self) -> Option<ilmenite_store::Shipping> {
         self.core.log.as_ref().map(|log| log.shipping())
     }

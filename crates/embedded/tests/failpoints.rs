@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use fail::FailScenario;
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_store::{Check, CommitOptions, Error, KeyRange, KvBatch, StoreRef, Transaction, TxnMode};
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, LogOptions, Replica};
+use ilmenite_store::{
+    Check, CommitOptions, Error, KeyRange, KvBatch, StoreRef, Timestamp, Transaction, TxnMode,
+};
 
 fn partition(key: &[u8]) -> Option<usize> {
     (key.first() == Some(&b'p')).then_some(2)
@@ -104,6 +106,59 @@ async fn a_delete_range_that_failed_is_repeated() {
         store.delete_range(KeyRange::prefix(b"p")).await.unwrap();
         for (key, left) in [("pA1", None), ("pB1", None), ("q", Some("v".to_owned()))] {
             assert_eq!(get(&store, key).await, left, "{key} after {point}");
+        }
+    }
+    scenario.teardown();
+}
+
+#[tokio::test]
+async fn a_delete_range_that_was_interrupted_reaches_a_replica() {
+    let scenario = FailScenario::setup();
+    let plain = EmbeddedOptions {
+        partition,
+        ..EmbeddedOptions::default()
+    };
+    let logged = EmbeddedOptions {
+        log: Some(LogOptions {
+            sync: false,
+            spool_bytes: 1 << 20,
+            shipped: None,
+        }),
+        ..plain.clone()
+    };
+    // A panic leaves what a kill at that place does.
+    for (action, left) in [("1*panic", None), ("1*return", Some("v"))] {
+        let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let lead = || {
+            let store = EmbeddedStore::open(dir.path().join("db"), logged.clone()).unwrap();
+            let log = store.log().unwrap();
+            let store: StoreRef = Arc::new(store);
+            (store, log)
+        };
+        let (store, _) = lead();
+        for key in ["pA1", "pB1", "q"] {
+            put(&store, key, "v").await.unwrap();
+        }
+        fail::cfg("embedded::delete_range::after", action).unwrap();
+        store.delete_range(KeyRange::prefix(b"p")).await.unwrap_err();
+        drop(store);
+        // Nobody asks for it again, and what is written there afterwards stays.
+        let (store, _) = lead();
+        put(&store, "pA2", "later").await.unwrap();
+        drop(store);
+        let (store, log) = lead();
+        assert_eq!(get(&store, "pB1").await.as_deref(), left, "{action}");
+
+        let records = log.read().unwrap();
+        let mut replica = Replica::open(&copy.path().join("db"), &plain).unwrap();
+        replica.apply(&records.bytes, Timestamp::MAX).unwrap();
+        replica.reached(log.end(), records.until).unwrap();
+        drop(replica);
+        let replica = open(&copy);
+        assert_eq!(get(&replica, "pB1").await, None, "{action}");
+        for (key, value) in [("pA1", None), ("pA2", Some("later")), ("q", Some("v"))] {
+            assert_eq!(get(&store, key).await.as_deref(), value, "{key}, {action}");
+            assert_eq!(get(&replica, key).await.as_deref(), value, "{key}, {action}");
         }
     }
     scenario.teardown();

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command};
+use ilmenite_base::redact::redact_uri;
+use ilmenite_session::NodeSetting;
 use ilmenite_tls::PemFiles;
 use serde::Deserialize;
 
@@ -11,6 +14,8 @@ use crate::shipping::Shipping;
 
 /// The program itself and an empty store take about half of it.
 const MEMORY_LIMIT_LEAST: u64 = 256 << 20;
+/// Characters of a token: nothing slows down who guesses.
+const TOKEN_LEAST: usize = 16;
 
 // No comment of documentation: it would take the place of that of the command which has these settings.
 // Named as TiDB's are, and in the file under [security] as there.
@@ -73,6 +78,11 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR")]
     pub temp_dir: Option<PathBuf>,
 
+    /// Bytes that all statements and cursors together may have spilled there; the one that wants more ends with an error
+    /// [default: as many as the disk can spare]
+    #[arg(long, env = "ILMENITE_TMP_STORAGE_QUOTA", value_name = "BYTES")]
+    pub tmp_storage_quota: Option<u64>,
+
     /// The one directory that `tidb_cloud_storage_uri = 'file://…'` may name, or one below it; made when missing [default:
     /// who has the privilege FILE may name any but the server's own]
     #[arg(long, env = "ILMENITE_SECURE_FILE_PRIV", value_name = "DIR")]
@@ -93,6 +103,11 @@ pub(crate) struct ServerArgs {
     /// Port of the console, /status, /metrics and /api; 0 for any free one [default: 10080]
     #[arg(long, env = "ILMENITE_STATUS_PORT")]
     pub status_port: Option<u16>,
+
+    /// File with a token, read at start: who shows it as `Authorization: Bearer …` reads /metrics and /status from other machines
+    /// without an account [default: none]
+    #[arg(long, env = "ILMENITE_METRICS_TOKEN_FILE", value_name = "FILE")]
+    pub metrics_token_file: Option<PathBuf>,
 
     /// Service scope of this node: tasks of that scope run here [default: none]
     #[arg(long, env = "ILMENITE_SERVICE_SCOPE", value_name = "SCOPE")]
@@ -155,6 +170,11 @@ pub(crate) struct ServerArgs {
     /// Form of the log lines [default: text]
     #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum)]
     pub log_format: Option<LogFormat>,
+
+    // Which of the above were given, and where.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub given: Vec<NodeSetting>,
 }
 
 /// The embedded store for several SQL nodes, behind PD's and TiKV's protocol on one port. One process: it is not
@@ -228,21 +248,24 @@ pub(crate) enum Switch {
 }
 
 impl ServerArgs {
-    /// Flags and variables (clap has merged these) over the file's settings.
-    pub(crate) fn with_file(self) -> Result<ServerArgs, String> {
-        let file = match &self.config {
+    /// Flags and variables (clap has merged these, and `matches` knows which was which) over the file's settings.
+    pub(crate) fn with_file(self, matches: Option<&ArgMatches>) -> Result<ServerArgs, String> {
+        let (file, written) = match &self.config {
             Some(path) => read_file::<ServerArgs>(path)?,
-            None => ServerArgs::default(),
+            None => Default::default(),
         };
         Ok(ServerArgs {
+            given: given(matches, &written),
             config: self.config,
             store: self.store.or(file.store),
             temp_dir: self.temp_dir.or(file.temp_dir),
+            tmp_storage_quota: self.tmp_storage_quota.or(file.tmp_storage_quota),
             secure_file_priv: self.secure_file_priv.or(file.secure_file_priv),
             host: self.host.or(file.host),
             advertise_address: self.advertise_address.or(file.advertise_address),
             port: self.port.or(file.port),
             status_port: self.status_port.or(file.status_port),
+            metrics_token_file: self.metrics_token_file.or(file.metrics_token_file),
             service_scope: self.service_scope.or(file.service_scope),
             build_resource_group: self.build_resource_group.or(file.build_resource_group),
             sync: self.sync.or(file.sync),
@@ -269,6 +292,21 @@ impl ServerArgs {
         self.port.unwrap_or(4000)
     }
 
+    /// No error says what is in the file.
+    pub(crate) fn metrics_token(&self) -> Result<Option<String>, String> {
+        let Some(path) = &self.metrics_token_file else {
+            return Ok(None);
+        };
+        let failed = |why: String| format!("--metrics-token-file {}: {why}", path.display());
+        let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
+        let token = text.trim();
+        if token.len() < TOKEN_LEAST || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let why = format!("a token is one word of at least {TOKEN_LEAST} characters of ASCII");
+            return Err(failed(why));
+        }
+        Ok(Some(token.to_owned()))
+    }
+
     pub(crate) fn log_level(&self) -> &str {
         self.log_level.as_deref().unwrap_or("info")
     }
@@ -282,7 +320,7 @@ impl StoreArgs {
     /// Flags and variables (clap has merged these) over the file's settings.
     pub(crate) fn with_file(self) -> Result<StoreArgs, String> {
         let file = match &self.config {
-            Some(path) => read_file::<StoreArgs>(path)?,
+            Some(path) => read_file::<StoreArgs>(path)?.0,
             None => StoreArgs::default(),
         };
         Ok(StoreArgs {
@@ -312,14 +350,109 @@ impl StoreArgs {
     }
 }
 
-fn read_file<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, String> {
+/// The settings, and the same as they are written.
+fn read_file<T: serde::de::DeserializeOwned>(path: &Path) -> Result<(T, toml::Table), String> {
     let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    toml::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))
+    let both = toml::from_str(&text).and_then(|settings| Ok((settings, toml::from_str(&text)?)));
+    // The error's own text quotes the line, and a secret in it would go to the log.
+    both.map_err(|e: toml::de::Error| {
+        let before = e.span().and_then(|span| text.get(..span.start));
+        let line = before.map(|before| format!(", line {}", before.matches('\n').count() + 1));
+        let why = redact_uri(e.message());
+        format!("{}{}: {why}", path.display(), line.unwrap_or_default())
+    })
+}
+
+/// Each setting of a server that is not left to its default. Secrets stand only in URIs.
+fn given(matches: Option<&ArgMatches>, file: &toml::Table) -> Vec<NodeSetting> {
+    let at_start = |id: &str| {
+        let value = matches?.get_raw(id)?.next()?.to_string_lossy().into_owned();
+        Some(match matches?.value_source(id)? {
+            ValueSource::EnvVariable => (value, "environment"),
+            _ => (value, "flag"),
+        })
+    };
+    let in_file = |name: &str| {
+        let in_section = || file.values().find_map(|section| section.as_table()?.get(name));
+        let value = file.get(name).or_else(in_section)?;
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        Some((text, "file"))
+    };
+    let command = ServerArgs::augment_args(Command::new("server"));
+    let settings = command.get_arguments().filter_map(|arg| {
+        let name = arg.get_long()?;
+        let (value, source) = at_start(arg.get_id().as_str()).or_else(|| in_file(name))?;
+        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let default = help.rsplit_once("[default: ");
+        Some(NodeSetting {
+            name: name.to_owned(),
+            value: redact_uri(&value),
+            source: source.to_owned(),
+            default: default.map(|(_, words)| words.trim_end_matches(']').to_owned()),
+        })
+    });
+    settings.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_was_given_is_known_with_its_source_and_without_secrets() {
+        let command = ServerArgs::augment_args(Command::new("server"));
+        let matches = command.get_matches_from(["server", "--port", "2"]);
+        let file = "port = 1\nslots = 3\n[shipping]\nship-to = 's3://b/p?secret-access-key=hush'\n";
+        let all = given(Some(&matches), &toml::from_str(file).unwrap());
+        let of = |name: &str| {
+            let one = all.iter().find(|one| one.name == name)?;
+            Some((one.value.as_str(), one.source.as_str(), one.default.as_deref()))
+        };
+        assert_eq!(of("port"), Some(("2", "flag", Some("4000"))));
+        assert_eq!(of("slots"), Some(("3", "file", Some("one a core"))));
+        assert_eq!(of("host"), None);
+        let (place, ..) = of("ship-to").unwrap();
+        assert!(
+            place.starts_with("s3://b/p") && !place.contains("hush"),
+            "{place}"
+        );
+    }
+
+    #[test]
+    fn an_error_in_the_file_names_its_line_and_no_secret() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ilmenite.toml");
+        for line in [
+            "ship-to = 's3://b/p?secret-access-key=hush'",
+            "shipping = 's3://b/p?secret-access-key=hush'",
+            "store = 's3://b/p?secret-access-key=hush",
+        ] {
+            std::fs::write(&path, format!("port = 1\n{line}")).unwrap();
+            let error = read_file::<ServerArgs>(&path).err().unwrap();
+            assert!(error.contains("line 2") && !error.contains("hush"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_token_is_one_long_word_and_no_error_shows_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
+        let args = ServerArgs {
+            metrics_token_file: Some(path.clone()),
+            ..Default::default()
+        };
+        assert!(args.metrics_token().is_err(), "there is no such file");
+        for wrong in ["", "hush-hush\n", "hush-hush-hush-hush\nhush-hush"] {
+            std::fs::write(&path, wrong).unwrap();
+            let error = args.metrics_token().unwrap_err();
+            assert!(
+                error.contains("one word") && !error.contains("hush-hush"),
+                "{error}"
+            );
+        }
+        std::fs::write(&path, "hush-hush-hush-hush\n").unwrap();
+        assert_eq!(args.metrics_token(), Ok(Some("hush-hush-hush-hush".to_owned())));
+    }
 
     #[test]
     fn flags_win_over_the_file_and_unknown_settings_are_refused() {
@@ -335,14 +468,14 @@ mod tests {
             port: Some(2),
             ..Default::default()
         };
-        let merged = args.clone().with_file().unwrap();
+        let merged = args.clone().with_file(None).unwrap();
         assert_eq!(
             (merged.port, merged.store(), merged.sync),
             (Some(2), "/d", Some(Switch::Off))
         );
         assert_eq!(merged.log_format(), LogFormat::Json);
         std::fs::write(&path, "prot = 1\n").unwrap();
-        assert!(args.with_file().unwrap_err().contains("prot"));
+        assert!(args.with_file(None).unwrap_err().contains("prot"));
         std::fs::write(
             &path,
             "listen = \"h:1\"\ntesting = true\n[security]\ncluster-ssl-ca = \"a\"\n",

@@ -18,7 +18,7 @@ mod store;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// On Linux and macOS.
@@ -68,7 +68,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
     private::keep_files_private();
     ilmenite_base::descriptors::raise_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -93,7 +94,7 @@ fn main() -> ExitCode {
             runtime.block_on(store::run(args))
         }
         Command::Server(args) => {
-            let args = match args.with_file() {
+            let args = match args.with_file(matches.subcommand_matches("server")) {
                 Ok(args) => args,
                 Err(e) => {
                     eprintln!("ilmenite: {e}");

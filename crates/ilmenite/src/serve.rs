@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::background::Priority;
+use ilmenite_base::background::{self, Priority};
 use ilmenite_base::lanes::Lanes;
 use ilmenite_base::memory;
 use ilmenite_codec::key::partition_prefix_len;
@@ -123,10 +123,12 @@ impl Drop for Statements {
 
 impl Node {
     pub(crate) async fn start(args: &ServerArgs) -> Result<Node, String> {
+        background::start_steward();
         let share = || Some(memory::machine_bytes()? / 100 * MEMORY_PERCENT);
         if let Some(bytes) = args.memory_limit.or_else(share) {
             memory::set_limit(bytes, crate::allocator::give_back);
         }
+        let metrics_token = args.metrics_token()?;
         let url = args.store();
         let mut own = None;
         let (store, data_dir): (StoreRef, PathBuf) = match url.split_once("://") {
@@ -150,7 +152,10 @@ impl Node {
         let port = args.port();
         let mut config = EngineConfig::new(store.clone(), data_dir);
         config.address = format!("{host}:{port}");
+        config.spill_quota_bytes = args.tmp_storage_quota;
+        config.given.clone_from(&args.given);
         config.own_files.extend(args.tls_key.clone());
+        config.own_files.extend(args.metrics_token_file.clone());
         config
             .own_files
             .extend((!url.contains("://")).then(|| url.into()));
@@ -188,6 +193,7 @@ impl Node {
             advertise_address: args.advertise_address.clone(),
             port,
             status_port: args.status_port.unwrap_or(10080),
+            metrics_token,
             tls: PemFiles {
                 certificate: args.tls_cert.clone().zip(args.tls_key.clone()),
                 ca: args.tls_ca.clone(),

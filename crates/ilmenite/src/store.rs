@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ilmenite_base::memory;
+use ilmenite_base::{background, memory};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_tikv_server::{Server, ServerOptions};
@@ -18,6 +18,7 @@ const CLOSE: Duration = Duration::from_secs(6);
 
 pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     let mut told_to_stop = std::pin::pin!(told_to_stop()?);
+    background::start_steward();
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),

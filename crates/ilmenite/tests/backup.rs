@@ -10,7 +10,7 @@ use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use support::cluster::Cluster;
-use support::{Server, admin_check, rows, run, seed, wait_until, within};
+use support::{Server, admin_check, binary, output, rows, run, seed, wait_until, within};
 
 const ACCOUNTS: i64 = 20_000;
 const SUM: i64 = 100 * ACCOUNTS;
@@ -165,4 +165,37 @@ async fn backups_are_of_one_moment_and_whole() {
     let given = std::env::var("ILMENITE_ROUNDS").ok();
     let count = given.map_or(3, |count| count.parse().expect("ILMENITE_ROUNDS is a number"));
     within(7200, "the rounds", rounds(count, seed("backup"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_do_what_their_statements_do() {
+    let server = Server::start().await;
+    let (port, conn) = (server.address().port().to_string(), &mut server.connect().await);
+    accounts(conn).await;
+    let said_by = async |line: String| {
+        let mut command = binary();
+        command.args(line.split(' ')).args(["--port", &port]);
+        let (status, said) = output(command, 300).await;
+        assert_eq!(status, Some(0), "{line}: {said}");
+        said
+    };
+    let objects = server.objects_uri();
+    let first = said_by(format!("backup {objects}/first --database bank")).await;
+    let moment = first
+        .split_once("as of ")
+        .and_then(|(_, rest)| rest.lines().next());
+    let moment = moment.expect("it tells its timestamp");
+    run(conn, "DELETE FROM bank.account WHERE id < 100").await;
+    said_by(format!(
+        "backup {objects}/then --database bank --snapshot {moment} --keep 1"
+    ))
+    .await;
+    said_by(format!("restore {objects}/then --database bank --as again")).await;
+    check(conn, "again").await;
+
+    said_by(format!("export {objects}/files --table again.account")).await;
+    run(conn, "CREATE TABLE bank.other LIKE again.account").await;
+    let import = format!("import bank.other {objects}/files/again.account.*.csv --with detached");
+    let said = said_by(import).await;
+    assert!(said.contains(": job ") || said.contains(": 20000 rows"), "{said}");
 }

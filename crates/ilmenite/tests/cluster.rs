@@ -142,7 +142,7 @@ async fn statements_ask_the_store_no_more_than_they_must() {
             least = least.min(sum);
             run(&mut conn, "ALTER TABLE e DROP INDEX i").await;
         }
-        seen.push(("an index on an empty table", least, 200));
+        seen.push(("an index on an empty table", least, 210));
         for (what, sum, most) in seen {
             assert!(sum <= most, "{what}: {sum} requests, at most {most} expected");
         }

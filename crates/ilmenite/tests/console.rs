@@ -6,6 +6,8 @@ mod api;
 mod browser;
 #[path = "console/changes.rs"]
 mod changes;
+#[path = "console/crowds.rs"]
+mod crowds;
 #[path = "console/statements.rs"]
 mod statements;
 mod support;
@@ -437,12 +439,18 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
         return;
     };
     within(120, "the test", async {
-        let server = Server::with_args(&["--host", "0.0.0.0"]).await;
+        const TOKEN: &str = "what-a-scraper-shows";
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), TOKEN).expect("it can be written");
+        let file_name = file.path().to_str().expect("a plain name");
+        let server = Server::with_args(&["--host", "0.0.0.0", "--metrics-token-file", file_name]).await;
+        let bearer = format!("Bearer {TOKEN}");
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE USER watcher IDENTIFIED BY 'w'").await;
         let to = SocketAddr::new(own, server.status_address().port());
         for path in ["/", "/login", "/status", "/metrics", "/api/ddl/jobs"] {
-            let answer = request_from(own, to, &format!("GET {path}"), &[], "").await;
+            let answer =
+                request_from(own, to, &format!("GET {path}"), &[("Authorization", &bearer)], "").await;
             assert_eq!(answer.status, 308, "{path}: {answer:?}");
             assert_eq!(answer.header("location"), Some(&*format!("https://{to}{path}")));
         }
@@ -465,7 +473,7 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
             println!("skipped the rest: curl is not installed");
             return;
         };
-        let get = async |account: &str| {
+        let ask = async |path: &str, how: &[&str]| {
             let mut command = std::process::Command::new(&curl);
             command.args([
                 "--insecure",
@@ -475,13 +483,23 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
                 "--write-out",
                 " %{http_code}",
             ]);
-            if !account.is_empty() {
-                command.args(["--user", account]);
-            }
-            command.arg(format!("https://{to}/status"));
+            command.args(how).arg(format!("https://{to}{path}"));
             support::output(command, 30).await.1
         };
-        assert!(get("").await.ends_with(" 401"));
+        assert!(ask("/status", &[]).await.ends_with(" 401"));
+        for (path, token, status) in [
+            ("/metrics", TOKEN, " 200"),
+            ("/status", TOKEN, " 200"),
+            ("/metrics", &TOKEN[1..], " 401"),
+            ("/api/ddl/jobs", TOKEN, " 401"),
+            ("/api/v1/jobs", TOKEN, " 401"),
+        ] {
+            let header = format!("Authorization: Bearer {token}");
+            let seen = ask(path, &["--header", header.as_str()]).await;
+            assert!(seen.ends_with(status), "{path} with {token}: {seen}");
+        }
+        assert!(!server.log().contains(TOKEN));
+        let get = async |account: &str| ask("/status", &["--user", account]).await;
         assert!(get("watcher:wrong").await.ends_with(" 401"));
         assert!(get("watcher:w").await.ends_with(" 403"));
         run(&mut conn, "GRANT PROCESS ON *.* TO watcher").await;

@@ -190,3 +190,35 @@ async fn a_load_data_that_is_an_import_does_not_outlive_a_crash() {
     assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM i").await, "0");
     run(&mut conn, "INSERT INTO i (id) VALUES (1)").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn times_stay_what_they_are_in_any_zone_of_the_system() {
+    // A zone that has no name and changes its clocks cannot be told to other nodes: its times are copied by a transaction.
+    for (zone, shown, nine_o_clock, imports) in [
+        ("Asia/Tokyo", "Asia/Tokyo", "1577836800", 3),
+        ("AAA+3:30", "AAA", "1577881800", 3),
+        ("AAA-9AAA,M3.5.0,M10.5.0", "AAA", "1577836800", 2),
+    ] {
+        let mut server = Server::stopped(None, &[]);
+        server.set_zone(zone);
+        server.restart().await;
+        let conn = &mut server.connect().await;
+        assert_eq!(value(conn, "SELECT @@system_time_zone").await, shown);
+        for statement in [
+            "SET ilmenite_load_import_min_bytes = 1",
+            "CREATE TABLE s (id INT, v TIMESTAMP NULL)",
+            "INSERT INTO s VALUES (1, '2020-01-01 09:00:00')",
+            "CREATE TABLE copied SELECT id, v FROM s",
+            "CREATE TABLE timeless SELECT id FROM s",
+            "CREATE TABLE imported LIKE s",
+            "IMPORT INTO imported FROM (SELECT id, v FROM s)",
+        ] {
+            run(conn, statement).await;
+        }
+        for table in ["s", "copied", "imported"] {
+            let instant = format!("SELECT UNIX_TIMESTAMP(v) FROM {table}");
+            assert_eq!(value(conn, &instant).await, nine_o_clock, "{table} in {zone}");
+        }
+        assert_eq!(rows(conn, "SHOW IMPORT JOBS").await.len(), imports, "{zone}");
+    }
+}

@@ -197,6 +197,7 @@ async fn assert_gone(server: &Server, conn: &mut Conn, id: i64) {
     admin_check(conn, TABLE).await;
 }
 
+/// Against F463 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_in_the_middle_of_a_build_hands_it_over() {
     within(120, "the test", async {

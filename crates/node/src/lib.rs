@@ -45,6 +45,8 @@ pub struct NodeConfig {
     pub place: Place,
     /// How long a paused build keeps its snapshot before it has to begin anew.
     pub pause_hold: Duration,
+    /// Kinds of task that whoever opens the node brings along.
+    pub more_kinds: Vec<Arc<dyn TaskKind>>,
     /// For simulations that break a kind on purpose.
     pub wrap_kinds: Option<WrapKinds>,
 }
@@ -63,6 +65,7 @@ impl NodeConfig {
             poll: Duration::from_secs(1),
             place: Place::default(),
             pause_hold: Self::PAUSE_HOLD,
+            more_kinds: Vec::new(),
             wrap_kinds: None,
         }
     }
@@ -108,6 +111,7 @@ impl Node {
             });
             let mut kinds = task_kinds(&backfill);
             kinds.extend(backups.task_kinds());
+            kinds.extend(config.more_kinds);
             if let Some(wrap) = config.wrap_kinds {
                 kinds = wrap(kinds);
             }

@@ -87,6 +87,7 @@ pub(crate) struct Stand {
 }
 
 const NO_SUCH_KEY: u16 = 1176;
+const NOT_GROUPED: [u16; 2] = [1055, 1140];
 const OUT_OF_QUOTA: u16 = 8175;
 /// Stands for the statement before it, as the peer was given it.
 const OTHER: &str = "-- the other server";
@@ -161,6 +162,16 @@ impl Stand {
         for peer in self.peers.iter_mut().skip(1) {
             peer.run(&format!("USE {name}")).await;
         }
+    }
+
+    /// Whether the statement shows a column of which a group may have several values: any of them would be right.
+    pub(crate) async fn is_undetermined(&mut self, case: &Case) -> bool {
+        let strict = "SET @mode = @@sql_mode, sql_mode = 'ONLY_FULL_GROUP_BY'";
+        let explain = format!("EXPLAIN {}", case.subject[0].sql(Style::Plain));
+        self.ours.run(strict).await;
+        let outcome = self.ours.run(&explain).await;
+        self.ours.run("SET sql_mode = @mode").await;
+        matches!(outcome, Outcome::Error { code, .. } if NOT_GROUPED.contains(&code))
     }
 
     /// From nothing.

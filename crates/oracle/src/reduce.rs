@@ -77,6 +77,10 @@ impl<'a> Reducer<'a> {
         };
         match found {
             Some(found) if found.kind == self.found.kind => {
+                // A cut in GROUP BY can make a difference of its own.
+                if self.stand.is_undetermined(&case).await {
+                    return false;
+                }
                 (self.case, self.found) = (case, found);
                 true
             }

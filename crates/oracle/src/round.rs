@@ -10,6 +10,8 @@ use crate::tree::{Style, Tree};
 
 /// Statements of a round.
 const STATEMENTS: usize = 80;
+/// So many at the end of a round with a large table are for partial aggregates, which random trees hardly ever come to.
+const REPORTS: usize = 6;
 
 /// What a round's tables and statements are.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -132,6 +134,9 @@ impl Round {
                 return Some(self.case(change, exact, vec![tree]));
             }
         }
+        if self.maker.has_large && self.statements_left < REPORTS {
+            return Some(self.report());
+        }
         if self.maker.chance.percent(15) {
             let tree = self.maker.change();
             return Some(self.case(change, exact, vec![tree]));
@@ -141,6 +146,17 @@ impl Round {
             return Some(self.query(Way::Peer, made, None));
         }
         Some(self.beside_itself(exact))
+    }
+
+    /// The first is asked before and after the statistics are gathered that all of them need.
+    fn report(&mut self) -> Case {
+        let made = self.maker.report();
+        if self.statements_left == REPORTS - 1 {
+            let analyze = Tree::text(format!("ANALYZE TABLE {}", self.maker.tables[0].name));
+            return self.query(Way::Altered, made, Some(analyze));
+        }
+        let settings = self.maker.settings();
+        self.query(Way::Paths, made, settings)
     }
 
     fn beside_itself(&mut self, exact: Given) -> Case {

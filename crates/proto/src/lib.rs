@@ -41,3 +41,7 @@ packages! {
     /// TiKV's service.
     tikvpb
 }
+
+/// A client that opens a connection with this `SETTINGS_INITIAL_WINDOW_SIZE` of HTTP/2 says that it is for background work, before
+/// any request: an `ilmenite store` then serves all of it on background threads. To others it is a window like any other.
+pub const BACKGROUND_WINDOW_BYTES: u32 = (4 << 20) + 1;

@@ -374,6 +374,7 @@ mod tests {
         assert!(out.ends_with(b"\0mysql_native_password\0"));
     }
 
+    /// Against F468 of docs/faults.md.
     #[test]
     fn truncated_hellos_are_malformed_and_never_panic() {
         let mut full = Vec::new();

@@ -45,6 +45,8 @@ pub struct ServerConfig {
     /// 0: any free port.
     pub port: u16,
     pub status_port: u16,
+    /// Who shows it reads `/metrics` and `/status` without an account.
+    pub metrics_token: Option<String>,
     /// Where connections are served and statements run. Not the runtime that starts the server: what keeps the node alive
     /// (accepting, leases, the status port, schema changes) must not wait for a thread that statements hold.
     pub statements: Lanes,
@@ -113,6 +115,7 @@ impl Server {
                 engine: engine.clone(),
                 statements: config.statements.clone(),
                 hosts: vec![config.host, advertised.clone()],
+                metrics_token: config.metrics_token,
                 stop: stop.clone(),
             };
             let door = Door::new(status_listener, shared.tls.clone());

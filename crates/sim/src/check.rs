@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::{self, finished_jobs, live_jobs};
+use crate::recover;
 use crate::sim::Sim;
 use crate::table::{self, Decoder, Values};
 
@@ -34,6 +35,7 @@ pub async fn auditor(sim: Arc<Sim>) {
     loop {
         tokio::time::sleep(Duration::from_millis(1700)).await;
         indexes_equal_tables(&sim).await;
+        recover::rows_are_kept(&sim);
     }
 }
 
@@ -243,6 +245,7 @@ fn leftovers(sim: &Sim) -> Vec<String> {
         }
     }
     left.extend(entries_of_no_partition(sim));
+    left.extend(recover::leftovers(sim));
     let core = sim.world.core.lock();
     if !core.holds.is_empty() {
         left.push(format!("holds on garbage collection: {:?}", core.holds));
@@ -370,6 +373,7 @@ pub fn jobs_ended_rightly(sim: &Sim) {
             other if other.code() == CHECK_MISSING => !job.is_reorg(),
             // The table has got other partitions since somebody thought of it.
             other if OF_PARTITIONS.contains(&other.code()) => job.snapshot == Timestamp::ZERO,
+            other if recover::came_too_late(&job, other) => true,
             DdlError::DuplicateEntry { entry, key } => duplicate_was_there(sim, &job, entry, key),
             // Refused, or gone with the bucket.
             other => {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo, TableRef};
 use ilmenite_store::memory::{Memory, Refused};
 use ilmenite_store::{
-    Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, Mutation, Region, Result, Timestamp,
+    Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, Mutation, Region, Result, ScanOptions,
+    Timestamp,
 };
 
 use crate::link::{Link, OUTSIDE};
@@ -61,6 +62,8 @@ pub struct Core {
     pub row_history: BTreeMap<Bytes, Vec<(Timestamp, Option<Bytes>)>>,
     /// What open transactions go by.
     pub pinned: BTreeMap<Timestamp, Vec<TableRef>>,
+    /// Removed rows that have been in the way of scans, if somebody wants them counted.
+    pub passed: Option<u64>,
     /// Each table's versions, the newest last; `None`: it is gone, or in other hands.
     tables: BTreeMap<TableId, Vec<Option<TableInfo>>>,
 }
@@ -94,11 +97,9 @@ fn only_keeps_more(held: &TableInfo, now: &TableInfo) -> bool {
     outline(&held) == outline(now)
 }
 
-/// Where a table's id begins, if it is the key of a table's definition. Locks on tables name them, too.
+/// Where a table's id begins, if it is the key of a table's definition.
 pub fn table_in(key: &[u8]) -> Option<usize> {
-    let is_lock = key.windows(5).any(|w| w == b"Locks");
-    let at = key.windows(6).position(|w| w == b"Table:")?;
-    (!is_lock).then_some(at + 6)
+    Some(key.windows(6).position(|w| w == b"Table:")? + 6)
 }
 
 /// Whose definition the key has, if it is one.
@@ -161,6 +162,15 @@ impl Core {
         let versions = self.memory.versions(key, Timestamp::ZERO).into_iter();
         let mut before = versions.filter(|(ts, _)| *ts <= until).map(|(_, value)| value);
         before.find(|value| value.as_ref().is_none_or(is_readable))?
+    }
+
+    pub fn scan(&mut self, range: &KeyRange, ts: Timestamp, options: ScanOptions) -> Vec<(Bytes, Bytes)> {
+        if let Some(passed) = &mut self.passed {
+            let onward = self.memory.data.range(range.start.clone()..);
+            let keys = onward.map(|(key, _)| key).take_while(|key| range.contains(key));
+            *passed += keys.filter(|key| self.memory.read(key, ts).is_none()).count() as u64;
+        }
+        self.memory.scan(range, ts, options)
     }
 
     /// A new timestamp: greater than every one before, and no less than the store's time says.
@@ -258,6 +268,12 @@ impl Core {
             before,
             now,
         })
+    }
+
+    /// Is it in the schema now?
+    pub fn has_table(&self, table_id: TableId) -> bool {
+        let newest = self.tables.get(&table_id).and_then(|versions| versions.last());
+        newest.is_some_and(Option::is_some)
     }
 
     /// All that the table has been.

@@ -5,7 +5,7 @@
 //! - `settings`: what a seed means; `run`: its course, from the first table to the verdict;
 //! - `world`: what nodes share: `core` and `objects`, the state of the two stores, seen through `store` and `bucket`; `link`: a node's way there, where all that befalls it does;
 //! - `node`: what a node is made of, `kinds`: its kinds of task; `sim`: those there are;
-//! - `dml`, `jobs`: the clients; `oracle`: what is known by them; `nemesis`: the troubles, `newer`: one of them;
+//! - `dml`, `jobs`, `recover`: the clients; `oracle`: what is known by them; `nemesis`: the troubles, `newer`: one of them;
 //!   `check`: what must hold;
 //! - `mutation`: deliberately broken code, which must be found.
 //!
@@ -27,6 +27,7 @@ pub mod newer;
 pub mod node;
 pub mod objects;
 pub mod oracle;
+pub mod recover;
 pub mod run;
 pub mod settings;
 pub mod sim;

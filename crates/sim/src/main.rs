@@ -88,9 +88,7 @@ fn many(arguments: &Arguments) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let threads = arguments
-        .threads
-        .unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+    let threads = arguments.threads.unwrap_or_else(ilmenite_base::processors::count);
     let deadline = arguments
         .minutes
         .map(|minutes| Instant::now() + Duration::from_secs_f64(minutes * 60.0));

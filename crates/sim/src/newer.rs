@@ -144,7 +144,9 @@ impl<'a> Visit<'a> {
     /// Waits until every node holds the version, and no transaction goes by an older one of the table. False: it takes too long.
     async fn is_everywhere(&self, version: SchemaVersion) -> Result<bool> {
         let table_ids = [self.table.id];
-        let question = json!({"owner": "newer", "epoch": 0, "version": version, "table_ids": table_ids});
+        let question = json!({
+            "job_id": self.job_id, "owner": "newer", "epoch": 0, "version": version, "table_ids": table_ids
+        });
         let question = Bytes::from(question.to_string());
         let (key, prefix) = (self.question_key(), format!("i/sync/{}/", self.job_id));
         let deadline = Instant::now() + PATIENCE;
@@ -175,7 +177,7 @@ impl<'a> Visit<'a> {
     }
 
     fn question_key(&self) -> Bytes {
-        format!("i/mdl/{}", self.job_id).into()
+        format!("i/mdl/newer{}", self.job_id).into()
     }
 
     async fn ask_no_more(&self) -> Result<()> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 
+use ilmenite_catalog::TableRef;
 use ilmenite_ddl::JobId;
 use parking_lot::Mutex;
 
@@ -15,6 +16,8 @@ pub type RowKey = (usize, i64);
 #[derive(Default)]
 pub struct Oracle {
     rows: Mutex<BTreeMap<RowKey, Vec<Option<Values>>>>,
+    /// The tables of `recover` that have got their rows.
+    pub filled: Mutex<Vec<TableRef>>,
 }
 
 impl Oracle {

@@ -20,6 +20,7 @@ use crate::jobs;
 use crate::log::Log;
 use crate::mutation::Mutation;
 use crate::nemesis;
+use crate::recover;
 use crate::settings::Settings;
 use crate::sim::Sim;
 use crate::table::{self, Change};
@@ -140,6 +141,11 @@ async fn phases(sim: &Arc<Sim>) {
     for me in 0..sim.settings.ddl_clients {
         changers.spawn(jobs::client(sim.clone(), me, rng.random()));
     }
+    // In some seeds only: its jobs take the place of others.
+    if sim.settings.seed % 5 == 2 {
+        let me = sim.settings.ddl_clients;
+        changers.spawn(recover::client(sim.clone(), me, rng.random()));
+    }
     let auditor = tokio::spawn(check::auditor(sim.clone()));
     let janitor = tokio::spawn(collect_garbage(sim.clone()));
     nemesis::run(sim.clone(), rng.random()).await;
@@ -164,6 +170,7 @@ async fn phases(sim: &Arc<Sim>) {
 pub async fn verdict(sim: &Arc<Sim>) {
     check::nothing_is_left(sim).await;
     check::rows_are_as_acknowledged(sim);
+    recover::rows_are_kept(sim);
     check::indexes_equal_tables(sim).await;
     check::jobs_ended_rightly(sim);
 }

@@ -515,8 +515,8 @@ impl Scan for SimScan {
         let pairs = self
             .store
             .read(Op::Scan, ts, |world| {
-                let core = world.core.lock();
-                let pairs = core.memory.scan(&range, ts, options).into_iter();
+                let mut core = world.core.lock();
+                let pairs = core.scan(&range, ts, options).into_iter();
                 let seen = pairs.map(|(key, value)| {
                     let value = core.arrives(&self.store.link, world.broken, &key, value);
                     (key, value)

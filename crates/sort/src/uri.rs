@@ -20,7 +20,7 @@ use std::fmt;
 use object_store::path::Path;
 use url::Url;
 
-use ilmenite_base::redact::{REDACTED, is_secret_name, parameter_name, redact_uri};
+use ilmenite_base::redact::{REDACTED, is_secret_name, names_secret, parameter_name, redact_uri};
 
 use crate::error::{Error, Result};
 
@@ -81,6 +81,10 @@ impl StorageUri {
     pub fn parse(uri: &str) -> Result<StorageUri> {
         let redacted = redact_uri(uri);
         let invalid = |detail: String| Error::InvalidUri(format!("{detail}: '{redacted}'"));
+        // It would become a part of objects' names, and the store be asked with whatever other credentials there are.
+        if uri.split('?').next().is_some_and(names_secret) {
+            return Err(invalid("parameters stand behind a '?'".into()));
+        }
         // No store knows fragments: a '#' is a letter like others.
         let url = Url::parse(&uri.trim().replace('#', "%23")).map_err(|error| invalid(error.to_string()))?;
         let scheme = match url.scheme() {

@@ -1,11 +1,11 @@
-//! Reads a table on all cores, and adds up what there is.
+//! Reads a table, on all cores or in pieces on several nodes, and adds up what there is.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ilmenite_base::off_the_runtime;
-use ilmenite_catalog::TableRef;
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnId, TableRef};
 use ilmenite_codec::record_range;
 use ilmenite_store::{KeyRange, KvBatch, StoreRef};
 use ilmenite_table::{Error, Piece, Result, cut_range, stored_scan_options};
@@ -13,24 +13,54 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::part::{Part, Reader};
+use crate::part::{Part, SLACK};
 use crate::{Detail, TableStatistics};
 
-/// What gathering holds in memory at most.
+/// The memory that gathering can make use of.
 pub const SAMPLE_BYTES: u64 = 64 << 20;
+/// However many pieces there are, each has room for so much: in less, chance would decide how large the sample of all is.
+const LEAST_PIECE_BYTES: u64 = 2 << 20;
 
 /// A table whose statistics are wanted.
 pub struct Gathering {
     pub store: StoreRef,
     pub table: TableRef,
+    /// Of these columns alone; of the others, what is stored stays.
+    pub only: Option<Vec<ColumnId>>,
     pub detail: Detail,
+    /// What this node may hold for it; whoever asks has taken that. With less than [`SAMPLE_BYTES`] the sample may be smaller.
+    pub memory_bytes: u64,
     pub cancel: CancellationToken,
+}
+
+/// What the store says of a table before it is read.
+pub struct Survey {
+    version: u64,
+    stored_rows: u64,
+    /// The keys of the table, or of each partition, and the regions that they lie in.
+    wholes: Vec<(KeyRange, Vec<Piece>)>,
+}
+
+impl Survey {
+    /// Cuts the table for so many who read at once.
+    pub fn cut(&self, workers: u32) -> Vec<Piece> {
+        let mut ranges = Vec::new();
+        for (whole, pieces) in &self.wholes {
+            let mut rest = &pieces[..];
+            for range in cut_range(whole, pieces, workers) {
+                let (within, behind) = rest.split_at(rest.partition_point(|of| of.range.start < range.end));
+                let bytes = within.iter().map(|piece| piece.bytes).sum();
+                ranges.push(Piece { range, bytes });
+                rest = behind;
+            }
+        }
+        ranges
+    }
 }
 
 struct Work<F> {
     of: Gathering,
     ranges: Mutex<VecDeque<KeyRange>>,
-    sample_bytes: usize,
     rows: AtomicU64,
     seen: F,
 }
@@ -40,33 +70,29 @@ impl Gathering {
     ///
     /// Each range is read as of when it is begun, so that no snapshot is held for long: rows that are written meanwhile may count or
     /// not, which changes little.
-    pub async fn run(self, seen: impl Fn(u64) + Send + Sync + 'static) -> Result<TableStatistics> {
-        let version = self.store.timestamp().await?.0;
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let (mut ranges, mut stored_rows) = (Vec::new(), 0);
-        for id in self.table.physical_ids() {
-            let (start, end) = record_range(id);
-            let whole = KeyRange::new(start, end);
-            let regions = self.store.regions(&whole).await?;
-            stored_rows += regions.iter().map(|region| region.approximate_keys).sum::<u64>();
-            let pieces: Vec<Piece> = regions.into_iter().map(Piece::of).collect();
-            ranges.extend(cut_range(&whole, &pieces, cores as u32));
-        }
+    pub async fn run(
+        self,
+        survey: Survey,
+        seen: impl Fn(u64) + Send + Sync + 'static,
+    ) -> Result<TableStatistics> {
+        let cores = ilmenite_base::processors::count();
+        let ranges = survey.cut(cores as u32);
         let workers = cores.min(ranges.len()).max(1);
-        let (cancel, detail) = (self.cancel.clone(), self.detail);
-        let mut gathered = Part::new(&self.table, detail, SAMPLE_BYTES as usize / 2)?;
+        let share = self.memory_bytes / workers as u64;
+        let cancel = self.cancel.clone();
+        let mut sum = self.sum()?;
         let work = Arc::new(Work {
             of: self,
-            ranges: Mutex::new(ranges.into()),
-            sample_bytes: SAMPLE_BYTES as usize / 2 / workers,
+            ranges: Mutex::new(ranges.into_iter().map(|piece| piece.range).collect()),
             rows: AtomicU64::new(0),
             seen,
         });
         // Dropped with this future, however it ends.
         let mut tasks = JoinSet::new();
         for _ in 0..workers {
-            let work = work.clone();
-            tasks.spawn(async move { work.read_ranges().await });
+            // Any of them may come to read most of the rows.
+            let (work, part) = (work.clone(), work.of.part(1, share)?);
+            tasks.spawn(async move { work.read_ranges(part).await });
         }
         loop {
             let done = tokio::select! {
@@ -76,28 +102,96 @@ impl Gathering {
                 done = tasks.join_next() => done,
             };
             let Some(done) = done else { break };
-            gathered.merge(done.map_err(|e| Error::Bug(format!("gathering failed: {e}")))??)?;
+            let part = done.map_err(|e| Error::Bug(format!("gathering failed: {e}")))??;
+            sum.merge(part)?;
         }
-        let made = off_the_runtime(|| gathered.statistics(detail));
-        Ok(TableStatistics {
+        work.of.conclude(sum, &survey).await
+    }
+
+    /// Once, whoever comes to read it: the store is asked for each partition.
+    pub async fn survey(&self) -> Result<Survey> {
+        let version = self.store.timestamp().await?.0;
+        let (mut wholes, mut stored_rows) = (Vec::new(), 0);
+        for id in self.table.physical_ids() {
+            let (start, end) = record_range(id);
+            let whole = KeyRange::new(start, end);
+            let regions = self.store.regions(&whole).await?;
+            stored_rows += regions.iter().map(|region| region.approximate_keys).sum::<u64>();
+            wholes.push((whole, regions.into_iter().map(Piece::of).collect()));
+        }
+        Ok(Survey {
             version,
             stored_rows,
+            wholes,
+        })
+    }
+
+    /// The memory for one of so many pieces. Its sample takes half of that, and is there twice while it is added, packed and
+    /// unpacked: beside the sum, which has half of all memory.
+    pub fn piece_memory_bytes(&self, pieces: u32) -> u64 {
+        let share = SLACK as u64 * self.memory_bytes / u64::from(pieces.max(1));
+        share.max(LEAST_PIECE_BYTES).min(self.memory_bytes / 2)
+    }
+
+    /// Reads these ranges, which are one of so many `pieces` of the table, for [`Part::merge_packed`]. It takes about `memory_bytes` at most.
+    pub async fn read_piece(
+        self,
+        ranges: Vec<KeyRange>,
+        pieces: u32,
+        memory_bytes: u64,
+        seen: impl Fn(u64) + Send + Sync,
+    ) -> Result<Bytes> {
+        let part = self.part(pieces, memory_bytes)?;
+        let work = Work {
+            of: self,
+            ranges: Mutex::new(ranges.into()),
+            rows: AtomicU64::new(0),
+            seen,
+        };
+        let read = work.of.cancel.run_until_cancelled(work.read_ranges(part)).await;
+        let part = read.ok_or(ilmenite_store::Error::Cancelled)??;
+        Ok(part.pack())
+    }
+
+    /// What all pieces are added to.
+    pub fn sum(&self) -> Result<Part> {
+        self.part(1, self.memory_bytes)
+    }
+
+    fn part(&self, parts: u32, memory_bytes: u64) -> Result<Part> {
+        Part::new(
+            &self.table,
+            self.only.as_deref(),
+            self.detail,
+            parts,
+            memory_bytes,
+        )
+    }
+
+    /// What it comes to, once all ranges are in the sum.
+    pub async fn conclude(&self, sum: Part, survey: &Survey) -> Result<TableStatistics> {
+        let mut made = sum.statistics();
+        if self.only.is_some() {
+            let before = crate::stored::read(&self.store, &[self.table.id]).await?.pop();
+            made.keep_others(before.flatten().unwrap_or_default(), &self.table);
+        }
+        Ok(TableStatistics {
+            version: survey.version,
+            stored_rows: survey.stored_rows,
             ..made
         })
     }
 }
 
 impl<F: Fn(u64)> Work<F> {
-    async fn read_ranges(&self) -> Result<Part> {
-        let Gathering { store, table, .. } = &self.of;
-        let mut part = Part::new(table, self.of.detail, self.sample_bytes)?;
-        let mut reader = Reader::new(table)?;
+    async fn read_ranges(&self, mut part: Part) -> Result<Part> {
+        let store = &self.of.store;
         let mut batch = KvBatch::new();
         while let Some(range) = self.next() {
             let ts = store.timestamp().await?;
             let mut scan = store.scan(range, ts, stored_scan_options())?;
             while scan.next_batch(&mut batch).await? {
-                part.add(&mut reader, &batch)?;
+                part.add(&batch)?;
                 let rows = batch.len() as u64;
                 (self.seen)(self.rows.fetch_add(rows, Ordering::Relaxed) + rows);
                 // A scan over memory is always ready: others on this thread get their turn.

@@ -1,9 +1,8 @@
 //! What is known of a table's rows without reading them: how many there are, how many different values its columns have, which
 //! of these are frequent, and how the others are spread.
 //!
-//! - `gather` reads a table, each range of it at a snapshot of its own, on all cores, and never all of its values at once:
-//!   `part` is what is gathered of a range, and `sample` the rows that are kept of it;
-//! - `passing` gathers the same of rows that somebody else reads;
+//! - `part` is what is gathered of some rows, whoever reads them, and `sample` the rows that are kept of them;
+//! - `gather` reads a table, each range of it at a snapshot of its own, on all cores or in pieces for other nodes, and never all of its values at once;
 //! - `shape` makes frequent values and buckets of a sample;
 //! - `model`: what comes of it, and how many rows ranges of values have;
 //! - `stored`: where it lies in the store.
@@ -17,15 +16,13 @@
 mod gather;
 mod model;
 mod part;
-mod passing;
 mod sample;
 mod shape;
 mod stored;
 pub mod written;
 
-pub use gather::{Gathering, SAMPLE_BYTES};
+pub use gather::{Gathering, SAMPLE_BYTES, Survey};
 pub use model::{Bucket, ColumnStatistics, Frequent, IndexStatistics, KeptRow, TableStatistics, ValueRange};
-pub use part::PREFIX_CHARS;
-pub use passing::Passing;
+pub use part::{PREFIX_CHARS, Part, is_gathered};
 pub use shape::Detail;
 pub use stored::{add_index, read, remove, remove_orphans, write};

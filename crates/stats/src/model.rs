@@ -1,7 +1,7 @@
 //! What is known of a table's rows.
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnId, IndexId};
+use ilmenite_catalog::{ColumnId, IndexId, TableInfo};
 use ilmenite_codec::memcomparable::NULL_FLAG;
 use prost::Message;
 
@@ -125,12 +125,48 @@ impl TableStatistics {
         self.indexes.push(index);
     }
 
+    /// Takes over what was known `before` of the columns and indexes that it has nothing of, as the same shares of its own rows.
+    pub(crate) fn keep_others(&mut self, before: TableStatistics, table: &TableInfo) {
+        if before.rows == 0 {
+            return;
+        }
+        let times = self.rows as f64 / before.rows as f64;
+        let scale = |rows: &mut u64| *rows = (*rows as f64 * times).round() as u64;
+        for mut column in before.columns {
+            let found = self.columns.binary_search_by_key(&column.id, |known| known.id);
+            let (Err(at), Some(_)) = (found, table.column_by_id(column.id)) else {
+                continue;
+            };
+            scale(&mut column.nulls);
+            column.distinct = column.distinct.min(self.rows);
+            for frequent in &mut column.frequent {
+                scale(&mut frequent.rows);
+            }
+            for bucket in &mut column.buckets {
+                scale(&mut bucket.rows);
+                scale(&mut bucket.at_high);
+            }
+            self.columns.insert(at, column);
+        }
+        for mut index in before.indexes {
+            if table.index_by_id(index.id).is_some() && self.indexes.iter().all(|known| known.id != index.id)
+            {
+                for distinct in &mut index.distinct {
+                    *distinct = self.rows.min(*distinct);
+                }
+                self.indexes.push(index);
+            }
+        }
+    }
+
     /// How many rows there are by now, when the store counts so many.
     pub fn rows_now(&self, stored: f64) -> f64 {
         if self.stored_rows == 0 {
             return stored;
         }
-        self.rows as f64 * stored / self.stored_rows as f64
+        // A store that counted fewer than there were may only have been behind: its catching up is no growth.
+        let rows = self.rows as f64;
+        (rows * stored / self.stored_rows as f64).min(stored.max(rows))
     }
 
     /// How much of the table has values within the ranges, now that it has `rows` rows.
@@ -306,5 +342,26 @@ fn place(value: &[u8], low: &[u8], high: &[u8]) -> f64 {
     match high > low {
         true => (value - low) / (high - low),
         false => f64::from(u8::from(value > low)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_that_catches_up_with_its_count_makes_no_table_larger() {
+        let rows_now = |stored_rows: u64, stored: f64| {
+            let statistics = TableStatistics {
+                rows: 1000,
+                stored_rows,
+                ..TableStatistics::default()
+            };
+            statistics.rows_now(stored).round() as u64
+        };
+        let behind = [250.0, 500.0, 1000.0, 3000.0].map(|stored| rows_now(500, stored));
+        assert_eq!(behind, [500, 1000, 1000, 3000]);
+        let with_old_versions = [1000.0, 2000.0, 6000.0].map(|stored| rows_now(2000, stored));
+        assert_eq!(with_old_versions, [500, 1000, 3000]);
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use datasketches::hll::{HllSketch, HllType, HllUnion};
+use ilmenite_base::off_the_runtime;
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::memcomparable::NULL_FLAG;
@@ -25,10 +26,17 @@ const KEPT_ROWS: usize = 512;
 const KEPT_BYTES: usize = 256 << 10;
 /// What all of it may take where it is stored.
 const MAX_BYTES: usize = 1 << 20;
+/// A part has room for so many times its share of the sample: parts are alike in bytes at best, not in rows.
+pub(crate) const SLACK: usize = 2;
+/// However many parts there are, each has room for so many rows: they may be of very different sizes.
+const LEAST_SAMPLES: usize = 10_000;
 /// Stands for NULL among the hashes of values.
 const NULL_HASH: u64 = 1;
 
-pub(crate) struct Part {
+/// What is gathered of some rows of a table.
+pub struct Part {
+    reader: Reader,
+    detail: Detail,
     rows: u64,
     columns: Vec<Column>,
     indexes: Vec<Index>,
@@ -55,7 +63,7 @@ struct Index {
 
 /// A part on its way to another node.
 #[derive(Message)]
-pub(crate) struct PackedPart {
+struct PackedPart {
     #[prost(uint64, tag = "1")]
     rows: u64,
     #[prost(message, repeated, tag = "2")]
@@ -79,8 +87,8 @@ struct PackedColumn {
     bytes: u64,
 }
 
-/// Adds rows to a part. It has buffers of its own.
-pub(crate) struct Reader {
+/// Takes rows apart, in buffers of its own.
+struct Reader {
     keys: KeyParts,
     extension: Extension,
     extended: Vec<u8>,
@@ -109,7 +117,7 @@ fn unite_packed(sketch: &mut HllSketch, other: &[u8]) -> Result<()> {
 
 /// Those that something can be said of: arrays and documents have no order that conditions ask for, and what is computed for
 /// each reader is worth it only where an index has it.
-fn is_gathered(table: &TableInfo, column: &ColumnInfo) -> bool {
+pub fn is_gathered(table: &TableInfo, column: &ColumnInfo) -> bool {
     let indexed = || {
         let parts = public_indexes(table).flat_map(|index| &index.columns);
         parts.into_iter().any(|part| part.offset == column.offset)
@@ -120,16 +128,28 @@ fn is_gathered(table: &TableInfo, column: &ColumnInfo) -> bool {
         && (!column.is_virtual() || indexed())
 }
 
+/// `only`: the columns that are wanted, where not all are.
+fn is_wanted(only: Option<&[ColumnId]>, column: &ColumnInfo) -> bool {
+    only.is_none_or(|only| only.contains(&column.id))
+}
+
 fn public_indexes(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
     let indexes = table.indexes.iter();
     indexes.filter(|index| index.state == SchemaState::Public)
 }
 
 impl Part {
-    /// Nothing yet; of its sample no more than `max_bytes` are held.
-    pub(crate) fn new(table: &TableInfo, detail: Detail, max_bytes: usize) -> Result<Self> {
+    /// Nothing yet, of one of so many `parts` that the table's rows are dealt out to; that which all are added to is one of one.
+    /// It takes about `memory_bytes` at most.
+    pub fn new(
+        table: &TableInfo,
+        only: Option<&[ColumnId]>,
+        detail: Detail,
+        parts: u32,
+        memory_bytes: u64,
+    ) -> Result<Self> {
         let gathered = table.columns.iter().filter(|column| is_gathered(table, column));
-        let gathered: Vec<&ColumnInfo> = gathered.collect();
+        let gathered: Vec<&ColumnInfo> = gathered.filter(|column| is_wanted(only, column)).collect();
         let columns = gathered.iter().map(|column| {
             Ok(Column {
                 id: column.id,
@@ -141,6 +161,13 @@ impl Part {
         let columns = columns.collect::<Result<_>>()?;
         let mut indexes = Vec::new();
         for index in public_indexes(table) {
+            let mut parts = index
+                .columns
+                .iter()
+                .filter_map(|part| table.columns.get(part.offset));
+            if !parts.all(|column| is_wanted(only, column)) {
+                continue;
+            }
             let place = |part: &ilmenite_catalog::IndexColumn| {
                 gathered.iter().position(|column| column.offset == part.offset)
             };
@@ -153,25 +180,31 @@ impl Part {
                 distinct: (0..together).map(|_| sketch()).collect::<Result<_>>()?,
             });
         }
+        let share = SLACK * detail.samples / parts.max(1) as usize;
+        let samples = share.max(LEAST_SAMPLES).min(detail.samples);
         Ok(Part {
+            reader: Reader::new(table, &gathered)?,
+            detail,
             rows: 0,
             columns,
             indexes,
-            sample: Sample::new(detail.samples, max_bytes),
+            // The other half is for packing it, or for another that is added.
+            sample: Sample::new(samples, memory_bytes as usize / 2).at_rate(detail.sample_rate),
             kept: Sample::new(KEPT_ROWS, KEPT_BYTES),
         })
     }
 
-    /// Rows of the table, with their keys.
-    pub(crate) fn add(&mut self, reader: &mut Reader, rows: &KvBatch) -> Result<()> {
+    /// Rows as they are stored, each under the key of a record.
+    pub fn add(&mut self, rows: &KvBatch) -> Result<()> {
         for (at, (key, row)) in rows.iter().enumerate() {
             ilmenite_base::background::at(at);
-            self.add_row(reader, key, row)?;
+            self.add_row(key, row)?;
         }
         Ok(())
     }
 
-    fn add_row(&mut self, reader: &mut Reader, key: &[u8], stored: &[u8]) -> Result<()> {
+    fn add_row(&mut self, key: &[u8], stored: &[u8]) -> Result<()> {
+        let reader = &mut self.reader;
         let handle = decode_record_handle(key)?;
         let row = reader.extension.extend(stored, handle, &mut reader.extended)?;
         let row = RowView::new(row)?;
@@ -231,23 +264,38 @@ impl Part {
         Ok(())
     }
 
-    pub(crate) fn pack(self) -> PackedPart {
+    /// For [`Part::merge_packed`].
+    pub fn pack(self) -> Bytes {
         let columns = self.columns.iter().map(|column| PackedColumn {
             distinct: column.distinct.serialize(),
             nulls: column.nulls,
             bytes: column.bytes,
         });
         let together = self.indexes.iter().flat_map(|index| &index.distinct);
-        PackedPart {
+        let part = PackedPart {
             rows: self.rows,
             columns: columns.collect(),
             together: together.map(HllSketch::serialize).collect(),
             sample: Some(self.sample.pack()),
             kept: Some(self.kept.pack()),
-        }
+        };
+        let mut packed = part.encode_to_vec();
+        let sum = xxh3_64(&packed);
+        packed.extend_from_slice(&sum.to_be_bytes());
+        packed.into()
     }
 
-    pub(crate) fn merge_packed(&mut self, other: PackedPart) -> Result<()> {
+    /// Adds another part of the same table, as it has come from another node.
+    pub fn merge_packed(&mut self, packed: &[u8]) -> Result<()> {
+        off_the_runtime(|| self.unpack(packed))
+    }
+
+    fn unpack(&mut self, packed: &[u8]) -> Result<()> {
+        let other = packed
+            .split_last_chunk::<8>()
+            .filter(|(part, sum)| xxh3_64(part) == u64::from_be_bytes(**sum))
+            .and_then(|(part, _)| PackedPart::decode(part).ok());
+        let other = other.ok_or_else(|| Error::Damaged("a piece of statistics cannot be read".into()))?;
         let together: usize = self.indexes.iter().map(|index| index.distinct.len()).sum();
         let fits = other.columns.len() == self.columns.len() && other.together.len() == together;
         let (true, Some(sample), Some(kept)) = (fits, other.sample, other.kept) else {
@@ -269,8 +317,12 @@ impl Part {
     }
 
     /// What it comes to. Without the time when it was gathered, and what the store counted then.
-    pub(crate) fn statistics(&self, detail: Detail) -> TableStatistics {
-        let mut detail = Some(detail);
+    pub fn statistics(self) -> TableStatistics {
+        off_the_runtime(|| self.summary())
+    }
+
+    fn summary(&self) -> TableStatistics {
+        let mut detail = Some(self.detail);
         let kept = self.kept.rows().iter().map(|row| KeptRow {
             key: row.value(0).to_vec(),
             row: Bytes::copy_from_slice(row.value(1)),
@@ -303,8 +355,7 @@ impl Part {
 
     fn shape(&self, at: usize, column: &mut ColumnStatistics, detail: Detail) {
         let sample = self.sample.rows().iter().map(|row| row.value(at));
-        let mut sample: Vec<&[u8]> = sample.filter(|value| *value != [NULL_FLAG]).collect();
-        sample.sort_unstable();
+        let sample = sorted(sample.filter(|value| *value != [NULL_FLAG]));
         let rows = self.rows - column.nulls;
         if sample.len() as u64 == rows {
             column.distinct = sample.chunk_by(|a, b| a == b).count() as u64;
@@ -331,6 +382,19 @@ impl Part {
     }
 }
 
+/// Most are told apart by their first bytes, without a look at where they lie.
+fn sorted<'v>(values: impl Iterator<Item = &'v [u8]>) -> Vec<&'v [u8]> {
+    let with_head = |value: &'v [u8]| {
+        let mut head = [0u8; 16];
+        let length = value.len().min(head.len());
+        head[..length].copy_from_slice(&value[..length]);
+        (u128::from_be_bytes(head), value)
+    };
+    let mut values: Vec<(u128, &[u8])> = values.map(with_head).collect();
+    values.sort_unstable();
+    values.iter().map(|(_, value)| *value).collect()
+}
+
 fn count(distinct: &HllSketch, rows: u64) -> u64 {
     (distinct.estimate().round() as u64).min(rows)
 }
@@ -349,9 +413,9 @@ impl Column {
 }
 
 impl Reader {
-    pub(crate) fn new(table: &TableInfo) -> Result<Self> {
-        let gathered = table.columns.iter().filter(|column| is_gathered(table, column));
-        let columns = gathered.map(row_column).collect::<Result<Vec<_>>>()?;
+    fn new(table: &TableInfo, gathered: &[&ColumnInfo]) -> Result<Self> {
+        let columns = gathered.iter().copied().map(row_column);
+        let columns = columns.collect::<Result<Vec<_>>>()?;
         let computed = |column: &ColumnInfo| column.is_virtual() && is_gathered(table, column);
         Ok(Reader {
             keys: KeyParts::new(&columns, &handle_layout(table)?, PREFIX_CHARS)?,
@@ -361,5 +425,22 @@ impl Reader {
             ends: Vec::new(),
             hashes: Vec::new(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn values_are_in_the_order_of_their_bytes_whatever_their_lengths() {
+        let values: [&[u8]; 7] = [
+            b"",
+            b"\0",
+            b"0123456789abcdef",
+            b"0123456789abcdef\0",
+            b"0123456789abcdefg",
+            b"a",
+            b"a\0",
+        ];
+        assert_eq!(super::sorted(values.into_iter().rev()), values);
     }
 }

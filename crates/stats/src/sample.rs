@@ -64,6 +64,14 @@ impl Sample {
         }
     }
 
+    /// Of no more than about this share of the rows.
+    pub(crate) fn at_rate(self, rate: f64) -> Self {
+        Sample {
+            most: (u64::MAX as f64 * rate) as u64,
+            ..self
+        }
+    }
+
     /// Is a row with this hash in it?
     #[inline]
     pub(crate) fn takes(&self, hash: u64) -> bool {
@@ -75,11 +83,14 @@ impl Sample {
         if !self.takes(hash) {
             return;
         }
-        let row = SampledRow {
+        self.push(SampledRow {
             hash,
             values: values.into(),
             ends: ends.into(),
-        };
+        });
+    }
+
+    fn push(&mut self, row: SampledRow) {
         self.bytes += row.bytes();
         self.rows.push(row);
         self.shrink();
@@ -111,7 +122,13 @@ impl Sample {
             self.keep_to_most();
         }
         for row in other.rows {
-            self.add(row.hash, &row.values, &row.ends);
+            if self.takes(row.hash) {
+                self.push(SampledRow {
+                    hash: row.hash,
+                    values: row.values.into(),
+                    ends: row.ends.into(),
+                });
+            }
         }
     }
 

@@ -2,15 +2,19 @@
 
 use std::cmp::Reverse;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Bucket, Frequent};
 
 /// How much is kept of each column at most.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Detail {
     pub frequent: usize,
     pub buckets: usize,
     /// Rows that both are made of.
     pub samples: usize,
+    /// Their share of all rows.
+    pub sample_rate: f64,
 }
 
 impl Default for Detail {
@@ -19,6 +23,7 @@ impl Default for Detail {
             frequent: 100,
             buckets: 256,
             samples: 100_000,
+            sample_rate: 1.0,
         }
     }
 }

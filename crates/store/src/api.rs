@@ -435,6 +435,11 @@ pub trait Store: Send + Sync + 'static {
         true
     }
 
+    /// The bytes that have to be free on the disk of `dir` for commits to go on. `None`: the store is not known to be there.
+    fn reserve_at(&self, _dir: &std::path::Path) -> Option<u64> {
+        None
+    }
+
     /// `None`: the engine is not in this process.
     fn usage(&self) -> Option<Usage> {
         None

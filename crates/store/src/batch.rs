@@ -140,7 +140,11 @@ impl KvBatch {
     }
 
     /// Gives the buffer away, for slicing values out of it without copying; with (key start, value start, end) each.
-    pub fn into_parts(self) -> (bytes::Bytes, Vec<(u32, u32, u32)>) {
+    pub fn into_parts(mut self) -> (bytes::Bytes, Vec<(u32, u32, u32)>) {
+        // Each slice keeps all of it, and nobody can see, or count, the room that was left.
+        if self.data.capacity() / 4 > self.data.len() {
+            self.data.shrink_to_fit();
+        }
         (self.data.into(), self.entries)
     }
 
@@ -150,5 +154,20 @@ impl KvBatch {
             data: data.into(),
             entries,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_that_is_given_away_keeps_little_room() {
+        let mut batch = KvBatch::with_capacity(1, 1 << 20);
+        batch.push(b"key", b"value");
+        let (data, entries) = batch.into_parts();
+        let batch = KvBatch::from_parts(data, entries);
+        assert_eq!((batch.key(0), batch.value(0)), (&b"key"[..], &b"value"[..]));
+        assert!(batch.capacity_bytes() < 100);
     }
 }

@@ -105,39 +105,55 @@ pub async fn scan_at<T: DeserializeOwned>(
 
 /// Rows that are removed when they are done with, under keys that ascend in the order of the commits that wrote them.
 ///
-/// What was removed stays in the way of scans until its versions are collected, and lies before what there is. So each
-/// scan begins at the first row that one before it found.
+/// What was removed stays in the way of scans until its versions are collected. So each scan begins at the last row that one
+/// before it found, and those that were found before that one are read by their keys: one that stays long holds nothing back.
 #[derive(Debug, Clone)]
 pub struct Queue {
-    range: KeyRange,
-    first: Arc<Mutex<Bytes>>,
+    known: Arc<Mutex<Known>>,
+}
+
+/// Where rows of a queue can be, at any time after the look that found it.
+#[derive(Debug, Clone)]
+struct Known {
+    earlier: Vec<Bytes>,
+    rest: KeyRange,
 }
 
 impl Queue {
     pub fn new(prefix: &[u8]) -> Queue {
-        let range = KeyRange::prefix(prefix);
+        let known = Known {
+            earlier: Vec::new(),
+            rest: KeyRange::prefix(prefix),
+        };
         Queue {
-            first: Arc::new(Mutex::new(range.start.clone())),
-            range,
+            known: Arc::new(Mutex::new(known)),
         }
     }
 
     /// All rows there are now.
     pub async fn rows<T: DeserializeOwned>(&self, store: &StoreRef) -> Result<Vec<Stored<T>>, RowError> {
-        // Taken before the snapshot is: no row before it can turn up in a later one.
-        let start = self.first.lock().clone();
-        let range = KeyRange {
-            start,
-            end: self.range.end.clone(),
-        };
-        let rows = scan(store, range, ScanOptions::default()).await?;
-        if let Some(row) = rows.first() {
-            let mut first = self.first.lock();
-            if row.key > *first {
-                *first = row.key.clone();
-            }
+        // Taken before the snapshot is: no row can turn up elsewhere in a later one.
+        let Known { earlier, rest } = self.known.lock().clone();
+        let ts = store.timestamp().await?;
+        let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
+        if !earlier.is_empty() {
+            let values = store.batch_get(&earlier, ts).await?;
+            let found = earlier.into_iter().zip(values);
+            pairs.extend(found.filter_map(|(key, raw)| Some((key, raw?))));
         }
-        Ok(rows)
+        pairs.extend(pairs_at(store, rest.clone(), ts, ScanOptions::default()).await?);
+        let keys = || pairs.iter().map(|(key, _)| key);
+        let last = keys().fold(&rest.start, Ord::max);
+        let mut known = self.known.lock();
+        if *last >= known.rest.start {
+            known.earlier = keys().filter(|key| *key < last).cloned().collect();
+            known.rest.start = last.clone();
+        }
+        drop(known);
+        pairs
+            .into_iter()
+            .map(|(key, raw)| Stored::parse(key, raw))
+            .collect()
     }
 }
 

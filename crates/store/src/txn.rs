@@ -157,6 +157,11 @@ impl Transaction {
 
     /// The transaction's own write of `key`, if there is one in memory (`Some(None)`: deleted).
     pub fn buffered(&self, key: &[u8]) -> Option<Option<&Bytes>> {
+        // Rows that are loaded in order lie behind all that was written before.
+        let (last, _) = self.writes.last_key_value()?;
+        if *key > last[..] {
+            return None;
+        }
         self.writes.get(key).map(|w| w.value.as_ref())
     }
 
@@ -188,8 +193,8 @@ impl Transaction {
 
     /// What it knows of the key without the store.
     fn own(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
-        match self.writes.get(key) {
-            Some(write) => Some(write.value.clone()),
+        match self.buffered(key) {
+            Some(value) => Some(value.cloned()),
             None => self.corrections(ts)?.get(key),
         }
     }

@@ -44,7 +44,7 @@ impl Checking {
     pub fn new(cancel: CancellationToken) -> Self {
         Checking {
             cancel,
-            workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            workers: ilmenite_base::processors::count(),
             named: 1,
             limiter: Limiter::default(),
             pairs: AtomicU64::new(0),

@@ -1,11 +1,19 @@
 //! The text of a value that a unique key has twice: made in one place, for DML, builds and reconciling alike.
 
+use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
-use ilmenite_codec::Handle;
+use ilmenite_codec::key::decode_record_handle;
+use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_types::{Datum, FieldType};
+use jiff::tz::TimeZone;
 
 use crate::derive::array_text;
-use crate::error::Error;
+use crate::encoding::{handle_layout, row_column};
+use crate::error::{Error, Result};
+
+/// Of a row for people, and of each of its values.
+const ROW_BYTES_MAX: usize = 1000;
+const VALUE_BYTES_MAX: usize = 100;
 
 /// `v1-v2`: the values of the index's columns as MySQL shows them in error 1062.
 pub fn decode_duplicate(table: &TableInfo, index: &IndexInfo, values: &[Datum]) -> String {
@@ -86,6 +94,56 @@ pub fn handle_text(table: &TableInfo, handle: &Handle) -> String {
         Handle::Int(id) => id.to_string(),
         Handle::Common(bytes) => bytes.iter().map(|b| format!("{b:02x}")).collect(),
     }
+}
+
+/// `id=1, s='x', n=NULL`: a row as it is stored, for people. Virtual columns are left out, and what is long is cut.
+pub fn row_text(table: &TableInfo, key: &[u8], row: &Bytes, zone: &TimeZone) -> Result<String> {
+    let stored = || table.public_columns().filter(|column| !column.is_virtual());
+    let columns = stored().map(row_column).collect::<Result<Vec<_>>>()?;
+    let mut datums = Vec::new();
+    let decoder = RowDecoder::new(&columns, &handle_layout(table)?)?;
+    decoder.decode(row, decode_record_handle(key)?, Some(zone), &mut datums)?;
+    let pairs = stored().zip(&datums);
+    let pairs =
+        pairs.map(|(column, datum)| format!("{}={}", column.name, value_text(&column.field_type, datum)));
+    Ok(cut(pairs.collect::<Vec<_>>().join(", "), ROW_BYTES_MAX))
+}
+
+/// Two values that differ are to look so, and none like the end of one and the beginning of the next.
+fn value_text(field_type: &FieldType, datum: &Datum) -> String {
+    match datum {
+        Datum::Bit(bits) => return format!("b'{bits:b}'"),
+        Datum::Bytes(bytes) if field_type.is_binary_string() => {
+            let digits = bytes
+                .iter()
+                .take(VALUE_BYTES_MAX)
+                .map(|byte| format!("{byte:02X}"));
+            return format!("x'{}'", cut(digits.collect(), VALUE_BYTES_MAX));
+        }
+        _ => {}
+    }
+    let mut value = String::new();
+    push_value(field_type, VALUE_BYTES_MAX as i32 + 1, datum, &mut value);
+    let value = cut(value, VALUE_BYTES_MAX);
+    if !matches!(datum, Datum::Bytes(_) | Datum::Enum(_) | Datum::Set(_)) {
+        return value;
+    }
+    let mut text = String::from("'");
+    for c in value.chars() {
+        match c == '\'' || c == '\\' || c.is_control() {
+            true => text.extend(c.escape_default()),
+            false => text.push(c),
+        }
+    }
+    text + "'"
+}
+
+fn cut(mut text: String, bytes: usize) -> String {
+    if text.len() > bytes {
+        text.truncate(text.floor_char_boundary(bytes));
+        text.push('…');
+    }
+    text
 }
 
 /// A row that meets several others meets that of the first unique key by this, as in MySQL: ON DUPLICATE KEY UPDATE changes

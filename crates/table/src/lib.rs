@@ -63,7 +63,7 @@ pub use check::{
 pub use copier::{Copier, ranges_only_in};
 pub use derive::{AS_IT_WAS, Elements, Extension, NewChecks, Owner, TableExpr, is_looked_at, newest_column};
 pub use digest::RangeDigest;
-pub use duplicate::{decode_duplicate, duplicate_error, handle_text};
+pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt;
+use ilmenite_base::background::Background;
 use ilmenite_base::{ErrorClass, Notifier, RetryPolicy};
 use ilmenite_store::Durability;
 use ilmenite_store::rows::{Change, Stored};
@@ -15,7 +16,6 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use crate::background::Background;
 use crate::error::{Error, Result};
 use crate::handle::{ReportSink, Reported, SubtaskHandle};
 use crate::kind::{SubtaskContext, TaskKind};
@@ -166,7 +166,7 @@ impl Executor {
     ) -> Self {
         let background = match place {
             Place::Runtime => None,
-            Place::Background => Background::new(slots)
+            Place::Background => Background::new("subtask", slots as usize)
                 .inspect_err(
                     |error| tracing::warn!(%error, "no threads for subtasks: they run among statements"),
                 )
@@ -231,11 +231,22 @@ impl Executor {
         let mut wait = self.poll;
         let mut eligible: Vec<&Stored<Task>> = tasks.iter().filter(|t| self.takes_part(&t.value)).collect();
         // Fewest running here first: a big task does not starve a small one that came later.
-        eligible.sort_by_key(|t| (self.running_of(t.value.id), t.value.id));
+        eligible.sort_by_key(|t| (self.gives_way(&t.value), self.running_of(t.value.id), t.value.id));
+        // Also while they have nothing to claim, a slot is left to the others: else each of their steps would wait for one.
+        let left = u32::from(eligible.iter().any(|t| !self.gives_way(&t.value)));
         for task in eligible {
-            wait = wait.min(self.claim_from(task).await?);
+            let slots = match self.gives_way(&task.value) {
+                true => self.slots.saturating_sub(left),
+                false => self.slots,
+            };
+            wait = wait.min(self.claim_from(task, slots).await?);
         }
         Ok(wait)
+    }
+
+    fn gives_way(&self, task: &Task) -> bool {
+        let kind = self.kinds.get(task.kind.as_str());
+        kind.is_some_and(|kind| kind.gives_way())
     }
 
     fn takes_part(&self, task: &Task) -> bool {
@@ -300,13 +311,14 @@ impl Executor {
             && !self.running.lock().contains_key(&(s.task_id, s.step, s.ordinal))
     }
 
-    async fn claim_from(self: &Arc<Self>, task: &Stored<Task>) -> Result<Duration> {
+    /// Until `slots` are taken, by whatever task.
+    async fn claim_from(self: &Arc<Self>, task: &Stored<Task>, slots: u32) -> Result<Duration> {
         let mut wait = self.poll;
         let limit = match task.value.concurrency {
             0 => self.slots,
             n => n.min(self.slots),
         };
-        if self.running().min(u32::MAX as usize) as u32 >= self.slots
+        if self.running().min(u32::MAX as usize) as u32 >= slots
             || self.running_of(task.value.id) as u32 >= limit
         {
             return Ok(wait);
@@ -327,7 +339,7 @@ impl Executor {
                 wait = wait.min(Duration::from_millis(retry.next_try_ms - now_ms));
                 continue;
             }
-            if self.running() as u32 >= self.slots || self.running_of(task.value.id) as u32 >= limit {
+            if self.running() as u32 >= slots || self.running_of(task.value.id) as u32 >= limit {
                 break;
             }
             match self.claim(task, &subtask, &me, now_ms).await {

@@ -40,6 +40,11 @@ pub trait TaskKind: Send + Sync + 'static {
         false
     }
 
+    /// Do tasks of other kinds go first, though they came later? What runs of it is not stopped for them.
+    fn gives_way(&self) -> bool {
+        false
+    }
+
     /// Reads from the durable state what `plan` needs for the step. Must not depend on anything this node remembers.
     async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError>;
 

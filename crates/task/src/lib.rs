@@ -18,7 +18,6 @@
 // A seed of the simulation has to repeat itself.
 #![deny(clippy::iter_over_hash_type)]
 
-mod background;
 mod bottleneck;
 mod error;
 mod executor;

@@ -69,6 +69,8 @@ pub struct StepProgress {
     pub running: u32,
     /// How much of it is done, in subtasks: of a running one by its rows, where it is known how many there will be.
     pub done: f64,
+    /// How much its subtasks have written that later steps would, in subtasks, too. See `Progress::rows_written`.
+    pub written: f64,
     /// When its first subtask began.
     pub start_time_ms: Option<u64>,
     pub progress: Progress,
@@ -372,6 +374,7 @@ impl Tasks {
                 succeeded: 0,
                 running: 0,
                 done: 0.0,
+                written: 0.0,
                 start_time_ms: None,
                 progress: Progress::default(),
             })
@@ -383,6 +386,7 @@ impl Tasks {
                 step.succeeded += (subtask.state == SubtaskState::Succeed) as u32;
                 step.running += (subtask.state == SubtaskState::Running) as u32;
                 step.done += done(subtask);
+                step.written += written(&subtask.progress);
                 step.start_time_ms = step.start_time_ms.into_iter().chain(subtask.start_time_ms).min();
                 step.progress += subtask.progress;
             }
@@ -406,10 +410,21 @@ impl Tasks {
 /// From 0 to 1.
 fn done(subtask: &Subtask) -> f64 {
     let of = &subtask.progress;
-    match (subtask.state, of.rows_expected + of.writes_expected) {
+    match (subtask.state, of.rows_expected) {
         (SubtaskState::Succeed, _) => 1.0,
+        // It writes when it has read all.
+        _ if of.rows_written > 0 => 1.0,
         (_, 0) => 0.0,
-        (_, expected) => ((of.rows + of.rows_written) as f64 / expected as f64).min(1.0),
+        (_, expected) => (of.rows as f64 / expected as f64).min(1.0),
+    }
+}
+
+/// From 0 to 1, of what is due for the rows that there turned out to be.
+fn written(of: &Progress) -> f64 {
+    let due = of.writes_expected as f64 * of.rows as f64 / of.rows_expected.max(1) as f64;
+    match due > 0.0 {
+        true => (of.rows_written as f64 / due).min(1.0),
+        false => 0.0,
     }
 }
 

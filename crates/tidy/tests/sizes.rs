@@ -24,11 +24,6 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
         918,
         "one table: every error with its number and text",
     ),
-    (
-        "crates/sql/parser/src/features.rs",
-        715,
-        "one table: what is done, refused, and ignored",
-    ),
     ("crates/ddl/tests/jobs.rs", 759, "a list of independent cases"),
     (
         "crates/sim/tests/scenarios.rs",

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use ilmenite_base::background;
 use ilmenite_proto::errorpb;
 use ilmenite_proto::kvrpcpb::*;
 use tonic::Status;
@@ -115,6 +116,9 @@ impl TikvService {
         F: FnOnce(TikvService, Arc<RegionInfo>, C) -> W,
         W: Future<Output = Refused<C::Answer>>,
     {
+        if !background::entered() {
+            background::note_statement();
+        }
         let target = target(C::METHOD, command.context());
         let checked = async {
             let region = match self.0.regions.check(command.context(), false) {

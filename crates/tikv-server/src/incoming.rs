@@ -1,4 +1,5 @@
 //! Connections as they come in: with TLS where there are certificates, and then only from clients who show one of theirs.
+//! What a client sends first tells whether its connection is for background work.
 
 use std::future::ready;
 use std::io;
@@ -7,9 +8,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::{Buf, BytesMut};
 use futures::{Stream, StreamExt};
+use ilmenite_proto::BACKGROUND_WINDOW_BYTES;
 use ilmenite_tls::{Clients, Fresh, PemFiles, server_config};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -19,6 +22,14 @@ use tonic::transport::server::{Connected, TcpIncoming};
 /// Clients that may be at it at the same time, and how long one may take.
 const HANDSHAKES: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A client begins with a preface and a frame of settings, each an identifier of two bytes and a value of four: RFC 9113, 3.4 and 6.5.
+const PREFACE_BYTES: usize = 24;
+const FRAME_HEADER_BYTES: usize = 9;
+const SETTING_BYTES: usize = 6;
+const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
+/// Who sends more than that, or takes longer, is served like any client.
+const MAX_SETTINGS_BYTES: usize = 256;
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
     let identity = files
@@ -50,12 +61,12 @@ async fn greet(
 ) -> io::Result<Option<Incoming>> {
     let tcp = tcp?;
     let Some(tls) = tls else {
-        return Ok(Some(Incoming(Either::Left(tcp))));
+        return Ok(Some(Incoming::of(Either::Left(tcp)).await));
     };
     let peer = tcp.peer_addr().ok();
     let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.get().accept(tcp)).await;
     match shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(secured) => Ok(Some(Incoming(Either::Right(Box::new(secured))))),
+        Ok(secured) => Ok(Some(Incoming::of(Either::Right(Box::new(secured))).await)),
         Err(error) => {
             tracing::warn!(?peer, %error, "a client was turned away: no TLS with it");
             Ok(None)
@@ -63,7 +74,43 @@ async fn greet(
     }
 }
 
-pub(crate) struct Incoming(Either<TcpStream, Box<TlsStream<TcpStream>>>);
+pub(crate) struct Incoming {
+    stream: Either<TcpStream, Box<TlsStream<TcpStream>>>,
+    /// Read from the stream already.
+    beginning: BytesMut,
+}
+
+impl Incoming {
+    async fn of(mut stream: Either<TcpStream, Box<TlsStream<TcpStream>>>) -> Incoming {
+        let mut beginning = BytesMut::new();
+        let read = async {
+            // The end of the stream, or an error, is met again by who serves it.
+            while settings(&beginning).is_none() && matches!(stream.read_buf(&mut beginning).await, Ok(1..)) {
+            }
+        };
+        let _ = tokio::time::timeout(SETTINGS_TIMEOUT, read).await;
+        Incoming { stream, beginning }
+    }
+
+    /// Before anything is read from it.
+    pub(crate) fn is_for_background(&self) -> bool {
+        settings(&self.beginning).is_some_and(ask_for_background)
+    }
+}
+
+/// `None`: they have not all come yet.
+fn settings(beginning: &[u8]) -> Option<&[u8]> {
+    let (header, rest) = beginning
+        .get(PREFACE_BYTES..)?
+        .split_at_checked(FRAME_HEADER_BYTES)?;
+    let bytes = u32::from_be_bytes([0, header[0], header[1], header[2]]) as usize;
+    rest.get(..if bytes <= MAX_SETTINGS_BYTES { bytes } else { 0 })
+}
+
+fn ask_for_background(settings: &[u8]) -> bool {
+    let mut all = settings.chunks_exact(SETTING_BYTES);
+    all.any(|one| one[..2] == INITIAL_WINDOW_SIZE && one[2..] == BACKGROUND_WINDOW_BYTES.to_be_bytes())
+}
 
 impl Connected for Incoming {
     type ConnectInfo = ();
@@ -77,13 +124,19 @@ impl AsyncRead for Incoming {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
+        if self.beginning.is_empty() {
+            return Pin::new(&mut self.stream).poll_read(cx, buf);
+        }
+        let bytes = self.beginning.len().min(buf.remaining());
+        buf.put_slice(&self.beginning[..bytes]);
+        self.beginning.advance(bytes);
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for Incoming {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, buf)
+        Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -91,18 +144,58 @@ impl AsyncWrite for Incoming {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, bufs)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn a_connection_is_known_by_its_settings_however_they_are_cut_and_nothing_is_lost() {
+    use tokio::io::AsyncWriteExt;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let with_window = |bytes: u32| {
+        let header = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x0c\x04\0\0\0\0\0";
+        [
+            &header[..],
+            &[0, 2, 0, 0, 0, 0, 0, 4],
+            &bytes.to_be_bytes(),
+            b"a request",
+        ]
+        .concat()
+    };
+    let cases = [
+        (with_window(BACKGROUND_WINDOW_BYTES), true),
+        (with_window(4 << 20), false),
+        (b"GET / HTTP/1.1\r\nHost: somewhere else\r\n\r\n".to_vec(), false),
+        (b"PRI".to_vec(), false),
+    ];
+    for (sent, is_for_background) in cases {
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        client.set_nodelay(true).unwrap();
+        let send = async {
+            for byte in &sent {
+                client.write_u8(*byte).await.unwrap();
+                tokio::task::yield_now().await;
+            }
+            client.shutdown().await.unwrap();
+        };
+        let take = async { Incoming::of(Either::Left(listener.accept().await.unwrap().0)).await };
+        let ((), mut incoming) = tokio::join!(send, take);
+        assert_eq!(incoming.is_for_background(), is_for_background);
+        let mut read = Vec::new();
+        incoming.read_to_end(&mut read).await.unwrap();
+        assert_eq!(read, sent);
     }
 }

@@ -17,11 +17,16 @@ mod pd;
 mod regions;
 mod tikv;
 
+use std::future::ready;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::{Stream, StreamExt};
+use ilmenite_base::background::Background;
+use ilmenite_base::processors;
 use ilmenite_embedded::EmbeddedStore;
 use ilmenite_proto::debugpb::debug_server::DebugServer;
 use ilmenite_proto::ilmenitepb::ilmenite_server::IlmeniteServer;
@@ -31,13 +36,14 @@ use ilmenite_proto::tikvpb::tikv_server::TikvServer;
 use ilmenite_tls::Fresh;
 use thiserror::Error;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsAcceptor;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server as Transport;
 
 use cluster::Cluster;
 pub use cluster::ServerOptions;
+use incoming::Incoming;
 
 /// Of one message, either way.
 const MAX_MESSAGE_BYTES: usize = 512 << 20;
@@ -45,6 +51,8 @@ const MAX_MESSAGE_BYTES: usize = 512 << 20;
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 const FRAME_BYTES: u32 = 1 << 20;
+/// Connections for background work that its threads have not taken up yet. One more is served among the others.
+const WAITING_CONNECTIONS: usize = 64;
 /// How often transactions are looked for whose clients are gone, and how old they must be.
 const ABANDONED_INTERVAL: Duration = Duration::from_secs(60);
 const ABANDONED_AGE: Duration = Duration::from_secs(300);
@@ -64,6 +72,7 @@ pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
+    _background: Background,
 }
 
 impl Server {
@@ -101,17 +110,23 @@ impl Server {
                 "serving the store"
             );
 
+            let background = Background::new("store-rows", processors::count())
+                .map_err(|e| ServeError::Failed(format!("no threads for background work: {e}")))?;
+            let (usual, for_background) = parted(incoming::connections(listener, tls.map(Arc::new)));
             let (stop, stopped) = watch::channel(false);
             let tasks = vec![
-                tokio::spawn(serve(
-                    cluster.clone(),
-                    listener,
-                    tls.map(Arc::new),
-                    stopped.clone(),
-                )),
+                tokio::spawn(serve(cluster.clone(), usual, stopped.clone())),
+                background
+                    .handle()
+                    .spawn(serve(cluster.clone(), for_background, stopped.clone())),
                 tokio::spawn(keep_up(cluster, stopped)),
             ];
-            Ok(Server { address, stop, tasks })
+            Ok(Server {
+                address,
+                stop,
+                tasks,
+                _background: background,
+            })
         })
     }
 
@@ -147,10 +162,29 @@ async fn until_stopped(mut stopped: watch::Receiver<bool>) {
     let _ = stopped.wait_for(|stopped| *stopped).await;
 }
 
+/// The usual connections, and those for background work, which come for as long as the others are taken.
+fn parted(
+    all: impl Stream<Item = io::Result<Incoming>>,
+) -> (
+    impl Stream<Item = io::Result<Incoming>>,
+    impl Stream<Item = io::Result<Incoming>>,
+) {
+    let (hand_over, for_background) = mpsc::channel(WAITING_CONNECTIONS);
+    let usual = all.filter_map(move |incoming| {
+        ready(match incoming.as_ref().is_ok_and(Incoming::is_for_background) {
+            true => hand_over
+                .try_send(incoming)
+                .err()
+                .map(|refused| refused.into_inner()),
+            false => Some(incoming),
+        })
+    });
+    (usual, ReceiverStream::new(for_background))
+}
+
 async fn serve(
     cluster: Arc<Cluster>,
-    listener: TcpListener,
-    tls: Option<Arc<Fresh<TlsAcceptor>>>,
+    connections: impl Stream<Item = io::Result<Incoming>>,
     stopped: watch::Receiver<bool>,
 ) {
     macro_rules! sized {
@@ -173,7 +207,7 @@ async fn serve(
         ))))
         .add_service(DebugServer::new(extra::DebugService(cluster.clone())))
         .add_service(IlmeniteServer::new(extra::IlmeniteService(cluster)))
-        .serve_with_incoming_shutdown(incoming::connections(listener, tls), until_stopped(stopped))
+        .serve_with_incoming_shutdown(connections, until_stopped(stopped))
         .await;
     if let Err(e) = served {
         tracing::error!(error = %e, "the server has ended");

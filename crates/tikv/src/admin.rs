@@ -192,7 +192,7 @@ impl Cluster {
             ..UnsafeDestroyRangeRequest::default()
         });
         request.set_timeout(DESTROY_TIMEOUT);
-        let mut client = link.tikv();
+        let mut client = link.tikv(false);
         let asked = tokio::time::timeout(DESTROY_TIMEOUT, client.unsafe_destroy_range(request));
         let answer = match asked.await {
             Err(_) => return Err("no answer".into()),

@@ -6,9 +6,13 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use ilmenite_base::background::Background;
+use ilmenite_base::processors;
+use ilmenite_proto::BACKGROUND_WINDOW_BYTES;
 use ilmenite_store::{Error, Result};
 use ilmenite_tls::{Fresh, PemFiles, client_config};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -20,6 +24,8 @@ use tower::{Service, service_fn};
 pub(crate) const MAX_MESSAGE_BYTES: usize = 128 << 20;
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Carrying rows is the lesser part of what is done with them.
+const PROCESSORS_A_THREAD: usize = 4;
 /// For the connection, and again for the TLS handshake on it.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Only while calls are under way: servers of this protocol cut off clients that ping idle connections.
@@ -30,6 +36,10 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct Dialer {
     tls: Option<Arc<Fresh<TlsConnector>>>,
+    /// Where it was made. A connection is served by the runtime that it is made on, and who first needs one may be a background
+    /// thread, or one whose runtime ends soon.
+    usual: Handle,
+    background: Arc<Background>,
 }
 
 fn connector(files: &PemFiles) -> std::result::Result<TlsConnector, String> {
@@ -58,13 +68,28 @@ impl Dialer {
     pub(crate) fn new(tls: Option<PemFiles>) -> Result<Self> {
         let tls = tls.map(|files| Fresh::new(files, connector)).transpose();
         let tls = tls.map_err(|e| Error::Invalid(format!("TLS to the cluster: {e}")))?;
+
+        let background = Background::new("store-rows", processors::count().div_ceil(PROCESSORS_A_THREAD))
+            .map_err(|e| Error::Unavailable(format!("no threads for connections to the cluster: {e}")))?;
         Ok(Dialer {
             tls: tls.map(Arc::new),
+            usual: Handle::current(),
+            background: Arc::new(background),
         })
     }
 
     /// A connection that is made when first used, and again after it broke. `address`: HOST:PORT, with or without a scheme.
     pub(crate) fn connect_lazy(&self, address: &str) -> Result<Channel> {
+        self.connect_with(address, STREAM_WINDOW_BYTES, &self.usual)
+    }
+
+    /// The same for the rows of background work. Background threads serve it here, and in an `ilmenite store` as well.
+    pub(crate) fn connect_background(&self, address: &str) -> Result<Channel> {
+        self.connect_with(address, BACKGROUND_WINDOW_BYTES, &self.background.handle())
+    }
+
+    fn connect_with(&self, address: &str, stream_window_bytes: u32, runtime: &Handle) -> Result<Channel> {
+        let _served_there = runtime.enter();
         if address.starts_with("https://") && self.tls.is_none() {
             return Err(Error::Invalid(format!(
                 "{address} asks for TLS: give the authority of its certificates (cluster-ssl-ca)"
@@ -78,7 +103,7 @@ impl Dialer {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(false)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let Some(tls) = self.tls.clone() else {
             return Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy());
@@ -120,4 +145,18 @@ pub(crate) fn text(status: &Status) -> String {
         message if message.contains(&cause) => message.to_owned(),
         message => format!("{message}: {cause}"),
     }
+}
+
+#[cfg(test)]
+#[test]
+fn no_connection_is_served_by_whoever_asked_for_it_first() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all();
+    let (own, other) = (builder.build().unwrap(), builder.build().unwrap());
+    let dialer = own.block_on(async { Dialer::new(None) }).unwrap();
+    let _asking = other.enter();
+    let _usual = dialer.connect_lazy("127.0.0.1:1").unwrap();
+    let _for_rows = dialer.connect_background("127.0.0.1:1").unwrap();
+    assert_eq!(own.metrics().num_alive_tasks(), 1);
+    assert_eq!(other.metrics().num_alive_tasks(), 0);
 }

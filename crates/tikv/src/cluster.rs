@@ -111,6 +111,7 @@ impl Cluster {
             .await
             .map_err(Failure::NotSent)?;
         let given = request.take_context();
+        let is_of_build = given.request_source == OF_BUILDS && given.not_fill_cache;
         let own = region.context();
         request.set_context(kvrpcpb::Context {
             request_source: match given.request_source.is_empty() {
@@ -137,7 +138,7 @@ impl Cluster {
         let mut call = Request::new(request);
         call.set_timeout(timeout);
         let began = Instant::now();
-        let answer = tokio::time::timeout(timeout, Q::call(link.tikv(), call)).await;
+        let answer = tokio::time::timeout(timeout, Q::call(link.tikv(is_of_build), call)).await;
         let count = |outcome: &str| METRICS.requests.with_label_values(&[Q::NAME, outcome]).inc();
         match answer {
             Ok(Ok(answer)) => {

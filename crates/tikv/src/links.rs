@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use ilmenite_base::background;
 use ilmenite_proto::debugpb::debug_client::DebugClient;
 use ilmenite_proto::import_sstpb::import_sst_client::ImportSstClient;
 use ilmenite_proto::metapb::{Store, StoreState};
@@ -25,6 +26,9 @@ pub(crate) struct StoreLink {
     channels: Vec<Channel>,
     /// For import, which a store may serve elsewhere.
     import: Channel,
+    /// For the rows of background work, which statements are not to wait behind.
+    background: Channel,
+    background_import: Channel,
     next: AtomicUsize,
     /// Back-pressure: requests beyond these wait.
     pub room: Semaphore,
@@ -44,6 +48,8 @@ impl StoreLink {
             address: store.address.clone(),
             channels,
             import: dialer.connect_lazy(import)?,
+            background: dialer.connect_background(&store.address)?,
+            background_import: dialer.connect_background(import)?,
             next: AtomicUsize::new(0),
             room: Semaphore::new(options.requests_per_store.max(1)),
         })
@@ -54,8 +60,13 @@ impl StoreLink {
         self.channels[i].clone()
     }
 
-    pub(crate) fn tikv(&self) -> TikvClient<Channel> {
-        TikvClient::new(self.channel())
+    /// `is_of_build`: no statement waits for it if a background thread asks. Locks and commits never are.
+    pub(crate) fn tikv(&self, is_of_build: bool) -> TikvClient<Channel> {
+        let channel = match is_of_build && background::entered() {
+            true => self.background.clone(),
+            false => self.channel(),
+        };
+        TikvClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
@@ -65,7 +76,11 @@ impl StoreLink {
     }
 
     pub(crate) fn import(&self) -> ImportSstClient<Channel> {
-        ImportSstClient::new(self.import.clone())
+        let channel = match background::entered() {
+            true => &self.background_import,
+            false => &self.import,
+        };
+        ImportSstClient::new(channel.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }

@@ -6,7 +6,7 @@ use clap::Args;
 use mysql_async::prelude::Queryable;
 use serde_json::Value;
 
-use super::Table;
+use super::table::Table;
 use crate::peers::{DATABASE, Ilmenite};
 use crate::process::say;
 use crate::report;

@@ -1,15 +1,17 @@
-//! Clients beside a build that is held to a target, and the same clients without one, in turns.
+//! Clients beside a build, and the same clients without one, in turns. A shared machine gives twice as much in one minute as in the
+//! next, so each round has all that it is compared with: the build alone, the rate of clients, and these before and after the build.
 
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use mysql_async::prelude::Queryable;
 
+use super::table::Table;
 use super::watch::Watched;
-use super::{Table, spread};
 use crate::peers::{Engine, Ilmenite};
 use crate::process::say;
 use crate::report;
+use crate::stats::spread;
 use crate::under_load::Phase;
 use crate::workload::Index;
 
@@ -41,6 +43,7 @@ enum Load {
 const WITHOUT: Duration = Duration::from_secs(5);
 
 struct Round {
+    alone_seconds: f64,
     without: Phase,
     with: Phase,
     built: Watched,
@@ -56,17 +59,9 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
     }
     let mut lines = Vec::new();
     for &load in &args.load {
-        let rate = match load {
-            Load::Half => Some(table.rate_of_half().await?),
-            Load::All => None,
-        };
-        server.set("ilmenite_ddl_target_p99_ms", "0").await?;
-        table.settle().await;
-        let alone = table.build(Index::K).await?.seconds;
-        table.drop_indexes(Index::K).await?;
         let mut rounds = Vec::new();
         for _ in 0..args.runs {
-            rounds.push(round(&table, rate, args.target).await?);
+            rounds.push(round(&table, load, args.target).await?);
         }
         let of = |figure: &dyn Fn(&Round) -> f64| spread(rounds.iter().map(figure));
         let is_monotone = rounds.iter().all(|round| round.built.is_monotone());
@@ -78,8 +73,11 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
                 "transactions with it, ×",
                 of(&|r| r.with.transactions_per_s / r.without.transactions_per_s),
             ),
-            ("the build alone, s", format!("{alone:.2}")),
-            ("the build beside clients, ×", of(&|r| r.built.seconds / alone)),
+            ("the build alone, s", of(&|r| r.alone_seconds)),
+            (
+                "the build beside clients, ×",
+                of(&|r| r.built.seconds / r.alone_seconds),
+            ),
             ("its percentage never went back", is_monotone.to_string()),
             ("stood still at most, s", of(&|r| r.built.still_seconds())),
             (
@@ -96,22 +94,44 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
     Ok(report::table(&header, &lines))
 }
 
-async fn round(table: &Table<'_>, rate: Option<f64>, target: f64) -> Result<Round, String> {
+async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, String> {
+    table.server.set("ilmenite_ddl_target_p99_ms", "0").await?;
+    table.settle().await;
+    let alone_seconds = table.build(Index::K).await?.seconds;
+    table.drop_indexes(Index::K).await?;
+    table.settle().await;
+    let rate = match load {
+        Load::Half => Some(table.rate_of_half().await?),
+        Load::All => None,
+    };
     table.settle().await;
     let clients = table.clients(rate).await?;
     let shown_ms = p99_shown_ms(table.server).await?;
-    let without = clients.stop().await?;
+    let before = clients.stop().await?;
     let target_ms = format!("{:.3}", shown_ms * target);
     table.server.set("ilmenite_ddl_target_p99_ms", &target_ms).await?;
     let clients = table.clients(rate).await?;
     let built = table.build(Index::K).await?;
     let with = clients.stop().await?;
     table.drop_indexes(Index::K).await?;
+    // Or removing the index would count for the time without a build.
+    table.settle().await;
+    let after = table.work_for(WITHOUT, rate).await?;
+    let without = Phase {
+        transactions_per_s: before.transactions_per_s.midpoint(after.transactions_per_s),
+        p99_ms: before.p99_ms.midpoint(after.p99_ms),
+        max_ms: before.max_ms.max(after.max_ms),
+    };
     say(&format!(
-        "target {target_ms} ms, build {:.1} s: {without:.2?}, then {with:.2?}",
+        "target {target_ms} ms, build {:.1} s, alone {alone_seconds:.1}: {before:.2?}, with it {with:.2?}, then {after:.2?}",
         built.seconds
     ));
-    Ok(Round { without, with, built })
+    Ok(Round {
+        alone_seconds,
+        without,
+        with,
+        built,
+    })
 }
 
 /// What an operator would set the target by: of each second the worst node's, and of those the median.

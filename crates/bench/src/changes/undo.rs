@@ -6,9 +6,10 @@ use clap::Args;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 
-use super::{Table, spread};
+use super::table::Table;
 use crate::peers::{DATABASE, Ilmenite, mysql};
 use crate::report;
+use crate::stats::spread;
 use crate::workload::Index;
 
 #[derive(Debug, Args)]

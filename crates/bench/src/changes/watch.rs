@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use serde_json::Value;
 
-use super::Table;
+use super::table::Table;
 use crate::peers::{DATABASE, mysql};
 use crate::workload::Index;
 

@@ -189,6 +189,10 @@ impl Ilmenite {
         Ok(self.node()?.address)
     }
 
+    pub(crate) fn status_port(&self) -> Result<u16, String> {
+        Ok(self.node()?.status_port)
+    }
+
     /// Of all nodes.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let nodes = self.running.iter().flat_map(|running| &running.nodes);
@@ -197,7 +201,7 @@ impl Ilmenite {
 
     /// The body of what the status port has there.
     pub(crate) async fn get(&self, path: &str) -> Result<String, String> {
-        let answer = get(self.node()?.status_port, path).await;
+        let answer = get(self.status_port()?, path).await;
         let answer = answer.map_err(|e| format!("{path}: {e}"))?;
         let (_, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
         Ok(body.to_owned())

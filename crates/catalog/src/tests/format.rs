@@ -107,3 +107,41 @@ async fn a_newer_store_is_refused_with_the_program_to_use() {
     assert!(crate::node::nodes_at(&t.store, ts).await.unwrap().is_empty());
     assert_eq!(get(&t.store, keys::BOOTSTRAP).await, "77 9.8.7");
 }
+
+#[tokio::test]
+async fn a_node_does_not_come_back_to_a_store_that_has_become_newer() {
+    let t = TestStore::new();
+    let node = t.node("slept").await;
+    put(&t.store, keys::BOOTSTRAP, "77 9.8.7").await;
+    let error = node.join().await.unwrap_err();
+    assert!(error.to_string().contains("use ilmenite 9.8.7"), "{error}");
+}
+
+#[tokio::test]
+async fn locks_of_format_2_hold_and_its_questions_go() {
+    let t = TestStore::new();
+    bootstrap(&t.store).await.unwrap();
+    let key = ilmenite_codec::key::meta::hash_key(b"IlmeniteLocks", b"Table:7");
+    let lock = r#"{"table_id":7,"mode":"read","holders":[{"job":9}],"writers_gone":true}"#;
+    let mut txn = begin(&t.store).await;
+    txn.put(key.clone(), lock, Check::None).unwrap();
+    txn.commit(CommitOptions::default()).await.unwrap();
+    let question = r#"{"owner":"gone","epoch":1,"version":1,"table_ids":[7]}"#;
+    put(&t.store, b"i/mdl/9", question).await;
+    put(&t.store, b"i/sync/9/gone", r#"{"version":1,"blockers":[]}"#).await;
+    let expected = TableLock {
+        table_id: 7,
+        mode: LockMode::Read,
+        holders: vec![LockHolder::Job(9)],
+        writers_gone: true,
+    };
+    // The second time as after a death between the step and the new number.
+    for name in ["upgrades", "upgrades-again"] {
+        put(&t.store, keys::BOOTSTRAP, "2 0.1.0").await;
+        let node = t.node(name).await;
+        assert_eq!(node.view().lock(7), Some(&expected));
+        for gone in [&key[..], &b"i/mdl/9"[..], &b"i/sync/9/gone"[..]] {
+            assert_eq!(t.store.newest(gone).await.unwrap(), None);
+        }
+    }
+}

@@ -4,18 +4,20 @@ use super::*;
 async fn lock(node: &Catalog, holder: &LockHolder, tables: &[(TableId, Option<LockMode>)]) -> SchemaVersion {
     let mut txn = begin(node.store()).await;
     let mut meta = Meta::new(&mut txn);
+    let mut locks = meta.read().locks().await.unwrap();
     for &(table_id, mode) in tables {
-        match mode {
-            Some(mode) => meta.put_lock(&TableLock {
+        locks.remove(&table_id);
+        if let Some(mode) = mode {
+            let lock = TableLock {
                 writers_gone: false,
                 table_id,
                 mode,
                 holders: vec![holder.clone()],
-            }),
-            None => meta.delete_lock(table_id),
+            };
+            locks.insert(table_id, lock);
         }
-        .unwrap();
     }
+    meta.set_locks(&locks).await.unwrap();
     let diff = SchemaDiff {
         locks: true,
         ..SchemaDiff::default()
@@ -83,4 +85,35 @@ async fn a_lock_to_read_is_in_the_way_of_writers_alone() {
         lock(&node, &session, &[(table, None)]).await;
     }
     assert!(matches!(reader.pin(&node.view(), a, true), Pinned::As(_)));
+}
+
+#[tokio::test]
+async fn locks_that_fill_several_rows_are_all_kept_and_all_go() {
+    let t = TestStore::new();
+    let node = t.node("locks").await;
+    let holder = |bytes: usize| {
+        LockHolder::Session(SessionId {
+            node: "n".repeat(bytes),
+            connection_id: 1,
+        })
+    };
+    let tables = [(1, Some(LockMode::Read))];
+    lock(&node, &holder(0), &tables).await;
+    let least = serde_json::to_vec(&[node.view().lock(1)]).unwrap().len();
+    let full = crate::meta::LOCKS_PIECE_BYTES;
+    for bytes in [full, 2 * full + 1, 2 * full, least, full - 1, 3 * full] {
+        let holder = holder(bytes - least);
+        lock(&node, &holder, &tables).await;
+        assert_eq!(node.view().lock(1).unwrap().holders, [holder]);
+        let range = ilmenite_store::KeyRange::prefix(b"mIlmenite");
+        let ts = now(&t.store).await;
+        let rows = ilmenite_store::rows::pairs_at(&t.store, range, ts, Default::default());
+        let sizes: Vec<usize> = rows.await.unwrap().iter().map(|(_, raw)| raw.len()).collect();
+        assert_eq!(
+            (sizes.len(), sizes.iter().sum::<usize>()),
+            (bytes.div_ceil(full), bytes)
+        );
+    }
+    lock(&node, &holder(0), &[(1, None)]).await;
+    assert!(node.view().locks().next().is_none());
 }

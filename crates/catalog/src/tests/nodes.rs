@@ -260,3 +260,32 @@ async fn a_node_that_cannot_load_a_version_stops_writing_before_others_go_on() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_node_that_is_silent_is_waited_for_as_long_as_its_caller_says() {
+    let t = TestStore::new();
+    let (asking, silent) = (t.node("asking").await, t.node("silent").await);
+    let nodes = [silent.node_info()];
+    let call = asking.call(&nodes, "anybody?", Duration::from_millis(20), Duration::MAX);
+    let answers = tokio::time::timeout(Duration::from_secs(9), call).await;
+    assert!(answers.unwrap().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_node_that_is_slow_is_waited_for_and_one_that_renews_no_more_is_not() {
+    let t = TestStore::new();
+    let (asking, slow) = (t.node("asks-two").await, t.node("slow").await);
+    let dead = t.node_with("dead", Duration::from_millis(900)).await;
+    let nodes = [slow.node_info(), dead.node_info()];
+    drop(dead);
+    slow.answer_calls(Arc::new(|question: String| -> Answer {
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            question
+        })
+    }));
+    let call = asking.call(&nodes, "anybody?", Duration::MAX, Duration::ZERO);
+    let answers = tokio::time::timeout(Duration::from_secs(60), call).await;
+    let answered: Vec<String> = answers.unwrap().unwrap().into_keys().collect();
+    assert_eq!(answered, [slow.node_id()]);
+}

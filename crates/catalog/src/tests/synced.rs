@@ -22,7 +22,7 @@ async fn alone_and_free_it_is_immediate_and_writes_nothing() {
         let mut scan = t.store.scan(range, Timestamp::MAX, Default::default()).unwrap();
         assert!(!scan.next_batch(&mut Default::default()).await.unwrap());
     }
-    assert!(t.store.versions(&keys::wait(1), from).await.unwrap().is_empty());
+    assert!(t.store.versions(&keys::wait(0), from).await.unwrap().is_empty());
 }
 
 /// Calls nodes of this process by their status addresses.
@@ -259,6 +259,28 @@ async fn a_wait_that_was_given_up_leaves_no_question_and_can_be_waited_again() {
         }
     }
     break_even(&t).await;
+}
+
+/// As when a commit of unknown outcome arrives after its wait is over.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_question_that_was_left_in_another_slot_does_not_hide_the_next() {
+    let t = TestStore::new();
+    let owner = t.node("left-over").await;
+    let (id, _) = create_table(&owner, "t").await;
+    let _other = t.node("left-over-other").await;
+    let version = change_table(&owner, id, "new").await;
+    let epoch = owner.owner_term().unwrap().epoch;
+    let left = serde_json::json!({
+        "job_id": 3, "owner": owner.node_id(), "epoch": epoch, "version": version - 1, "table_ids": [id]
+    });
+    let mut txn = begin(&t.store).await;
+    txn.put(keys::wait(1), left.to_string(), ilmenite_store::Check::None)
+        .unwrap();
+    txn.commit(CommitOptions::default()).await.unwrap();
+    let (tables, cancel) = ([id], CancellationToken::new());
+    let waiting = owner.wait_synced(3, version, &tables, &cancel, |_| {});
+    let waited = tokio::time::timeout(Duration::from_secs(60), waiting).await;
+    waited.unwrap().unwrap();
 }
 
 /// No question and no answer is left in the store, or will be soon.

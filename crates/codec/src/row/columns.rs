@@ -1,10 +1,12 @@
 //! Reading one column of many rows.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use jiff::tz::TimeZone;
 
 use super::decode::{DecoderColumn, Source};
-use super::view::corrupt;
+use super::view::{SmallCells, corrupt};
 use super::{Cell, RowDecoder, RowView};
 use crate::column::{Shape, get_int, get_uint};
 use crate::memcomparable::{INT_FLAG, UINT_FLAG, read_f64, read_i64};
@@ -26,28 +28,28 @@ impl StoredRows {
         StoredRows { data, entries }
     }
 
-    /// Adds what `read` makes of the rows' cells, and of where in `data` they begin, as long as the rows have the column as their
-    /// `near`th value and it makes something of them. How many those were.
-    #[inline]
+    /// Adds what `read` makes of each row, the place of its cell in it, and its own in `data`, as long as the rows have the column
+    /// as their `near`th value and it makes something of them. How many those were.
+    // A function for each loop, which so has the registers.
+    #[inline(never)]
     fn cells_while<T>(
         &self,
         named: &[u32],
         (id, near): (u8, usize),
         out: &mut Vec<T>,
-        read: impl Fn(&[u8], u32) -> Option<T>,
+        read: impl Fn(&[u8], Range<usize>, u32) -> Option<T>,
     ) -> usize {
         let (data, entries) = (&self.data[..], &self.entries[..]);
+        let mut cells = SmallCells::new(id, near);
         push_while(named, out, |row| {
             let (_, mid, end) = *entries.get(row as usize)?;
             let value = data.get(mid as usize..end as usize)?;
-            let place = RowView::small_cell(value, id, near)?;
-            let start = mid + place.start as u32;
-            read(value.get(place)?, start)
+            read(value, cells.find(value)?, mid)
         })
     }
 
     /// The same for what it makes of their handles.
-    #[inline]
+    #[inline(never)]
     fn handles_while<T>(&self, named: &[u32], out: &mut Vec<T>, read: impl Fn(&[u8]) -> Option<T>) -> usize {
         let (data, entries) = (&self.data[..], &self.entries[..]);
         push_while(named, out, |row| {
@@ -80,8 +82,8 @@ impl StoredRows {
 }
 
 /// Adds a value for each row, until there is none. How many there were.
-#[inline]
-fn push_while<T>(named: &[u32], out: &mut Vec<T>, read: impl Fn(u32) -> Option<T>) -> usize {
+#[inline(always)]
+fn push_while<T>(named: &[u32], out: &mut Vec<T>, mut read: impl FnMut(u32) -> Option<T>) -> usize {
     for (nth, row) in named.iter().enumerate() {
         match read(*row) {
             Some(value) => out.push(value),
@@ -89,6 +91,25 @@ fn push_while<T>(named: &[u32], out: &mut Vec<T>, read: impl Fn(u32) -> Option<T
         }
     }
     named.len()
+}
+
+/// An integer's cell as the high bytes of a word, and the bits below them: shifted down it is the number, whatever its length,
+/// which changes from row to row as no branch is guessed. The header lies before every cell, so there are eight bytes.
+#[inline(always)]
+fn high_word(row: &[u8], cell: Range<usize>) -> Option<(u64, usize)> {
+    let word = u64::from_le_bytes(*row.get(..cell.end)?.last_chunk::<8>()?);
+    let len = cell.end.wrapping_sub(cell.start);
+    matches!(len, 1 | 2 | 4 | 8).then(|| (word, 64 - 8 * len))
+}
+
+#[inline(always)]
+fn int_in_row(row: &[u8], cell: Range<usize>) -> Option<i64> {
+    high_word(row, cell).map(|(word, below)| (word as i64) >> below)
+}
+
+#[inline(always)]
+fn uint_in_row(row: &[u8], cell: Range<usize>) -> Option<u64> {
+    high_word(row, cell).map(|(word, below)| word >> below)
 }
 
 /// The `at`th column of a common handle, if it is a signed integer and only integers come before it.
@@ -173,19 +194,28 @@ impl DecoderColumn {
         };
         let place = (id, near);
         match (out, decimals) {
-            (Values::Int(out), _) => rows.cells_while(named, place, out, |cell, _| get_int(cell).ok()),
-            (Values::UInt(out), _) => rows.cells_while(named, place, out, |cell, _| get_uint(cell).ok()),
-            (Values::Double(out), _) => rows.cells_while(named, place, out, |cell, _| read_f64(cell)),
-            (Values::Decimal { unscaled, .. }, Some(decimals)) => {
-                rows.cells_while(named, place, unscaled, |cell, _| decimals.read(cell))
+            (Values::Int(out), _) => {
+                rows.cells_while(named, place, out, |row, cell, _| int_in_row(row, cell))
             }
-            (Values::Time { packed, kind, .. }, _) if *kind != TimeKind::Timestamp => {
-                rows.cells_while(named, place, packed, |cell, _| {
-                    get_uint(cell).ok().filter(|time| Time::is_packed(*time))
+            (Values::UInt(out), _) => {
+                rows.cells_while(named, place, out, |row, cell, _| uint_in_row(row, cell))
+            }
+            (Values::Double(out), _) => {
+                rows.cells_while(named, place, out, |row, cell, _| read_f64(row.get(cell)?))
+            }
+            (Values::Decimal { unscaled, .. }, Some(decimals)) => {
+                rows.cells_while(named, place, unscaled, |row, cell, _| {
+                    decimals.read(row.get(cell)?)
                 })
             }
-            (Values::Text(texts), _) => rows.cells_while(named, place, &mut texts.places, |cell, start| {
-                Some((start, start + cell.len() as u32))
+            (Values::Time { packed, kind, .. }, _) if *kind != TimeKind::Timestamp => {
+                rows.cells_while(named, place, packed, |row, cell, _| {
+                    uint_in_row(row, cell).filter(|time| Time::is_packed(*time))
+                })
+            }
+            (Values::Text(texts), _) => rows.cells_while(named, place, &mut texts.places, |row, cell, at| {
+                row.get(cell.clone())
+                    .map(|_| (at + cell.start as u32, at + cell.end as u32))
             }),
             _ => 0,
         }

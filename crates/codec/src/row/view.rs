@@ -66,6 +66,7 @@ impl<'a> RowView<'a> {
     }
 
     /// The id at a place among the ids: values first, then NULLs, each ascending.
+    #[inline]
     fn id(&self, at: usize) -> u32 {
         if self.large {
             let bytes = &self.ids[at * 4..at * 4 + 4];
@@ -75,6 +76,7 @@ impl<'a> RowView<'a> {
         }
     }
 
+    #[inline]
     fn search(&self, mut low: usize, mut high: usize, wanted: u32) -> Option<usize> {
         while low < high {
             let middle = (low + high) / 2;
@@ -91,30 +93,13 @@ impl<'a> RowView<'a> {
         None
     }
 
-    /// Where the `at`th value of a row lies, if its ids take one byte and that value is this column's. In a row that is cut
-    /// short it may lie beyond the end.
-    #[inline]
-    pub(super) fn small_cell(row: &[u8], id: u8, at: usize) -> Option<Range<usize>> {
-        let header = row.first_chunk::<HEADER_LEN>()?;
-        let values = usize::from(u16::from_le_bytes([header[2], header[3]]));
-        let nulls = usize::from(u16::from_le_bytes([header[4], header[5]]));
-        let is_small = header[0] == VERSION && header[1] & FLAG_LARGE == 0;
-        if !is_small || at >= values || *row.get(HEADER_LEN + at)? != id {
-            return None;
-        }
-        let ends = HEADER_LEN + values + nulls;
-        // Its end, and that of the one before, if there is one.
-        let both = u32::from_le_bytes(*row.get(ends + 2 * at - 2..)?.first_chunk::<4>()?) as usize;
-        let (data, start) = (ends + 2 * values, if at == 0 { 0 } else { both & 0xffff });
-        Some(data + start..data + (both >> 16))
-    }
-
     /// Where among the row's values the column's is.
     pub(super) fn position(&self, id: ColumnId) -> Option<usize> {
         self.search(0, self.values, u32::try_from(id).ok()?)
     }
 
     /// What the row has of a column.
+    #[inline]
     pub fn find(&self, id: ColumnId) -> Result<Cell<'a>> {
         let Ok(wanted) = u32::try_from(id) else {
             return Ok(Cell::Missing);
@@ -128,6 +113,7 @@ impl<'a> RowView<'a> {
         })
     }
 
+    #[inline]
     fn end(&self, at: usize) -> usize {
         if self.large {
             let bytes = &self.ends[at * 4..at * 4 + 4];
@@ -138,6 +124,7 @@ impl<'a> RowView<'a> {
         }
     }
 
+    #[inline]
     fn value(&self, at: usize) -> Result<&'a [u8]> {
         let start = if at == 0 { 0 } else { self.end(at - 1) };
         self.data
@@ -156,6 +143,53 @@ impl<'a> RowView<'a> {
                 Ok((id, Cell::Null))
             }
         })
+    }
+}
+
+/// Finds a column in row after row whose ids take one byte, as long as it is the same of their values.
+pub(super) struct SmallCells {
+    id: u8,
+    nth: usize,
+    /// The header of the row before, and what follows from it: where the end of the value before the column's is told, and where
+    /// the data begin.
+    header: u64,
+    ends: usize,
+    data: usize,
+}
+
+impl SmallCells {
+    pub(super) fn new(id: u8, nth: usize) -> SmallCells {
+        SmallCells {
+            id,
+            nth,
+            // No row's.
+            header: u64::MAX,
+            ends: 0,
+            data: 0,
+        }
+    }
+
+    /// Where the column's value lies, if it is the `nth` of the row. In a damaged row that may be beyond its end, or backward.
+    #[inline(always)]
+    pub(super) fn find(&mut self, row: &[u8]) -> Option<Range<usize>> {
+        // A row with a value is longer than this.
+        let header = u64::from_le_bytes(*row.first_chunk::<8>()?) & (u64::MAX >> (64 - 8 * HEADER_LEN));
+        if header != self.header {
+            let (values, nulls) = (usize::from((header >> 16) as u16), (header >> 32) as usize);
+            let is_small = header as u8 == VERSION && (header >> 8) as u8 & FLAG_LARGE == 0;
+            if !is_small || self.nth >= values {
+                return None;
+            }
+            let ends = HEADER_LEN + values + nulls;
+            (self.header, self.ends, self.data) = (header, ends + 2 * self.nth - 2, ends + 2 * values);
+        }
+        if *row.get(HEADER_LEN + self.nth)? != self.id {
+            return None;
+        }
+        // Its end, and that of the one before, if there is one.
+        let both = u32::from_le_bytes(*row.get(self.ends..)?.first_chunk::<4>()?) as usize;
+        let start = if self.nth == 0 { 0 } else { both & 0xffff };
+        Some(self.data + start..self.data + (both >> 16))
     }
 }
 

@@ -99,6 +99,33 @@ fn a_column_is_read_wherever_each_row_has_it() {
 }
 
 #[test]
+fn integers_of_every_length_are_read_in_rows_of_changing_headers() {
+    let columns = [
+        column(1, of(TypeCode::LongLong)),
+        column(2, unsigned(TypeCode::LongLong)),
+        column(3, of(TypeCode::LongLong)),
+    ];
+    let of_bits = |bits: i64| {
+        let signed = if bits % 2 == 0 { i64::MIN } else { i64::MAX };
+        let last = if bits % 3 == 0 {
+            Datum::Null
+        } else {
+            Datum::Int(bits)
+        };
+        [Datum::Int(signed >> bits), Datum::UInt(u64::MAX >> bits), last]
+    };
+    let expected: Vec<_> = (0..64).map(of_bits).collect();
+    let rows: Vec<Bytes> = expected.iter().map(|values| encode(&columns, values)).collect();
+    let rows = stored(&Vec::from_iter(&rows));
+    let named: Vec<u32> = (0..64).collect();
+    let decoder = RowDecoder::new(&columns, &HandleLayout::HIDDEN).unwrap();
+    let read = [0, 1, 2].map(|at| decoder.column(at, &rows, &named, &TimeZone::UTC).unwrap());
+    for (row, values) in expected.iter().enumerate() {
+        assert_eq!(read.each_ref().map(|column| column.datum(row)), *values);
+    }
+}
+
+#[test]
 fn small_row_golden() {
     let columns = [
         column(4, unsigned(TypeCode::LongLong)),

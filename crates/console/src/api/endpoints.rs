@@ -92,7 +92,7 @@ const SEARCH: Field = optional("search", "string", "Only those that have this te
 const STATEMENT: Field = required(
     "statement",
     "string",
-    "One ALTER, CREATE, DROP, RENAME or TRUNCATE",
+    "One ALTER, CREATE, DROP, RENAME, TRUNCATE, RECOVER or FLASHBACK",
 );
 const DATABASE: Field = optional("database", "string", "Of names without one");
 
@@ -111,9 +111,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         of_job(f, queries::blockers)
     })
     .replies(Reply::OfJob),
-    get("/jobs/{job}/conflicts", "Values that are not unique", |f| {
-        of_job(f, queries::conflicts)
-    })
+    get(
+        "/jobs/{job}/conflicts",
+        "Values that are not unique or break a rule, with their rows as these are now",
+        |f| of_job(f, queries::conflicts),
+    )
     .replies(Reply::OfJob),
     get("/jobs/{job}/subtasks", "Its subtasks, while it is live", |f| {
         of_job(f, queries::subtasks)
@@ -161,15 +163,16 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     .replies(Reply::Rows),
     get("/databases", "Databases", |_| one(queries::DATABASES)),
     get("/databases/{database}/tables", "Tables, the largest first", |f| {
-        one(queries::tables(f.get("database")))
-    }),
+        one(queries::tables(f.get("database"), f.get("search")))
+    })
+    .with(&[SEARCH]),
     get("/databases/{database}/indexes", "The columns of indexes", |f| {
-        one(queries::indexes(f.get("database")))
+        one(queries::indexes(f.get("database"), None))
     }),
     get(
         "/databases/{database}/index-usage",
         "How often indexes were used",
-        |f| one(queries::index_usage(f.get("database"))),
+        |f| one(queries::index_usage(f.get("database"), None)),
     ),
     get(
         "/databases/{database}/hot-ranges",
@@ -196,5 +199,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("/settings", "Global variables and their defaults", |f| {
         one(queries::settings(f.get("search")))
     })
+    .with(&[SEARCH]),
+    get(
+        "/settings/nodes",
+        "What nodes were started with, and variables that differ by node",
+        |f| one(queries::node_settings(f.get("search"))),
+    )
     .with(&[SEARCH]),
 ];

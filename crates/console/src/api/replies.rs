@@ -26,8 +26,7 @@ impl Reply {
     pub(super) fn of(self, answers: &[Answer]) -> Result<Value, Failure> {
         match (self, answers) {
             (Reply::OfJob | Reply::Trace, [job, ..]) if job.is_empty() => {
-                let why =
-                    "There is no such job among the newest 1,000, or the account does not see its table.";
+                let why = "There is no such job, or the account does not see its table.";
                 Err(Failure::new(StatusCode::NOT_FOUND, why))
             }
             (Reply::Rows | Reply::OfJob, [.., answer]) => {

@@ -2,8 +2,10 @@
 
 use axum::extract::Path;
 use axum::response::{Redirect, Response};
+use ilmenite_session::identifier;
 use maud::{Markup, html};
 
+use super::change::address;
 use super::charts::charts;
 use super::running;
 use super::timeline::timeline;
@@ -15,6 +17,9 @@ use crate::parts;
 use crate::queries;
 use crate::visit::{Order, Visit};
 use crate::visitors::Visitor;
+
+/// Duplicates, and what a check, a foreign key or a column's new type refuses.
+const CONFLICTS: &str = "Values that do not fit";
 
 /// A build goes through them in this order.
 const PHASES: [&str; 5] = ["read-index", "merge-sort", "write&ingest", "reconcile", "verify"];
@@ -54,7 +59,7 @@ impl Page for Job {
         let [jobs, blockers, conflicts, subtasks, samples] = &answers.answers[..] else {
             return html! {};
         };
-        let nothing = "There is no such job, or your account does not see its table. Of those that are over, the newest 1,000 are kept.";
+        let nothing = "There is no such job, or your account does not see its table.";
         parts::list(Some(jobs), nothing, |jobs| {
             let Some(job) = jobs.first() else {
                 return html! {};
@@ -63,6 +68,9 @@ impl Page for Job {
             html! {
                 (heading(job))
                 @if answers.may_steer && (is_live || is_undoable(job)) { (controls(self.0, job, visitor)) }
+                @if let Some(statement) = way_back(job) {
+                    p { a href=(address("", &statement)) { "Bring its rows back…" } }
+                }
                 @for part in jobs.rows().skip(1) {
                     p.part { (part.text("JOB_TYPE").trim_end_matches(" /* subjob */")) ": " (part.text("SCHEMA_STATE")) }
                 }
@@ -73,7 +81,7 @@ impl Page for Job {
                     (parts::list(Some(blockers), "", |blockers| blocker_table(self.0, blockers, visitor)))
                 }
                 @if conflicts.as_ref().is_ok_and(|conflicts| !conflicts.is_empty()) {
-                    h2 { "Values that are not unique" }
+                    h2 { (CONFLICTS) }
                     (parts::list(Some(conflicts), "", conflict_table))
                 }
                 @if answers.may_see && !samples.as_ref().is_ok_and(Answer::is_empty) {
@@ -107,9 +115,26 @@ fn job_of(answers: &Answers) -> Option<Row<'_>> {
     answers.answers.first()?.as_ref().ok()?.first()
 }
 
-/// As people read it, too.
 fn is_undoable(job: Row<'_>) -> bool {
-    job.text("COMMENTS").contains("can be undone for")
+    job.text("OFFERS") == "undo"
+}
+
+/// The statement that brings back what the job has dropped, while that is kept.
+fn way_back(job: Row<'_>) -> Option<String> {
+    if job.text("OFFERS") != "recover" {
+        return None;
+    }
+    let (database, table) = (identifier(job.text("DB_NAME")), job.text("TABLE_NAME"));
+    let id = job.text("JOB_ID");
+    match (job.text("JOB_TYPE"), job.text("STATE")) {
+        ("drop table", "synced") => Some(format!("RECOVER TABLE BY JOB {id}")),
+        ("drop schema", "synced") => Some(format!("FLASHBACK DATABASE {database} BY JOB {id}")),
+        ("truncate table", "synced") => {
+            let (table, to) = (identifier(table), identifier(&format!("{table}_before")));
+            Some(format!("FLASHBACK TABLE {database}.{table} BY JOB {id} TO {to}"))
+        }
+        _ => None,
+    }
 }
 
 fn heading(job: Row<'_>) -> Markup {
@@ -134,6 +159,9 @@ fn heading(job: Row<'_>) -> Markup {
                     li.past[nth < at] aria-current=[(nth == at).then_some("step")] { (name) }
                 }
             }
+        }
+        @if let Some(by) = job.get("UNDONE_BY") {
+            p.notice { "This change was undone by " a href=(format!("/jobs/{by}")) { "job " (by) } "." }
         }
         @if let Some(error) = job.get("ERROR") {
             p.notice.bad role="alert" {
@@ -277,20 +305,25 @@ fn blocker_table(id: i64, blockers: &Answer, visitor: &Visitor) -> Markup {
 
 fn conflict_table(conflicts: &Answer) -> Markup {
     parts::wide(
-        "Values that are not unique",
+        CONFLICTS,
         html! {
             table {
                 thead { tr {
-                    th scope="col" { "Index" }
+                    th scope="col" { "Index or rule" }
                     th scope="col" { "Value" }
-                    th scope="col" { "Rows that have it" }
+                    th scope="col" { "Rows that had it, as they are now" }
                 } }
                 tbody {
                     @for conflict in conflicts.rows() {
                         tr {
                             td { (conflict.text("INDEX_NAME")) }
                             td { code { (conflict.text("ENTRY")) } }
-                            td { (conflict.text("HANDLES")) }
+                            td {
+                                (conflict.text("HANDLES"))
+                                @for column in ["FIRST_ROW", "SECOND_ROW"] {
+                                    @if let Some(row) = conflict.get(column) { div class="one-row" { code { (row) } } }
+                                }
+                            }
                         }
                     }
                 }
@@ -339,10 +372,5 @@ fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
 pub(super) async fn order(Path(id): Path<i64>, order: Order) -> Result<Redirect, Response> {
     let path = format!("/jobs/{id}");
     order.visit.run(orders::steer(id, &order.fields), &path).await?;
-    // Nothing happens to a job that is undone: the list has the one that did it.
-    Ok(Redirect::to(if order.fields.get("act") == "undo" {
-        "/"
-    } else {
-        &path
-    }))
+    Ok(Redirect::to(&path))
 }

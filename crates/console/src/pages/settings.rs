@@ -1,10 +1,11 @@
-//! System variables: what is set, and what differs from the default.
+//! Flags of nodes and system variables: what is set where, and what differs from the default.
 
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use crate::answer::Answer;
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
@@ -28,7 +29,10 @@ impl Page for Settings {
     }
 
     fn question(&self) -> Question {
-        Question::of([queries::settings(&self.search)])
+        Question::of([
+            queries::settings(&self.search),
+            queries::node_settings(&self.search),
+        ])
     }
 
     fn title(&self, _: &Answers) -> String {
@@ -40,44 +44,76 @@ impl Page for Settings {
             h1 { "Settings" }
             form.filter method="get" role="search" {
                 label.sr for="search" { "Search" }
-                input id="search" name="search" type="search" value=(self.search) placeholder="Name of a variable";
+                input id="search" name="search" type="search" value=(self.search) placeholder="Name of a flag or variable";
                 button { "Search" }
             }
         }
     }
 
     fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
-        parts::list(
-            answers.answers.first(),
-            "No variable is called like that.",
-            |variables| {
-                html! {
-                    p.dim { "Of the whole cluster. SET GLOBAL changes them; those that differ from their defaults come first." }
-                    (parts::wide("Settings", html! {
-                        table.even {
-                            thead { tr {
-                                th scope="col" { "Variable" }
-                                th scope="col" { "Value" }
-                                th.less scope="col" { "Default" }
-                            } }
-                            tbody {
-                                @for variable in variables.rows() {
-                                    @let is_changed = variable.text("IS_CHANGED") == "1";
-                                    tr.changed[is_changed] {
-                                        td { code { (variable.text("VARIABLE_NAME")) } }
-                                        td { (variable.text("VARIABLE_VALUE")) }
-                                        td.less { @if is_changed { (variable.text("DEFAULT_VALUE")) } @else { span.dim { "same" } } }
-                                    }
-                                }
-                            }
-                        }
-                    }))
-                }
-            },
-        )
+        html! {
+            @if answers.may_see {
+                h2 { "Of each node" }
+                (parts::list(answers.answers.get(1), "Nothing like that is set for a node.", of_nodes))
+            }
+            h2 { "Variables" }
+            (parts::list(answers.answers.first(), "No variable is called like that.", of_cluster))
+        }
     }
 
     fn pace(&self, _: &Answers) -> Pace {
         Pace::Still
+    }
+}
+
+fn of_nodes(settings: &Answer) -> Markup {
+    html! {
+        p.dim { "What nodes were started with, and variables that differ among them. What is not the same on all is bold." }
+        (parts::wide("Settings of each node", html! {
+            table.even {
+                thead { tr {
+                    th scope="col" { "Setting" }
+                    th scope="col" { "Node" }
+                    th scope="col" { "Value" }
+                    th.less scope="col" { "Default" }
+                } }
+                tbody {
+                    @for setting in settings.rows() {
+                        @let differs = setting.text("DIFFERS_BY_NODE") == "YES";
+                        tr.changed[differs] {
+                            td { code { (setting.text("KEY")) } " " span.kind { (setting.text("SOURCE")) } }
+                            td { (setting.text("INSTANCE")) }
+                            td { (setting.text("VALUE")) }
+                            td.less { span.dim { (setting.text("DEFAULT_VALUE")) } }
+                        }
+                    }
+                }
+            }
+        }))
+    }
+}
+
+fn of_cluster(variables: &Answer) -> Markup {
+    html! {
+        p.dim { "Of the whole cluster. SET GLOBAL changes them; those that differ from their defaults come first." }
+        (parts::wide("Settings", html! {
+            table.even {
+                thead { tr {
+                    th scope="col" { "Variable" }
+                    th scope="col" { "Value" }
+                    th.less scope="col" { "Default" }
+                } }
+                tbody {
+                    @for variable in variables.rows() {
+                        @let is_changed = variable.text("IS_CHANGED") == "1";
+                        tr.changed[is_changed] {
+                            td { code { (variable.text("VARIABLE_NAME")) } }
+                            td { (variable.text("VARIABLE_VALUE")) }
+                            td.less { @if is_changed { (variable.text("DEFAULT_VALUE")) } @else { span.dim { "same" } } }
+                        }
+                    }
+                }
+            }
+        }))
     }
 }

@@ -18,7 +18,7 @@ use crate::queries;
 use crate::visit::Visit;
 use crate::visitors::Visitor;
 
-const SHOWN: usize = 500;
+const SHOWN: usize = 100;
 
 #[derive(Deserialize)]
 pub(super) struct Tables {
@@ -27,6 +27,9 @@ pub(super) struct Tables {
     /// The one whose columns are shown.
     #[serde(default)]
     table: String,
+    /// A part of their names.
+    #[serde(default)]
+    search: String,
 }
 
 /// An index, by its columns as they are written in its definition.
@@ -50,14 +53,17 @@ impl Page for Tables {
         let databases = queries::DATABASES.to_owned();
         match self.database.as_str() {
             "" => Question::of([databases]),
-            database => Question::of([
-                databases,
-                queries::first(SHOWN + 1, &queries::tables(database)),
-                queries::indexes(database),
-                queries::index_usage(database),
-                queries::hot_ranges(database),
-                queries::columns(database, &self.table),
-            ]),
+            database => {
+                let tables = queries::first(SHOWN + 1, &queries::tables(database, &self.search));
+                Question::of([
+                    databases,
+                    tables.clone(),
+                    queries::indexes(database, Some(&tables)),
+                    queries::index_usage(database, Some(&tables)),
+                    queries::hot_ranges(database),
+                    queries::columns(database, &self.table),
+                ])
+            }
         }
     }
 
@@ -70,6 +76,10 @@ impl Page for Tables {
 
     fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
         let databases = answers.answers.first();
+        let nothing = match self.search.trim() {
+            "" => "This database has no tables.",
+            _ => "No table is called like that.",
+        };
         html! {
             h1 { "Tables" }
             (parts::list(databases, "Your account sees no database.", |databases| html! {
@@ -82,8 +92,15 @@ impl Page for Tables {
             }))
             @if self.database.is_empty() {
                 p.empty { "Choose a database." }
+            } @else {
+                form.filter method="get" action="/tables" role="search" {
+                    input type="hidden" name="database" value=(self.database);
+                    label.sr for="search" { "Search" }
+                    input id="search" name="search" type="search" value=(self.search) placeholder="Name of a table";
+                    button { "Search" }
+                }
             }
-            (parts::list(answers.answers.get(1), "This database has no tables.", |tables| {
+            (parts::list(answers.answers.get(1), nothing, |tables| {
                 let answer = |at: usize| answers.answers.get(at).and_then(|answer| answer.as_ref().ok());
                 self.table(tables, answer(2), answer(3), answer(5))
             }))
@@ -130,7 +147,7 @@ impl Tables {
                             @let indexes = by_table.get(name).map_or(&[][..], Vec::as_slice);
                             tr {
                                 td {
-                                    a href=(format!("/tables?database={}&table={}#columns", parts::encoded(&self.database), parts::encoded(name))) { strong { (name) } }
+                                    a href=(format!("/tables?database={}&search={}&table={}#columns", parts::encoded(&self.database), parts::encoded(&self.search), parts::encoded(name))) { strong { (name) } }
                                     @if table.text("TABLE_TYPE") != "BASE TABLE" { " " span.kind { (table.text("TABLE_TYPE").to_lowercase()) } }
                                     @if let Some(columns) = columns.filter(|_| name == self.table) { (self.columns(table, columns)) }
                                 }
@@ -145,7 +162,10 @@ impl Tables {
             }))
             p.dim { "Rows and sizes are the store's estimates." }
             @if tables.rows().len() > SHOWN {
-                p.dim { "There are more tables; these are the " (SHOWN) " largest." }
+                p.dim { "There are more tables; these are the " (SHOWN) " largest. The search finds the others." }
+            }
+            @if indexes.is_some_and(|indexes| indexes.is_truncated) {
+                p.notice { "They have more indexes than are shown. Search for fewer tables." }
             }
         }
     }

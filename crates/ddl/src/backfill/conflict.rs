@@ -25,14 +25,17 @@ fn conflict_of(
         return Err(DdlError::bug("a conflict of no entries"));
     };
     let values = codec.values(key, first, None)?;
-    let mut handles = Vec::with_capacity(entries.len());
+    let (mut handles, mut keys) = (Vec::new(), Vec::new());
     for value in entries {
-        handles.push(handle_text(table, &codec.handle_of(key, value)?));
+        let row = codec.row_of(key, value)?;
+        handles.push(handle_text(table, &row.handle));
+        keys.push(row.key());
     }
     Ok(Conflict {
         index: index.name.original.clone(),
         entry: decode_duplicate(table, index, &values),
         handles,
+        keys,
     })
 }
 
@@ -47,6 +50,7 @@ fn conflict_of_rows(table: &TableInfo, handle: &Handle, row: &Bytes) -> Result<C
             index: PRIMARY.to_owned(),
             entry,
             handles: vec![handle_text(table, handle)],
+            keys: Vec::new(),
         }),
         other => Err(other.into()),
     }

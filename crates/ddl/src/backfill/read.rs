@@ -8,7 +8,7 @@ use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle};
 use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions, least_merge_bytes};
-use ilmenite_stats::Passing;
+use ilmenite_stats::{Detail, Part};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use ilmenite_table::Extension;
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
@@ -82,7 +82,8 @@ pub(super) async fn run(
         // What is sorted is one thing: whole rows.
         let mut pass = ReadPass::new(&reading, 0, &meta.index_ids)?;
         if statistics_bytes > 0 {
-            let piece = Passing::new(&meta.table, context.subtask.ordinal, statistics_bytes);
+            let parts = context.task.subtasks;
+            let piece = Part::new(&meta.table, None, Detail::default(), parts, statistics_bytes);
             pass.statistics = statistics::or_none(meta, piece);
         }
         pass.read_for_import(import, source_bytes as usize, &mut output, &mut progress)
@@ -132,7 +133,7 @@ struct ReadPass<'a> {
     /// Where rows are copied, and nothing else is made of them.
     copying: Option<Copying<'a>>,
     /// Of an import, as long as nothing went wrong with them.
-    statistics: Option<Passing>,
+    statistics: Option<Part>,
     buffers: [Vec<u8>; 3],
 }
 

@@ -215,6 +215,7 @@ impl<'a> Reconciler<'a> {
                 .iter()
                 .map(|(row, _)| handle_text(self.table, &row.handle))
                 .collect(),
+            keys: holders.iter().take(2).map(|(row, _)| row.key()).collect(),
         })
     }
 }

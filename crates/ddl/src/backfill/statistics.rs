@@ -4,7 +4,7 @@
 //! Nothing here fails a job: where a piece is missing the table appears without statistics, and is analysed as any other.
 
 use ilmenite_sort::ObjectStorage;
-use ilmenite_stats::{Passing, SAMPLE_BYTES};
+use ilmenite_stats::{Detail, Part, SAMPLE_BYTES, TableStatistics};
 use ilmenite_store::{CommitOptions, EntryDigest};
 use ilmenite_task::{SubtaskContext, TaskError};
 use serde_json::Value;
@@ -40,7 +40,7 @@ pub(super) async fn leave(
     context: &SubtaskContext,
     meta: &BuildMeta,
     storage: &ObjectStorage,
-    piece: Passing,
+    piece: Part,
 ) -> Result<Option<Gathered>, TaskError> {
     let subtask = &context.subtask;
     let prefix = engine.run_prefix(context.task.id, subtask.step, subtask.ordinal, subtask.attempt);
@@ -83,14 +83,20 @@ async fn add_up(
     pieces: &[Gathered],
     memory_bytes: u64,
 ) -> Result<(), DdlError> {
-    let mut all = Passing::new(&meta.table, 0, memory_bytes)?;
+    let mut all = Part::new(&meta.table, None, Detail::default(), 1, memory_bytes)?;
     for Gathered { path, bytes } in pieces {
         let packed = storage
             .get_range(path, 0..*bytes, |_| Ok(()), &context.cancel)
             .await?;
-        all.add_packed(&packed)?;
+        all.merge_packed(&packed)?;
     }
-    let statistics = all.statistics(meta.snapshot);
+    let made = all.statistics();
+    // The table has had these rows and no others: the store has one version of each.
+    let statistics = TableStatistics {
+        version: meta.snapshot.0,
+        stored_rows: made.rows,
+        ..made
+    };
     Ok(ilmenite_stats::write(
         engine.store(),
         meta.table.id,

@@ -9,6 +9,9 @@
 //! From the first step to the last, paused or not, the job holds the lock to read of the table, and of those it refers to: others
 //! see them as they were, and who wants to write waits, for no longer than `lock_wait_timeout`. For the switch it has the table for itself.
 //!
+//! Where the import is to create its table, the job begins with an empty one that is not public, for the counters that rows are numbered
+//! by. Its successor is the first that anybody sees; where anything fails, both go.
+//!
 //! Rows are numbered, and defaults evaluated, as they are read. Read again after a failure they may be others, so what is ingested
 //! comes from sorted runs, and twice is once; `backfill::in_order` has the exception. A build that begins anew fills another successor.
 //! Where rows may have the keys of others, `backfill::resolve` leaves some out before they are sorted.
@@ -22,7 +25,7 @@ mod text;
 mod unpack;
 
 use async_trait::async_trait;
-use ilmenite_catalog::TableId;
+use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_store::{EntryDigest, KvBatch};
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +67,10 @@ pub struct ImportInto {
     /// error where that is so no more, and as soon as the statement would have something to remark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_into: Option<(TableId, u64)>,
+    /// It stands for a CREATE TABLE … SELECT of this table, which has its id from the job's first step on. Rows are made by this
+    /// definition: no name leads to it before they are all there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub creates: Option<Box<TableInfo>>,
     #[serde(flatten)]
     pub found: Found,
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Involved;
 use crate::error::{DdlError, Result};
+use crate::ids::JobId;
 use crate::statement::{AlterAction, DdlStatement, PartitionChange, Reversible, TableName};
 
 macro_rules! job_types {
@@ -74,6 +75,7 @@ job_types! {
     AlterCheck = 45, "alter check constraint";
     RenameTables = 47, "rename tables";
     MultiSchemaChange = 61, "alter table multi-schema change";
+    RecoverSchema = 63, "flashback schema";
     ReorganizePartition = 64, "alter table reorganize partition";
     PartitionBy = 71, "alter table partition by";
     RemovePartitioning = 72, "alter table remove partitioning";
@@ -113,6 +115,7 @@ impl JobType {
             DdlStatement::TruncateTable { .. } => JobType::TruncateTable,
             DdlStatement::ImportInto(_) => JobType::ImportInto,
             DdlStatement::RecoverTable { .. } => JobType::RecoverTable,
+            DdlStatement::RecoverDatabase { .. } => JobType::RecoverSchema,
             DdlStatement::AlterPartitions { change, .. } => match change {
                 PartitionChange::Add(_) => JobType::AddPartition,
                 PartitionChange::Drop(_) => JobType::DropPartition,
@@ -178,10 +181,15 @@ impl DdlStatement {
             if actions.iter().any(|a| matches!(a, AlterAction::AddIndex(_))))
     }
 
-    /// Does it take back what another job did? It is not to be taken back itself: its statement says how that is done.
-    pub(crate) fn undoes(&self) -> bool {
-        matches!(self, DdlStatement::AlterTable { actions, .. }
-            if actions.iter().any(|action| matches!(action, AlterAction::Undo(_))))
+    /// The job that it takes back. It is not to be taken back itself: its statement says how that is done.
+    pub(crate) fn undoes(&self) -> Option<JobId> {
+        let DdlStatement::AlterTable { actions, .. } = self else {
+            return None;
+        };
+        actions.iter().find_map(|action| match action {
+            AlterAction::Undo(undo) => Some(undo.job),
+            _ => None,
+        })
     }
 
     /// May it build an index? That is known at its first step: a MODIFY may, too.
@@ -285,6 +293,7 @@ impl DdlStatement {
             DdlStatement::CreateDatabase { name, .. }
             | DdlStatement::AlterDatabase { name, .. }
             | DdlStatement::DropDatabase { name, .. } => vec![database(name)],
+            DdlStatement::RecoverDatabase { name, to, .. } => vec![database(name), database(to)],
             DdlStatement::CreateTable(create) => {
                 let keys = create.foreign_keys.iter();
                 let parents = keys.map(|key| (&key.ref_schema, &key.ref_table));
@@ -367,6 +376,7 @@ impl DdlStatement {
             | DdlStatement::TruncateTable { .. }
             | DdlStatement::ImportInto(_)
             | DdlStatement::RecoverTable { .. }
+            | DdlStatement::RecoverDatabase { .. }
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| {
                 matches!(
@@ -393,6 +403,7 @@ impl DdlStatement {
         match self {
             DdlStatement::CreateDatabase { name, .. }
             | DdlStatement::AlterDatabase { name, .. }
+            | DdlStatement::RecoverDatabase { to: name, .. }
             | DdlStatement::DropDatabase { name, .. } => (name.original.clone(), String::new()),
             DdlStatement::CreateTable(create) => {
                 (create.schema.original.clone(), create.table.name.original.clone())

@@ -289,6 +289,9 @@ pub struct Job {
     /// What it did, where that can be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<Undoable>,
+    /// Those that it dropped, and that were kept for a recovery.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_tables: Vec<TableId>,
     /// True values that contradict a unique key, and the like: what a failed build leaves for people to look at.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
@@ -301,6 +304,9 @@ pub struct Undoable {
     pub until_ms: u64,
     /// In the order in which it was done.
     pub changes: Vec<Reversible>,
+    /// The job that has undone it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undone_by: Option<JobId>,
 }
 
 impl Undoable {
@@ -308,6 +314,7 @@ impl Undoable {
         Undoable {
             until_ms: now.millis() + seconds * 1000,
             changes,
+            undone_by: None,
         }
     }
 }
@@ -332,6 +339,9 @@ pub struct Conflict {
     pub entry: String,
     /// The handles of the rows, as text.
     pub handles: Vec<String>,
+    /// Where the first two of them are stored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<Vec<u8>>,
 }
 
 /// A name that a job is about. `table == None`: the whole database; no name of a database: all of them.
@@ -370,7 +380,7 @@ impl Job {
         let (schema_name, table_name) = statement.subject();
         let postpones = settings.postpones && statement.adds_index();
         let announces = settings.announces && !statement.is_about_locks();
-        let undo_seconds = if statement.undoes() {
+        let undo_seconds = if statement.undoes().is_some() {
             0
         } else {
             settings.undo_seconds
@@ -436,6 +446,7 @@ impl Job {
             announces,
             undo_seconds,
             undo: None,
+            kept_tables: Vec::new(),
             conflicts: Vec::new(),
         }
     }
@@ -504,12 +515,11 @@ impl Job {
     }
 
     /// After a pause.
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn go_on(&mut self, now: Timestamp) {
         self.state = JobState::Queueing;
         self.pause_reason.clear();
         if self.paused_ts != Timestamp::ZERO {
-            self.pauses
-                .add(self.paused_ts.millis()..ilmenite_base::clock::wall_ms());
+            self.pauses.add(self.paused_ts.millis()..now.millis());
         }
         self.paused_ts = Timestamp::ZERO;
         self.goes_on_at_ms = 0;

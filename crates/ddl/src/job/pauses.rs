@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Older ones are forgotten, and count as work then.
 const KEPT: usize = 64;
 
-/// In milliseconds since 1970, the oldest first.
+/// In milliseconds since 1970 of the store's time, the oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Pauses(Vec<Range<u64>>);
 

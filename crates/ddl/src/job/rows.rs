@@ -14,7 +14,7 @@
 //! administrator's command and a late owner never overwrite each other.
 
 use bytes::Bytes;
-use ilmenite_catalog::{Name, TableId, TableInfo};
+use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
 use ilmenite_store::rows::{self, Change, Outcome, Queue, Stored};
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef};
 use ilmenite_task::TaskId;
@@ -71,6 +71,9 @@ pub(crate) struct DroppedTable {
     /// The job that dropped it.
     pub job: JobId,
     pub schema: Name,
+    /// Where that went with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_schema: Option<SchemaInfo>,
     pub table: TableInfo,
     /// The last AUTO_INCREMENT value it has given.
     pub last_auto_id: u64,
@@ -180,6 +183,16 @@ impl Rows {
 
     pub(crate) async fn delete_ranges(&self) -> Result<Vec<Stored<DeleteRange>>> {
         self.all(DELETE_RANGE_PREFIX).await
+    }
+
+    pub(crate) async fn dropped_table(&self, id: TableId) -> Result<Option<DroppedTable>> {
+        let row: Option<Stored<DroppedTable>> = rows::read(&self.store, dropped_key(id)).await?;
+        Ok(row.map(|row| row.value))
+    }
+
+    /// Those under the id of one job, or of a dropped table that was given up.
+    pub(crate) async fn delete_ranges_of(&self, id: JobId) -> Result<Vec<Stored<DeleteRange>>> {
+        self.all(&key_of(DELETE_RANGE_PREFIX, id)).await
     }
 
     pub(crate) async fn dropped_tables(&self) -> Result<Vec<Stored<DroppedTable>>> {

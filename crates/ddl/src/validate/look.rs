@@ -1,6 +1,6 @@
 //! A look at the rows of a range, while somebody reads them.
 
-use ilmenite_codec::key::record_range;
+use ilmenite_codec::key::{record_key, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::{SubtaskContext, TaskError};
 
@@ -109,6 +109,7 @@ impl<'a> Look<'a> {
                 index: rule,
                 entry: values,
                 handles: vec![ilmenite_table::handle_text(&self.meta.table, &handle)],
+                keys: vec![record_key(self.meta.rows_id(), handle.as_ref())],
             }],
         })
     }

@@ -473,6 +473,7 @@ impl Worker {
             Some(error) => job.announce(&mut txn, EventKind::Failed, Some(error.to_string()))?,
             None => job.announce(&mut txn, EventKind::Done, None)?,
         }
+        self.note_undone(&mut txn, &job).await?;
         txn.delete(job_key(job.id), Check::None)?;
         txn.put(history_key(job.id), encode(&job)?, Check::None)?;
         self.commit(txn, stored, term).await?;

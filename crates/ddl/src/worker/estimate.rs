@@ -10,7 +10,7 @@ use ilmenite_store::{KeyRange, KvBatch, Region};
 use ilmenite_table::{Piece, cut_range};
 
 use super::Worker;
-use super::rates::{Rates, Steps, free_share};
+use super::rates::{Rates, Steps};
 use super::sample::{Entries, RowsKnown, Sample};
 use crate::backfill::StorageAt;
 use crate::backfill::meta::{INGEST_STEP, READ_STEP};
@@ -26,19 +26,23 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const COUNTED_FOR_BUILDS: u64 = 20_000;
 pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 
-/// What work costs a thread, in nanoseconds: only how these compare matters. Rows are read for the build and for its verification;
-/// entries are written to runs, and again to the store.
-const ROW_NANOS: f64 = 500.0;
-const ROW_BYTE_NANOS: f64 = 1.0;
+/// What work costs a processor, in nanoseconds, as measured on one machine: of builds that are not tiny only how these compare
+/// matters. Rows are read for the build and for its verification.
+const ROW_NANOS: f64 = 100.0;
+const ROW_BYTE_NANOS: f64 = 0.5;
 /// A row that is made of text.
-const MADE_BYTE_NANOS: f64 = 10.0;
-const ENTRY_NANOS: f64 = 700.0;
-const ENTRY_BYTE_NANOS: f64 = 4.0;
-const VERIFIED_SHARE: f64 = 0.3;
+const MADE_BYTE_NANOS: f64 = 5.0;
+/// For an entry, and for each of its bytes.
+const SORTED_NANOS: (f64, f64) = (220.0, 4.0);
+const INGESTED_NANOS: (f64, f64) = (550.0, 2.0);
+const VERIFIED_NANOS: (f64, f64) = (50.0, 1.5);
+/// Runs on object storage are compressed.
+const PACKED_BYTE_NANOS: f64 = 2.5;
+const UNPACKED_BYTE_NANOS: f64 = 1.0;
 /// Of a unique index's entries, while statements take all of the machine.
 const RECONCILED_SHARE: f64 = 0.1;
-/// What a step takes however little there is to do: subtasks are claimed, files are made and synced.
-const STEP_NANOS: f64 = 10e6;
+/// However busy statements keep the machine, a build has this share of it.
+const LEAST_SHARE: f64 = 0.15;
 
 /// Fewer first rows say too little of the others to refuse an import for them.
 const TELLING_ROWS: usize = 256;
@@ -91,6 +95,7 @@ pub struct ImportEstimate {
 
 /// Who could work on the job.
 struct Workers {
+    nodes: u32,
     slots: u32,
     threads: u32,
     /// Of the node with most.
@@ -114,6 +119,7 @@ struct Way {
     ranges: u64,
     made_bytes: u64,
     sorted: Forecast,
+    through_storage: bool,
     is_unique: bool,
     verify: Verify,
 }
@@ -304,6 +310,7 @@ impl Worker {
                 row_bytes: of_all(sample.row_bytes),
                 load: self.pacer.load(),
                 share: self.pacer.share(),
+                processors: self.pacer.processors(),
                 ..BuildCost::default()
             },
             through_storage: job.reorg.use_cloud_storage,
@@ -388,24 +395,12 @@ impl Worker {
             made_bytes: parts.iter().map(|part| part.made_bytes).sum(),
             ranges,
             sorted,
+            through_storage,
             is_unique: indexes.iter().any(|index| index.unique),
             verify: job.reorg.verify,
         };
-        cost.supposed_seconds = way.supposed_seconds(cost, workers);
-        if let Some((mut steps, beside)) = rates.predict(through_storage, cost) {
-            let speed = job.reorg.max_write_speed;
-            if speed > 0 {
-                let writing = if sorted.objects == 0 {
-                    READ_STEP
-                } else {
-                    INGEST_STEP
-                };
-                steps[writing] = steps[writing].max(cost.bytes as f64 / speed as f64);
-            }
-            cost.step_seconds = steps;
-            cost.seconds = steps.iter().sum::<f64>() + beside;
-            estimate.builds = rates.known(through_storage, cost);
-        }
+        cost.write_speed = job.reorg.max_write_speed;
+        estimate.builds = way.foretell(cost, workers, &rates);
         let buffered = cost.bytes + cost.entries * 40 + (u64::from(workers.threads_of_one) * least);
         estimate.memory_bytes = (slot_bytes * u64::from(workers.threads_of_one)).min(buffered);
         estimate.disk_bytes = cost.bytes + if through_storage { 0 } else { sorted.stored_bytes };
@@ -417,6 +412,7 @@ impl Worker {
         // As the task will have it: runs on a disk of this node are out of the others' reach.
         let only_here = !job.reorg.use_cloud_storage && !here.is_empty();
         let mut workers = Workers {
+            nodes: 0,
             slots: 0,
             threads: 0,
             threads_of_one: 1,
@@ -427,6 +423,7 @@ impl Worker {
                     0 => node.slots,
                     n => n.min(node.slots),
                 };
+                workers.nodes += 1;
                 workers.slots += node.slots;
                 workers.threads += threads;
                 workers.threads_of_one = workers.threads_of_one.max(threads);
@@ -438,56 +435,116 @@ impl Worker {
 }
 
 impl Way {
-    /// See `BuildCost::supposed_seconds`.
-    fn supposed_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
+    /// Puts down the times of `cost`. Returns how many builds tell of them.
+    fn foretell(&self, cost: &mut BuildCost, workers: &Workers, rates: &Rates) -> usize {
+        cost.writing_nodes = u64::from(workers.nodes).min(self.writers()) as u32;
+        cost.free_seconds = self.work_seconds(cost, workers);
+        cost.supposed_seconds = self.by_steps(cost.free_seconds);
+        let Some((steps, waits)) = rates.predict(self.through_storage, cost) else {
+            return 0;
+        };
+        for (work, seconds) in cost.free_seconds.iter_mut().enumerate() {
+            let step = self.step_of(work);
+            if *seconds > 0.0 {
+                *seconds *= steps[step] / cost.supposed_seconds[step];
+            }
+        }
+        cost.step_seconds = self.by_steps(cost.planned_seconds());
+        cost.seconds = cost.step_seconds.iter().sum::<f64>() + waits;
+        rates.known(self.through_storage, cost)
+    }
+
+    /// In which step the work of that one is done: who has sorted in memory ingests, too.
+    fn step_of(&self, work: usize) -> usize {
+        match (work, self.sorted.objects) {
+            (INGEST_STEP, 0) => READ_STEP,
+            _ => work,
+        }
+    }
+
+    fn by_steps(&self, work_seconds: Steps) -> Steps {
+        let mut steps = Steps::default();
+        for (work, seconds) in work_seconds.into_iter().enumerate() {
+            steps[self.step_of(work)] += seconds;
+        }
+        steps
+    }
+
+    /// Subtasks that ingest.
+    fn writers(&self) -> u64 {
+        match self.sorted.objects {
+            0 => self.reads,
+            _ => self.ranges,
+        }
+    }
+
+    /// See `BuildCost::supposed_seconds`; but writing counts for write&ingest in any case.
+    fn work_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
         let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
-        let written = cost.entries as f64 * ENTRY_NANOS + cost.bytes as f64 * ENTRY_BYTE_NANOS;
+        let of_entries = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
+        let packed_bytes = match self.through_storage && self.sorted.objects > 0 {
+            true => cost.bytes as f64,
+            false => 0.0,
+        };
+        let sorted = of_entries(SORTED_NANOS) + packed_bytes * PACKED_BYTE_NANOS;
+        let unpacked = packed_bytes * UNPACKED_BYTE_NANOS;
+        let ingested = of_entries(INGESTED_NANOS) + unpacked;
         // The last round of subtasks takes as long as the others, however few they are.
         let at_once = |subtasks: u64| {
             let subtasks = subtasks.max(1);
             subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
         };
+        let seconds = |nanos: f64, threads: f64| nanos / workers.processors(threads, cost) / 1e9;
+        let made = self.made_bytes as f64 * MADE_BYTE_NANOS;
+        let reading = seconds(read + made + sorted, at_once(self.reads));
         // The store writes on a thread of its own, beside each.
-        let ingested = |subtasks: u64| written / (2.0 * at_once(subtasks)).min(f64::from(workers.slots));
-        let sorting = (read + self.made_bytes as f64 * MADE_BYTE_NANOS + written) / at_once(self.reads);
-        let (reading, ingesting) = match self.sorted.objects {
-            // Who has sorted it in memory ingests it, too.
-            0 => (sorting + ingested(self.reads), 0.0),
-            _ => (sorting, ingested(self.ranges)),
-        };
+        let ingesting = seconds(ingested, 2.0 * at_once(self.writers()));
         let merging = match self.sorted.merges {
             0 => 0.0,
-            merges => written / at_once(merges),
+            merges => seconds(unpacked + sorted, at_once(merges)),
         };
         let reconciling = match self.is_unique {
-            true => RECONCILED_SHARE * cost.load * written,
+            true => seconds(RECONCILED_SHARE * cost.load * ingested, 1.0),
             false => 0.0,
         };
         let verifying = match self.verify {
-            Verify::Full => (read + VERIFIED_SHARE * written) / at_once(self.reads),
+            Verify::Full => seconds(read + of_entries(VERIFIED_NANOS), at_once(self.reads)),
             Verify::Sort | Verify::Off => 0.0,
         };
-        let share = free_share(cost.load).min(cost.share);
-        [reading, merging, ingesting, reconciling, verifying].map(|nanos| match nanos > 0.0 {
-            true => (STEP_NANOS + nanos) / share / 1e9,
-            false => 0.0,
-        })
+        [reading, merging, ingesting, reconciling, verifying]
+    }
+}
+
+impl Workers {
+    /// How many processors so many threads of the build have, in the long run. Threads for all of them get what statements leave; a
+    /// single one waits only while statements have them all.
+    fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
+        let slots = f64::from(self.slots);
+        let threads = threads.min(slots);
+        let usable = match cost.processors {
+            0 => threads,
+            kept_to => threads.min(f64::from(kept_to * self.nodes.max(1))),
+        };
+        let free = 1.0 - cost.load.powf(slots / usable);
+        (usable * free.max(LEAST_SHARE)).min(threads * cost.share)
     }
 }
 
 #[cfg(test)]
 #[test]
-fn each_step_has_the_threads_that_it_can_keep_busy() {
+fn each_step_has_the_processors_that_it_can_keep_busy() {
     let workers = Workers {
-        slots: 8,
-        threads: 8,
-        threads_of_one: 8,
+        nodes: 1,
+        slots: 2,
+        threads: 2,
+        threads_of_one: 2,
     };
-    // In milliseconds: 500 to read the rows, and 700 for each time that entries are written.
-    let supposed = |reads: u64, objects: u64, load: f64, share: f64| {
+    // In milliseconds of one processor: 480 to read and sort, 630 to ingest, 210 to verify; 100 to pack and 40 to unpack.
+    let supposed = |reads: u64, through_storage: bool, load: f64, share: f64| {
         let cost = BuildCost {
             rows: 1_000_000,
             entries: 1_000_000,
+            bytes: 40_000_000,
             load,
             share,
             ..BuildCost::default()
@@ -497,18 +554,46 @@ fn each_step_has_the_threads_that_it_can_keep_busy() {
             made_bytes: 0,
             ranges: 1,
             sorted: Forecast {
-                objects,
+                objects: reads - 1,
                 ..Forecast::default()
             },
+            through_storage,
             is_unique: true,
             verify: Verify::Full,
         };
-        let seconds = way.supposed_seconds(&cost, &workers);
+        let seconds = way.by_steps(way.work_seconds(&cost, &workers));
         seconds.map(|seconds| (seconds * 1000.0).round() as u64)
     };
-    assert_eq!(supposed(1, 0, 0.0, 1.0), [1560, 0, 0, 0, 720], "in memory");
-    assert_eq!(supposed(5, 5, 0.0, 1.0), [250, 0, 360, 0, 152]);
-    assert_eq!(supposed(10, 10, 0.0, 1.0), [250, 0, 360, 0, 152], "two rounds");
-    assert_eq!(supposed(5, 5, 0.5, 1.0), [500, 0, 720, 90, 304]);
-    assert_eq!(supposed(5, 5, 0.5, 0.25), [1000, 0, 1440, 180, 608]);
+    assert_eq!(supposed(1, true, 0.0, 1.0), [795, 0, 0, 0, 210], "in memory");
+    assert_eq!(supposed(4, false, 0.0, 1.0), [240, 0, 315, 0, 105]);
+    assert_eq!(supposed(3, false, 0.0, 1.0), [320, 0, 315, 0, 140], "two rounds");
+    assert_eq!(supposed(4, true, 0.0, 1.0), [290, 0, 335, 0, 105]);
+    assert_eq!(supposed(4, false, 0.5, 1.0), [480, 0, 630, 42, 210]);
+    assert_eq!(supposed(1, false, 0.5, 1.0), [1270, 0, 0, 42, 280], "one thread");
+    assert_eq!(supposed(4, false, 0.5, 0.25), [960, 0, 1260, 126, 420]);
+    let aside = BuildCost {
+        load: 0.5,
+        share: 1.0,
+        processors: 1,
+        ..BuildCost::default()
+    };
+    assert_eq!(workers.processors(2.0, &aside), 0.75, "one is left to statements");
+    let mut two = workers;
+    (two.nodes, two.slots) = (2, 4);
+    assert_eq!(two.processors(4.0, &aside), 1.5, "on each node");
+}
+
+#[cfg(test)]
+#[test]
+fn a_limit_holds_only_writing_and_each_node_by_itself() {
+    let cost = BuildCost {
+        bytes: 1000,
+        free_seconds: [1.0, 0.0, 2.0, 0.0, 0.5],
+        writing_nodes: 2,
+        ..BuildCost::default()
+    };
+    for (write_speed, writing) in [(0, 2.0), (1000, 2.0), (20, 25.0)] {
+        let planned = BuildCost { write_speed, ..cost }.planned_seconds();
+        assert_eq!(planned, [1.0, 0.0, writing, 0.0, 0.5]);
+    }
 }

@@ -1,6 +1,6 @@
 //! The steps in which a table gets rows that others have made: see `import`.
 
-use ilmenite_catalog::{LockMode, Meta, SchemaInfo, SchemaState, TableId, TableInfo};
+use ilmenite_catalog::{LockMode, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_table::row_handles;
 
@@ -13,7 +13,7 @@ use crate::error::{DdlError, Result};
 use crate::import::{ImportInto, OnDuplicate, Remarks};
 use crate::job::{Job, Stage};
 use crate::schema::forget_row_keys;
-use crate::statement::{JobWarning, Verify};
+use crate::statement::{JobWarning, TableName, Verify};
 
 /// All is read and ingested: the job keeps what was made, and says first of all how many rows were left out. An error where these
 /// are too many.
@@ -125,12 +125,17 @@ impl Worker {
 impl Step<'_> {
     /// From now on nobody writes to the table.
     pub(super) async fn begin_import(&mut self, import: &ImportInto) -> Result<()> {
-        let (schema, table) = self.known_base_table(&import.table).await?;
+        let (schema, table) = match &import.creates {
+            Some(defined) => self.begin_table(&import.table, defined).await?,
+            None => self.known_base_table(&import.table).await?,
+        };
         if table.ends_with_transaction {
             return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
         }
         self.check_conflicts_name(&schema).await?;
-        self.names.locks.need(table.id, LockMode::Read);
+        if import.creates.is_none() {
+            self.names.locks.need(table.id, LockMode::Read);
+        }
         let checks = !self.job.loose_foreign_keys;
         for key in &table.foreign_keys.own {
             match key.parent.map(|parent| parent.table) {
@@ -156,6 +161,28 @@ impl Step<'_> {
         self.job.schema_state = SchemaState::WriteReorganization;
         self.job.stage = Stage::WriteOnly;
         Ok(())
+    }
+
+    /// The empty table whose successor will be `name`.
+    async fn begin_table(
+        &mut self,
+        name: &TableName,
+        defined: &TableInfo,
+    ) -> Result<(SchemaInfo, TableInfo)> {
+        let schema = self.known_schema(&name.schema).await?;
+        let mut table = defined.clone();
+        self.names.number(self.txn, &mut table).await?;
+        self.check_rename(&table, name).await?;
+        table.update_ts = self.txn.start_ts().0;
+        if let Some(import) = self.job.statement.import_mut() {
+            import.load_into = Some((table.id, table.update_ts));
+            import.creates = Some(Box::new(table.clone()));
+        }
+        // It is in nobody's way: no table's name ends with a blank.
+        table.name = Name::new(format!("#import {} ", self.job.id));
+        table.state = SchemaState::WriteOnly;
+        self.names.create_table(self.txn, &schema, &table).await?;
+        Ok((schema, table))
     }
 
     /// Rows that an earlier import has captured are not lost, nor mixed with others.
@@ -185,7 +212,8 @@ impl Step<'_> {
         self.give_up_successor().await?;
         let (schema, table) = self.own_table().await?;
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
-        let mut new = table.clone();
+        let created = self.job.statement.as_import()?.creates.as_deref();
+        let mut new = created.unwrap_or(&table).clone();
         self.names.number(self.txn, &mut new).await?;
         new.kept_indexes.clear();
         let with_rows = self.with_rows(&table).await?;
@@ -238,6 +266,9 @@ impl Step<'_> {
     /// The table that was filled is there instead of the other.
     pub(super) async fn take_place(&mut self, mut new: TableInfo) -> Result<()> {
         let (schema, old) = self.own_table().await?;
+        // RECOVER TABLE BY JOB says no name, and so has not waited for a job that is to create one.
+        let name = self.job.statement.as_import()?.table.clone();
+        self.check_rename(&old, &name).await?;
         new.foreign_keys.referred_by.clear();
         for key in &mut new.foreign_keys.own {
             key.parent = None;
@@ -296,9 +327,13 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The table stays as it was.
+    /// The table stays as it was; one that was to be created goes.
     pub(super) async fn give_up_import(&mut self) -> Result<()> {
         self.give_up_successor().await?;
+        if self.job.statement.as_import()?.creates.is_some() {
+            let (schema, table) = self.own_table().await?;
+            self.delete_table(&schema, &table).await?;
+        }
         self.end_rollback(None)
     }
 }

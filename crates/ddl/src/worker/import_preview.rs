@@ -24,6 +24,8 @@ use crate::statement::JobRequest;
 
 /// Keys that the store is asked for at once.
 const LOOKED_UP: usize = 256;
+/// What a key with its value takes beside their bytes, where each is held by itself.
+const HELD_PAIR_BYTES: usize = 96;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq)]
@@ -79,7 +81,7 @@ impl Worker {
         table.indexes.retain(|index| index.state == SchemaState::Public);
         table.kept_indexes.clear();
 
-        let sample = sample_of(&first.rows);
+        let sample = sample_of(&table, &first.rows)?;
         let (keys, without_place) = unique_keys(&table, &sample, first.are_numbered)?;
         let conflicts = self
             .conflicts(&table, &keys, (!with_rows.is_empty()).then_some(ts))
@@ -156,16 +158,21 @@ impl Worker {
     }
 }
 
-/// No more than a sample of a table has.
-fn sample_of(rows: &KvBatch) -> KvBatch {
-    let mut sample = KvBatch::new();
+/// No more than a sample of a table has, with all their entries: the more indexes, the fewer rows.
+fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
+    let mut copier = Copier::filling(table)?;
+    let (mut sample, mut pairs, mut bytes) = (KvBatch::new(), KvBatch::new(), 0_usize);
     for (key, row) in rows.iter().take(SAMPLE_ROWS as usize) {
         sample.push(key, row);
-        if sample.bytes() as u64 > SAMPLE_BYTES {
+        pairs.clear();
+        copier.copy(table.id, row, decode_record_handle(key)?, &mut pairs)?;
+        // A row that fits into no partition makes nothing.
+        bytes += pairs.bytes().max(row.len()) + pairs.len() * HELD_PAIR_BYTES;
+        if bytes as u64 > SAMPLE_BYTES {
             break;
         }
     }
-    sample
+    Ok(sample)
 }
 
 /// How many times that share of the first file there is in the files that are packed as it is; and how many others there are.

@@ -1,11 +1,13 @@
 //! What is left of a change for an undo of it: what takes it back in the job's row, and dropped indexes that are kept.
 
 use ilmenite_catalog::{IndexId, SchemaInfo, TableId, TableInfo};
+use ilmenite_store::rows::encode;
+use ilmenite_store::{Check, Transaction};
 
 use super::Worker;
 use super::step::Step;
 use crate::error::Result;
-use crate::job::{Job, Undoable};
+use crate::job::{Job, JobState, Undoable, history_key};
 use crate::schema::{keep_dropped, reversible};
 use crate::statement::{AlterAction, DdlStatement, JobRequest, JobSettings, Reversible, TableName};
 
@@ -17,10 +19,8 @@ impl Step<'_> {
         before: &TableInfo,
         table: &mut TableInfo,
     ) -> Result<()> {
-        if let DdlStatement::AlterTable { actions, .. } = &self.job.statement
-            && let Some(AlterAction::Undo(undo)) = actions.first()
-        {
-            table.undone.add(undo.job);
+        if let Some(undone) = self.job.statement.undoes() {
+            table.undone.add(undone);
         }
         if self.job.undo_seconds > 0 {
             let name = TableName {
@@ -64,6 +64,18 @@ impl Step<'_> {
 }
 
 impl Worker {
+    /// `job` goes to the history: if it has undone another, that one's row is to say so.
+    pub(super) async fn note_undone(&self, txn: &mut Transaction, job: &Job) -> Result<()> {
+        if let (Some(id), JobState::Synced) = (job.statement.undoes(), job.state)
+            && let Some(mut undone) = self.rows.history(id).await?
+            && let Some(undo) = &mut undone.undo
+        {
+            undo.undone_by = Some(job.id);
+            txn.put(history_key(id), encode(&undone)?, Check::None)?;
+        }
+        Ok(())
+    }
+
     /// The time to come back is over: of tables, and of indexes, which a job drops for each table.
     pub(super) async fn forget_expired(&self) -> Result<()> {
         // Where room is short, nothing is kept.

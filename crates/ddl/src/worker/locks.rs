@@ -3,6 +3,7 @@
 //! A job that needs a table for itself locks it in a step of its own, and waits for whoever uses it already. Then it does
 //! what it is for, and lets go in the same step; LOCK TABLES passes its locks to the session instead.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ilmenite_catalog::{
@@ -89,33 +90,26 @@ impl Locks {
         self.change_each(txn, |lock| lock.writers_gone |= lock.holders.contains(&job))
             .await?;
         let mut meta = Meta::new(txn);
-        let held = meta.read().locks().await?;
+        let mut locks = meta.read().locks().await?;
         for &(table_id, mode) in tables {
-            let mut lock = TableLock {
+            let lock = locks.entry(table_id).or_insert(TableLock {
                 table_id,
                 mode,
                 holders: Vec::new(),
                 writers_gone: false,
-            };
-            if let Some(held) = held.iter().find(|held| held.table_id == table_id) {
-                // Jobs wait in the queue until they may have the locks they need. One that has a table to read may come to need
-                // it for itself.
-                let is_own = held.holders == [self.job.clone()];
-                if is_own {
-                    meta.put_lock(&TableLock { mode, ..held.clone() })?;
-                    self.taken.push(table_id);
-                    continue;
-                }
-                if held.mode == LockMode::Write || mode == LockMode::Write {
-                    return Err(DdlError::bug(format!("table {table_id} is locked by another")));
-                }
-                lock = held.clone();
+            });
+            // Jobs wait in the queue until they may have the locks they need. One that has a table to read may come to need
+            // it for itself.
+            if lock.holders == [job.clone()] {
+                lock.mode = mode;
+            } else if !lock.holders.is_empty() && lock.mode.max(mode) == LockMode::Write {
+                return Err(DdlError::bug(format!("table {table_id} is locked by another")));
+            } else {
+                lock.holders.push(job.clone());
             }
-            lock.holders.push(self.job.clone());
-            meta.put_lock(&lock)?;
             self.taken.push(table_id);
         }
-        Ok(())
+        Ok(meta.set_locks(&locks).await?)
     }
 
     pub(super) fn read_only(&self) -> ReadOnly {
@@ -176,16 +170,16 @@ impl Locks {
 
     async fn change_each(&mut self, txn: &mut Transaction, change: impl Fn(&mut TableLock)) -> Result<()> {
         let mut meta = Meta::new(txn);
-        for old in meta.read().locks().await? {
-            let mut new = old.clone();
-            change(&mut new);
-            if new == old {
-                continue;
+        let old = meta.read().locks().await?;
+        let mut new = BTreeMap::new();
+        for mut lock in old.values().cloned() {
+            change(&mut lock);
+            if !lock.holders.is_empty() {
+                new.insert(lock.table_id, lock);
             }
-            meta.delete_lock(old.table_id)?;
-            if !new.holders.is_empty() {
-                meta.put_lock(&new)?;
-            }
+        }
+        if new != old {
+            meta.set_locks(&new).await?;
             self.changed = true;
         }
         Ok(())

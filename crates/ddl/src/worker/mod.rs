@@ -75,6 +75,8 @@ pub(crate) struct Worker {
     pub changed: Notifier,
     /// Rings when this node has done with a job: what it has left can go.
     pub ended: Notifier,
+    /// The ids under which ranges may be put down for deletion.
+    pub to_reap: Mutex<BTreeSet<JobId>>,
     pub stop: CancellationToken,
     /// Jobs at work on this node.
     pub live: Mutex<BTreeMap<JobId, Arc<Live>>>,
@@ -174,7 +176,7 @@ impl Worker {
             }
             if job.state == JobState::Paused && job.goes_on_at_ms > 0 && job.goes_on_at_ms <= now.millis() {
                 let mut next = job.clone();
-                next.go_on();
+                next.go_on(now);
                 // Somebody else may have changed it: then the next look sees.
                 self.rows
                     .replace(stored, &next, self.catalog.commit_options()?)
@@ -272,7 +274,7 @@ impl Worker {
                 worker.panicked(id, &term, error.into_panic()).await;
             }
             worker.live.lock().remove(&id);
-            worker.ended.notify();
+            worker.reap_soon(id);
             worker.notify();
         });
     }

@@ -1,11 +1,14 @@
 //! How long the last builds took, and what follows for the next one. One row of the store keeps them, whoever was the owner.
+//!
+//! A build takes the time of its work, which grows with its table, and waits that do not: for commits, for other nodes, for files that
+//! are made and synced. Large builds tell of the one and small ones of the other, so the two are kept apart.
 
 use bytes::Bytes;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use serde::{Deserialize, Serialize};
 
-use crate::backfill::meta::INGEST_STEP;
+use crate::backfill::meta::{INGEST_STEP, READ_STEP};
 use crate::error::{DdlError, Result};
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobState};
 
@@ -18,8 +21,20 @@ const WEIGHT_BY_AGE: f64 = 0.95;
 const MAX_BESIDE_SECONDS: f64 = 0.5;
 /// Times are known to the millisecond.
 const LEAST_BESIDE_SECONDS: f64 = 0.001;
-/// However busy statements keep the machine, a build has this share of it.
-const LEAST_SHARE: f64 = 0.15;
+/// Steps wait for the same disk and store as the change does beside them: each for this share of that time, and the one that makes the
+/// index's files for that.
+const STEP_WAITS: f64 = 0.1;
+const WRITING_WAITS: f64 = 0.9;
+/// So much of a step was work, however long the change waited.
+const LEAST_WORKED_SHARE: f64 = 0.25;
+/// Less work is hardly to be told from waits.
+const TELLING_SECONDS: f64 = 0.05;
+/// What the rate of a whole build counts for that of a step.
+const WEIGHT_OF_ALL: f64 = 0.1;
+/// Of what builds tell, this share of the lowest and of the highest is left out: one met a compaction, or a long transaction.
+const LEFT_OUT: f64 = 0.25;
+/// Entries that are longer by the factor e count as a size that is larger by this power of it: their length is reckoned with.
+const OTHER_LENGTH: f64 = 0.5;
 /// A difference in load by so much counts as one in size by the factor e.
 const LOAD_STEP: f64 = 0.1;
 /// And sorting in another way, as one by so many such factors.
@@ -40,14 +55,45 @@ struct Build {
     work_seconds: f64,
     step_seconds: Steps,
     beside_seconds: f64,
-    /// Before it began; what it was supposed to take, for the rows that it turned out to have.
-    #[serde(default)]
+    /// Before it began; what it was supposed to take, for the rows that it turned out to have. Builds that have it under another name
+    /// were reckoned by other costs, and tell nothing.
+    #[serde(default, rename = "supposed")]
     reckoned: BuildCost,
 }
 
-/// What so much load leaves of the machine.
-pub(super) fn free_share(load: f64) -> f64 {
-    (1.0 - load).max(LEAST_SHARE)
+/// A figure above 0 that a build tells, and what it counts.
+#[derive(Clone, Copy)]
+struct Told {
+    value: f64,
+    weight: f64,
+}
+
+/// The geometric mean of those in the middle. `None`: none counts.
+fn middle(mut told: Vec<Told>) -> Option<f64> {
+    told.sort_by(|a, b| a.value.total_cmp(&b.value));
+    let all: f64 = told.iter().map(|told| told.weight).sum();
+    let (from, to) = (all * LEFT_OUT, all * (1.0 - LEFT_OUT));
+    let (mut before, mut logs) = (0.0_f64, 0.0_f64);
+    for Told { value, weight } in told {
+        let within = (before + weight).min(to) - before.max(from);
+        logs += within.max(0.0) * value.ln();
+        before += weight;
+    }
+    (all > 0.0).then(|| (logs / (to - from)).exp())
+}
+
+/// The time of work in times of what was supposed. What it lacks to be telling is taken to have gone as supposed.
+fn rate(worked_seconds: f64, supposed_seconds: f64) -> Told {
+    let lacking = (TELLING_SECONDS - supposed_seconds).max(0.0);
+    Told {
+        value: (worked_seconds + lacking) / (supposed_seconds + lacking),
+        weight: supposed_seconds / (supposed_seconds + lacking),
+    }
+}
+
+/// So many times as long waits are beside statements: for their commits, and for their transactions to end.
+fn waits_stretch(cost: &BuildCost) -> f64 {
+    1.0 + cost.load
 }
 
 fn work_seconds(cost: &BuildCost) -> f64 {
@@ -103,26 +149,28 @@ impl Rates {
         })
     }
 
-    /// What each step of such a build will take, and the change beside them. `None`: no build has told yet.
+    /// What the work of each step of such a build will take, and all its waits. `None`: no build has told yet.
     pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(Steps, f64)> {
         let builds = self.of_kind(through_storage, is_sorted_in_memory(cost));
         if work_seconds(cost) <= 0.0 {
             let beside = builds.map(|build| build.beside_seconds);
             return Some((Steps::default(), beside.min_by(f64::total_cmp)?));
         }
-        let (mut weights, mut log_beside, mut log_rates) = (0.0_f64, 0.0_f64, Steps::default());
+        let (mut waits, mut rates) = (Vec::new(), BUILD_STEPS.map(|_| Vec::new()));
         for (age, build) in builds.enumerate() {
             let weight = WEIGHT_BY_AGE.powi(age as i32) * build.likeness(cost);
-            weights += weight;
-            let beside = build.beside_seconds.max(LEAST_BESIDE_SECONDS) * free_share(build.reckoned.load);
-            log_beside += weight * beside.ln();
-            for (log_rate, rate) in log_rates.iter_mut().zip(build.rates()) {
-                *log_rate += weight * rate.ln();
+            let value = build.waits_seconds() / waits_stretch(&build.reckoned);
+            waits.push(Told { value, weight });
+            for (of_step, mut told) in rates.iter_mut().zip(build.rates()) {
+                told.weight *= weight;
+                of_step.push(told);
             }
         }
-        let mean = |logs: f64| (logs / weights).exp();
-        let steps: Steps = std::array::from_fn(|at| cost.supposed_seconds[at] * mean(log_rates[at]));
-        (weights > 0.0).then_some((steps, mean(log_beside) / free_share(cost.load)))
+        let mut steps = cost.supposed_seconds;
+        for (seconds, of_step) in steps.iter_mut().zip(rates) {
+            *seconds *= middle(of_step)?;
+        }
+        Some((steps, middle(waits)? * waits_stretch(cost)))
     }
 }
 
@@ -131,8 +179,9 @@ impl Build {
     fn of(job: &Job) -> Option<Build> {
         let (mut reckoned, taken) = job.estimated.zip(job.taken)?;
         let seconds: f64 = taken.step_seconds.iter().sum();
-        // One with a limit tells only of that.
-        let went_freely = job.state == JobState::Synced && job.reorg.max_write_speed == 0;
+        // One with a limit tells only of that, even if it was lifted.
+        let was_limited = reckoned.write_speed > 0 || job.reorg.max_write_speed > 0;
+        let went_freely = job.state == JobState::Synced && !was_limited;
         if !went_freely || seconds <= 0.0 || work_seconds(&reckoned) <= 0.0 {
             return None;
         }
@@ -154,8 +203,8 @@ impl Build {
         let entry_bytes = |of: &BuildCost| of.bytes.max(1) as f64 / of.entries.max(1) as f64;
         let is_other_way = is_sorted_in_memory(&self.reckoned) != is_sorted_in_memory(cost);
         let distances = [
-            (self.work_seconds / work_seconds(cost)).ln(),
-            (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln(),
+            ((self.work_seconds + TELLING_SECONDS) / (work_seconds(cost) + TELLING_SECONDS)).ln(),
+            (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln() * OTHER_LENGTH,
             (self.reckoned.load - cost.load) / LOAD_STEP,
             (self.reckoned.share / cost.share).ln(),
             if is_other_way { OTHER_WAY } else { 0.0 },
@@ -164,17 +213,34 @@ impl Build {
         (1.0 + squares).powi(-2)
     }
 
-    /// What each step took, in times of what was supposed: one waits for the disk, another for the processor. The rate of all
-    /// stands for a step that it did not have, and for each where it had other steps than were foreseen.
-    fn rates(&self) -> Steps {
+    /// Of the work of each step: one waits for the disk, another for the processor. The rate of all stands for a step that it did
+    /// not have, and for each where it had other steps than were foreseen.
+    fn rates(&self) -> [Told; BUILD_STEPS.len()] {
         let (taken, supposed) = (self.step_seconds, self.reckoned.supposed_seconds);
+        let writing = match taken[INGEST_STEP] > 0.0 {
+            true => INGEST_STEP,
+            false => READ_STEP,
+        };
+        let worked: Steps = std::array::from_fn(|at| {
+            let waits = if at == writing { WRITING_WAITS } else { STEP_WAITS };
+            (taken[at] - waits * self.beside_seconds).max(taken[at] * LEAST_WORKED_SHARE)
+        });
         let were_there = |steps: Steps| steps.map(|seconds| seconds > 0.0);
         let was_foreseen = were_there(taken) == were_there(supposed);
-        let of_all = taken.iter().sum::<f64>() / self.work_seconds;
+        let mut of_all = rate(worked.iter().sum(), self.work_seconds);
+        of_all.weight *= WEIGHT_OF_ALL;
         std::array::from_fn(|at| match was_foreseen && supposed[at] > 0.0 {
-            true => taken[at] / supposed[at],
+            true => rate(worked[at], supposed[at]),
             false => of_all,
         })
+    }
+
+    /// All of its time that its rates do not account for.
+    fn waits_seconds(&self) -> f64 {
+        let steps = self.rates().into_iter().zip(self.reckoned.supposed_seconds);
+        let worked: f64 = steps.map(|(rate, supposed)| rate.value * supposed).sum();
+        let in_steps = self.step_seconds.iter().sum::<f64>() - worked;
+        self.beside_seconds.max(LEAST_BESIDE_SECONDS) + in_steps.max(0.0)
     }
 }
 
@@ -195,13 +261,13 @@ mod tests {
         }
     }
 
-    /// Which took so many times what was supposed.
+    /// Which took so many times what was supposed, and waited for nothing.
     fn build(reckoned: BuildCost, rate: f64) -> Build {
         Build {
             through_storage: false,
             work_seconds: work_seconds(&reckoned),
             step_seconds: reckoned.supposed_seconds.map(|seconds| seconds * rate),
-            beside_seconds: 0.05,
+            beside_seconds: 0.0,
             reckoned,
         }
     }
@@ -226,7 +292,6 @@ mod tests {
         });
         let tenfold = millis(&rates, false, cost(BY_RUNS, 10.0));
         assert_eq!(tenfold, Some([20_000, 0, 50_000, 0, 10_000]));
-        assert_eq!(rates.predict(false, &cost(BY_RUNS, 0.0)).unwrap().1, 0.05);
         assert_eq!(
             millis(&rates, true, cost(BY_RUNS, 1.0)),
             None,
@@ -242,6 +307,38 @@ mod tests {
             rates.add(build(cost(BY_RUNS, 1.0), 1.0));
         }
         assert_eq!(rates.builds.len(), MAX_BUILDS);
+    }
+
+    /// One in memory whose work went as supposed, on a disk for which a change waits so long beside its steps.
+    fn waiting(size: f64, beside_seconds: f64) -> Build {
+        let mut build = build(cost(IN_MEMORY, size), 1.0);
+        build.step_seconds[0] += WRITING_WAITS * beside_seconds;
+        build.step_seconds[4] += STEP_WAITS * beside_seconds;
+        build.beside_seconds = beside_seconds;
+        build
+    }
+
+    fn whole_millis(builds: Vec<Build>, size: f64) -> u64 {
+        let rates = Rates { builds };
+        let (steps, waits) = rates.predict(false, &cost(IN_MEMORY, size)).unwrap();
+        ((steps.iter().sum::<f64>() + waits) * 1000.0).round() as u64
+    }
+
+    #[test]
+    fn waits_do_not_grow_with_the_table() {
+        assert_eq!(whole_millis(vec![waiting(10.0, 0.2)], 0.001), 404);
+        assert_eq!(whole_millis(vec![waiting(10.0, 0.2)], 0.0), 200, "no rows");
+        let after_a_tiny_one = whole_millis(vec![waiting(1e-6, 0.01)], 10.0);
+        assert!((40_000..42_000).contains(&after_a_tiny_one), "{after_a_tiny_one}");
+    }
+
+    #[test]
+    fn one_build_that_was_hindered_changes_nothing() {
+        let mut builds = vec![waiting(1.0, 0.05); 4];
+        let mut hindered = waiting(1.0, 0.5);
+        hindered.step_seconds = hindered.step_seconds.map(|seconds| seconds * 10.0);
+        builds.push(hindered);
+        assert_eq!(whole_millis(builds, 1.0), 4100);
     }
 
     #[test]
@@ -262,9 +359,10 @@ mod tests {
     }
 
     #[test]
-    fn builds_of_which_no_steps_were_supposed_tell_nothing() {
+    fn builds_that_were_reckoned_by_other_costs_tell_nothing() {
         let row = r#"{"builds": [{"through_storage": false, "work_seconds": 1.0,
-            "step_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "beside_seconds": 0.1, "load": 0.0}]}"#;
+            "step_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "beside_seconds": 0.1,
+            "reckoned": {"supposed_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "share": 1.0}}]}"#;
         let rates: Rates = serde_json::from_str(row).unwrap();
         assert_eq!(rates.predict(false, &cost(IN_MEMORY, 1.0)), None);
     }

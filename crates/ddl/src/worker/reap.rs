@@ -11,6 +11,7 @@ use ilmenite_task::Task;
 use super::Worker;
 use crate::backfill::StorageAt;
 use crate::error::{DdlError, Result};
+use crate::ids::JobId;
 use crate::job::{delete_range_job, hold_job};
 use ilmenite_table::{all_notes, note_owner, note_range};
 
@@ -21,6 +22,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Looking for what need not be kept any more takes one part in so many of the time.
 const KEPT_REST: u32 = 200;
 const HOLDS_INTERVAL: Duration = Duration::from_secs(30);
+/// How often all ranges to be deleted are listed, for those that nobody has told of. That passes the removed rows of all jobs
+/// of late, so it is not done for each.
+const RANGES_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Worker {
     /// Runs until stopped: works off delete ranges, and scrubs at the start of each term and from time to time.
@@ -31,9 +35,19 @@ impl Worker {
         }
         let mut ended = self.ended.subscribe();
         let mut scrubbed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
+        let mut listed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
         loop {
             ended.mark_seen();
             if let Some(term) = self.catalog.owner_term() {
+                let due = listed
+                    .as_ref()
+                    .is_none_or(|(of, at)| *of != term || at.elapsed() > RANGES_INTERVAL);
+                if due {
+                    match self.list_ranges().await {
+                        Ok(()) => listed = Some((term.clone(), tokio::time::Instant::now())),
+                        Err(error) => tracing::warn!(%error, "ranges could not be listed; tried again later"),
+                    }
+                }
                 if let Err(error) = self.delete_ranges().await {
                     tracing::warn!(%error, "ranges of dropped objects could not be deleted; tried again later");
                 }
@@ -117,22 +131,54 @@ impl Worker {
         Ok(())
     }
 
-    /// Deletes the ranges of jobs that are in the history: every node has gone on from them, and every transaction
-    /// that could reach them has ended. Backups that are older are waited for.
-    async fn delete_ranges(&self) -> Result<()> {
+    /// Ranges may have been put down under this id.
+    pub(super) fn reap_soon(&self, id: JobId) {
+        self.to_reap.lock().insert(id);
+        self.ended.notify();
+    }
+
+    /// Finds what an earlier owner has left, or a commit whose outcome was not known.
+    async fn list_ranges(&self) -> Result<()> {
         for stored in self.rows.delete_ranges().await? {
             let id = delete_range_job(&stored.key)
                 .ok_or_else(|| DdlError::permanent("a delete range under a damaged key"))?;
-            if self.rows.job(id).await?.is_some()
-                || !doomed::may_delete(&self.store, &stored.key, &stored.value.range).await?
-            {
+            self.to_reap.lock().insert(id);
+        }
+        Ok(())
+    }
+
+    async fn delete_ranges(&self) -> Result<()> {
+        let ids = self.to_reap.lock().clone();
+        for id in ids {
+            // Taken out before the look: who tells of it meanwhile is not lost.
+            self.to_reap.lock().remove(&id);
+            let all_gone = self.delete_ranges_of(id).await;
+            if !matches!(all_gone, Ok(true)) {
+                self.to_reap.lock().insert(id);
+            }
+            all_gone?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the ranges of a job if it is in the history: every node has gone on from it, and every transaction
+    /// that could reach them has ended. Backups that are older are waited for. Says whether none is left.
+    async fn delete_ranges_of(&self, id: JobId) -> Result<bool> {
+        let ranges = self.rows.delete_ranges_of(id).await?;
+        if !ranges.is_empty() && self.rows.job(id).await?.is_some() {
+            return Ok(false);
+        }
+        let mut all_gone = true;
+        for stored in ranges {
+            if !doomed::may_delete(&self.store, &stored.key, &stored.value.range).await? {
+                all_gone = false;
                 continue;
             }
             self.store.delete_range(stored.value.range.clone()).await?;
             self.rows.range_deleted(&stored).await?;
             tracing::info!(job = id, what = stored.value.what, "range deleted");
         }
-        Ok(())
+        Ok(all_gone)
     }
 
     /// Removes what no live task owns from this node's sort directory.

@@ -96,6 +96,7 @@ impl<'a> Step<'a> {
             DdlStatement::RecoverTable { table, job, to } => {
                 self.recover_table(table.as_ref(), job, to.as_ref()).await?
             }
+            DdlStatement::RecoverDatabase { name, job, to } => self.recover_database(&name, job, to).await?,
             DdlStatement::AlterPartitions {
                 table,
                 change,
@@ -285,7 +286,8 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    async fn check_rename(&mut self, table: &TableInfo, to: &TableName) -> Result<()> {
+    /// No other table has that name.
+    pub(super) async fn check_rename(&mut self, table: &TableInfo, to: &TableName) -> Result<()> {
         let schema = self.known_schema(&to.schema).await?;
         match self.names.table(self.txn, &schema, &to.table).await? {
             Some(other) if other.id != table.id => Err(DdlError::TableExists {

@@ -84,8 +84,12 @@ impl Worker {
         loop {
             let found = async {
                 self.store.unlock(start_ts, None).await?;
-                let live = self.rows.job(id).await?.is_some();
-                Result::<bool>::Ok(live || self.rows.history(id).await?.is_some())
+                let job = match self.rows.job(id).await? {
+                    Some(live) => Some(live.value),
+                    None => self.rows.history(id).await?,
+                };
+                // If it took no effect, the next submission has got the same id.
+                Result::<bool>::Ok(job.is_some_and(|job| job.start_ts == start_ts))
             };
             match found.await {
                 Ok(true) => return Ok(id),

@@ -92,7 +92,7 @@ axis! {
 }
 
 axis! {
-    /// What the job does: it builds an index, or changes columns or keys.
+    /// What the job does: it builds an index, changes columns or keys, or takes a table away or back.
     Kind {
         Plain = "plain",
         Unique = "unique",
@@ -114,6 +114,34 @@ axis! {
         Restored = "restored",
         /// A unique index is built, waits, and is published by ADMIN COMPLETE.
         Postponed = "postponed",
+        /// DROP TABLE, of another table, which can come back.
+        Dropped = "dropped",
+        /// TRUNCATE TABLE, likewise.
+        Emptied = "emptied",
+        /// RECOVER TABLE, of one that was dropped.
+        Recovered = "recovered",
+        /// FLASHBACK TABLE … TO, of one that was emptied.
+        Refilled = "refilled",
+        /// FLASHBACK DATABASE, of one with two tables.
+        FlashedBack = "flashed-back",
+        /// ADMIN UNDO DDL JOBS, of a RENAME TABLE.
+        NamedBack = "named-back",
+        /// ADMIN UNDO DDL JOBS, of an ADD INDEX.
+        Withdrawn = "withdrawn",
+    }
+}
+
+impl Kind {
+    /// Is it about the table `r` as a whole, and not about `t`?
+    pub(crate) fn is_of_whole_table(self) -> bool {
+        matches!(self, Kind::Dropped | Kind::Emptied) || self.brings_table_back()
+    }
+
+    pub(crate) fn brings_table_back(self) -> bool {
+        matches!(
+            self,
+            Kind::Recovered | Kind::Refilled | Kind::FlashedBack | Kind::NamedBack
+        )
     }
 }
 
@@ -130,7 +158,11 @@ impl Scenario {
         // Over no rows there is no duplicate, and no time to cancel anything.
         let possible =
             |s: &Scenario| s.size != Size::Empty || !matches!(s.kind, Kind::Duplicate | Kind::Cancelled);
-        both.filter(possible).collect()
+        // These look at no rows: one size tells all.
+        let differs = |s: &Scenario| {
+            s.size == Size::Small || !(s.kind.is_of_whole_table() || s.kind == Kind::Withdrawn)
+        };
+        both.filter(possible).filter(differs).collect()
     }
 }
 

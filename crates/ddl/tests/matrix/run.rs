@@ -189,17 +189,14 @@ fn returns_error(point: &str) -> bool {
 
 async fn disturbed(world: &World, cell: &Cell) -> Ended {
     let node = world.node();
+    let asked = request(node, world.dir.path(), cell.scenario).await;
     let (submitted, id) = watch::channel(None);
     let (mut trap, command) = arm(node, cell, id);
     let (mut happened, mut stopped_after) = (false, None);
     let mut commanded = None;
     let lifted = tokio::time::Instant::now() + FOR_GOOD;
     let work = async {
-        let id = match node
-            .ddl
-            .submit(request(node, world.dir.path(), cell.scenario))
-            .await
-        {
+        let id = match node.ddl.submit(asked).await {
             Ok(id) => id,
             Err(error) => {
                 // Refused: no job, now or later.

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ilmenite_catalog::{CheckInfo, Name, ReferentialAction, SchemaState};
+use ilmenite_catalog::{CheckInfo, Name, ReferentialAction, SchemaState, TableId};
 use ilmenite_codec::Handle;
-use ilmenite_ddl::{AlterAction, DdlError, DdlStatement, ForeignKeySpec, JobId, JobRequest, JobSettings};
+use ilmenite_ddl::{
+    AlterAction, DdlError, DdlStatement, ForeignKeySpec, JobId, JobRequest, JobSettings, TableName,
+};
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -26,12 +28,22 @@ const WIDTH: i32 = 700;
 /// Rows that tell where a finished task may yet leave objects.
 const SWEEPS: &[u8] = b"i/ddl/sweep/";
 
+/// Rows of tables that can come back.
+const DROPPED: &[u8] = b"i/ddl/dropped/";
+
+/// Of the table `r`.
+const KEPT_ROWS: usize = 20;
+
 pub(crate) struct World {
     pub dir: TempDir,
     pub size: Size,
     node: Option<Node>,
     /// The last job there was before the cell.
     pub last_job: JobId,
+    /// The table `r`, where the cell is about it, and what is done to it.
+    whole: Option<(TableId, Kind)>,
+    /// The cell's job is to take an index from `t`, where others add something.
+    withdraws: bool,
 }
 
 impl World {
@@ -45,6 +57,8 @@ impl World {
             size,
             node: Some(node),
             last_job: 0,
+            whole: None,
+            withdraws: false,
         };
         world.last_job = world.newest_job().await;
         world
@@ -68,25 +82,75 @@ impl World {
     }
 
     pub(crate) async fn newest_job(&self) -> JobId {
-        let jobs = self.node().ddl.jobs(1).await.unwrap();
-        jobs.iter().map(|job| job.job_id).max().unwrap_or(0)
+        newest_job(self.node()).await
     }
 
     /// What has to be there before the cell's job.
     pub(crate) async fn prepare(&mut self, kind: Kind) {
-        if kind != Kind::Restored {
+        let node = self.node.as_ref().expect("the node runs");
+        if kind == Kind::Restored {
+            node.alter("t", vec![add(key("i", &["a"]))]).await.unwrap();
+            let dropped = alter("t", vec![drop_index("i")]);
+            node.run_with(dropped, undoable()).await.unwrap();
+        } else if kind == Kind::Withdrawn {
+            let added = alter("t", vec![add(key("i", &["a"]))]);
+            node.run_with(added, undoable()).await.unwrap();
+            self.withdraws = true;
+        } else if kind.is_of_whole_table() {
+            let mut new = plain("r");
+            new.indexes.push(key("i", &["a"]));
+            self.whole = Some((node.create(new).await.id, kind));
+            let rows: Vec<_> = (0..KEPT_ROWS as i64).map(|id| row(id, Some(id), "r")).collect();
+            node.insert("r", &rows).await;
+            for statement in way_there(kind) {
+                node.run_with(statement, undoable()).await.unwrap();
+            }
+        } else {
             return;
         }
-        let node = self.node();
-        node.alter("t", vec![add(key("i", &["a"]))]).await.unwrap();
-        let settings = JobSettings {
-            undo_seconds: 3600,
-            ..Default::default()
-        };
-        let dropped = alter("t", vec![drop_index("i")]);
-        node.run_with(dropped, settings).await.unwrap();
         node.assert_nothing_left(self.dir.path()).await;
         self.last_job = self.newest_job().await;
+    }
+
+    /// However the job has ended, `r` is either there or can come back, once and with all that it had. Then it goes for good.
+    async fn clear_whole(&self, id: TableId, kind: Kind) {
+        let node = self.node();
+        let is_there = self.is_there(id, kind);
+        let expected = match kind {
+            _ if is_there => 0,
+            Kind::NamedBack => 0,
+            Kind::FlashedBack => 2,
+            _ => 1,
+        };
+        assert_eq!(node.scan(KeyRange::prefix(DROPPED)).await.len(), expected);
+        if !is_there {
+            if node.find("r").is_some() {
+                assert!(node.rows("r").await.is_empty());
+                node.run(drop_table("r")).await.unwrap();
+            }
+            node.run(way_back(node, kind, self.last_job).await).await.unwrap();
+        }
+        if kind == Kind::Refilled {
+            assert!(node.rows("s").await.is_empty());
+            node.run(drop_table("s")).await.unwrap();
+        } else if kind == Kind::FlashedBack {
+            assert!(node.catalog.view().table("d", "s").is_some());
+            node.run(rename(TableName::new("d", "r"), name("r")))
+                .await
+                .unwrap();
+            node.run(drop_database()).await.unwrap();
+        }
+        // What was put down for deletion by mistake is deleted by now.
+        node.assert_nothing_left(self.dir.path()).await;
+        assert_eq!((node.table("r").id, node.rows("r").await.len()), (id, KEPT_ROWS));
+        node.check("r").await;
+        node.run(drop_table("r")).await.unwrap();
+    }
+
+    fn is_there(&self, id: TableId, kind: Kind) -> bool {
+        let schema = if kind == Kind::FlashedBack { "d" } else { "test" };
+        let view = self.node().catalog.view();
+        view.table(schema, "r").is_some_and(|table| table.id == id)
     }
 
     /// How often each point is passed when nothing happens there, until nothing is left of the job.
@@ -131,17 +195,15 @@ impl World {
 
     /// As it was before a cell.
     pub(crate) async fn clear(&mut self) {
+        if let Some((id, kind)) = self.whole.take() {
+            self.clear_whole(id, kind).await;
+        }
+        self.withdraws = false;
         let node = self.node();
         let mut actions = Vec::new();
         let table = node.table("t");
         if !table.has_clustered_key() {
-            let tables = vec![name("t")];
-            let drop = DdlStatement::DropTables {
-                temporary: false,
-                tables,
-                if_exists: false,
-            };
-            node.run(drop).await.unwrap();
+            node.run(drop_table("t")).await.unwrap();
             fill(node, self.size).await;
         } else if self.is_altered() {
             if table.column("s").is_some() {
@@ -194,7 +256,13 @@ impl World {
 
     /// Has a job gone through?
     pub(crate) fn is_altered(&self) -> bool {
+        if let Some((id, kind)) = self.whole {
+            return self.is_there(id, kind) == kind.brings_table_back();
+        }
         let table = self.node().table("t");
+        if self.withdraws {
+            return table.indexes.is_empty();
+        }
         let changed = table.columns[2].field_type.flen != WIDTH || table.column("s").is_some();
         changed || !table.indexes.is_empty() || !table.foreign_keys.own.is_empty()
     }
@@ -235,9 +303,97 @@ pub(crate) async fn open(directory: &Path, sync: bool) -> Node {
     Node::open_with(directory, options).await
 }
 
-/// The cell's ALTER TABLE. A unique index has a key that no two rows share, by their ids.
-pub(crate) fn request(node: &Node, directory: &Path, scenario: Scenario) -> JobRequest {
+fn undoable() -> JobSettings {
+    JobSettings {
+        undo_seconds: 3600,
+        ..Default::default()
+    }
+}
+
+fn drop_table(table: &str) -> DdlStatement {
+    DdlStatement::DropTables {
+        temporary: false,
+        tables: vec![name(table)],
+        if_exists: false,
+    }
+}
+
+fn drop_database() -> DdlStatement {
+    DdlStatement::DropDatabase {
+        name: Name::new("d"),
+        if_exists: false,
+    }
+}
+
+fn rename(from: TableName, to: TableName) -> DdlStatement {
+    DdlStatement::RenameTables {
+        renames: vec![(from, to)],
+    }
+}
+
+async fn newest_job(node: &Node) -> JobId {
+    let jobs = node.ddl.jobs(1).await.unwrap();
+    jobs.iter().map(|job| job.job_id).max().unwrap_or(0)
+}
+
+/// What takes `r` to where the cell's job brings it back from.
+fn way_there(kind: Kind) -> Vec<DdlStatement> {
+    let aside = rename(name("r"), name("s"));
+    match kind {
+        Kind::Recovered => vec![drop_table("r")],
+        Kind::Refilled => vec![aside, DdlStatement::TruncateTable { table: name("s") }],
+        Kind::NamedBack => vec![aside],
+        Kind::FlashedBack => vec![
+            DdlStatement::CreateDatabase {
+                name: Name::new("d"),
+                charset: "utf8mb4".into(),
+                collate: "utf8mb4_bin".into(),
+                if_not_exists: false,
+            },
+            DdlStatement::CreateTableLike {
+                table: TableName::new("d", "s"),
+                like: name("r"),
+                if_not_exists: false,
+            },
+            rename(name("r"), TableName::new("d", "r")),
+            drop_database(),
+        ],
+        _ => Vec::new(),
+    }
+}
+
+/// `prepared`: the last job before the cell's.
+async fn way_back(node: &Node, kind: Kind, prepared: JobId) -> DdlStatement {
+    let recover = |table: &str, to: Option<TableName>| DdlStatement::RecoverTable {
+        table: Some(name(table)),
+        job: None,
+        to,
+    };
+    match kind {
+        Kind::NamedBack | Kind::Withdrawn => node.ddl.undoing(prepared).await.unwrap(),
+        Kind::FlashedBack => DdlStatement::RecoverDatabase {
+            name: Name::new("d"),
+            job: None,
+            to: Name::new("d"),
+        },
+        Kind::Refilled => recover("s", Some(name("r"))),
+        _ => recover("r", None),
+    }
+}
+
+/// The cell's statement. A unique index has a key that no two rows share, by their ids.
+pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -> JobRequest {
+    let of_whole = |statement| JobRequest {
+        query: String::new(),
+        statement,
+        settings: undoable(),
+    };
     let actions = match scenario.kind {
+        Kind::Dropped => return of_whole(drop_table("r")),
+        Kind::Emptied => return of_whole(DdlStatement::TruncateTable { table: name("r") }),
+        Kind::Recovered | Kind::Refilled | Kind::FlashedBack | Kind::NamedBack | Kind::Withdrawn => {
+            return of_whole(way_back(node, scenario.kind, newest_job(node).await).await);
+        }
         Kind::Plain => vec![add(key("i", &["b", "a"]))],
         Kind::Unique | Kind::Cancelled | Kind::Postponed => vec![add(unique("i", &["b", "id"]))],
         Kind::Duplicate => vec![add(unique("i", &["b"]))],
@@ -323,7 +479,7 @@ pub(crate) async fn undisturbed(
 ) -> ilmenite_ddl::Result<ilmenite_ddl::JobOutcome> {
     let writing = write_meanwhile(node, scenario.size);
     let work = async {
-        let ran = match node.ddl.submit(request(node, directory, scenario)).await {
+        let ran = match node.ddl.submit(request(node, directory, scenario).await).await {
             Ok(id) => {
                 cancel_if_asked(node, id, scenario);
                 outcome(node, id, scenario.kind).await

@@ -32,7 +32,7 @@ use ilmenite_store::{Error, Result, Shipping};
 
 pub use base::Base;
 pub use position::Position;
-pub(crate) use record::NewRecord;
+pub(crate) use record::{NewRecord, Record};
 pub use replica::Replica;
 pub use shipping::{Records, StoreLog};
 use spool::Spool;

@@ -7,7 +7,7 @@ use crate::staged::StagedCommit;
 use crate::tests::{SMALL_THRESHOLDS, open, test_options};
 use crate::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_store::conformance::{mutation, scan_all, write};
-use ilmenite_store::{Check, KeyRange, ScanOptions, Store};
+use ilmenite_store::{Check, CommitRequest, Error, KeyRange, ScanOptions, Store};
 
 fn key(i: usize) -> String {
     format!("pA{i:04}")
@@ -181,6 +181,63 @@ async fn nobody_sees_a_large_transaction_ended_while_copies_have_its_old_rows() 
         assert!(ended.recv_timeout(Duration::from_millis(200)).is_err());
     });
     assert_eq!((ended.try_recv(), len(&s)), (Ok(()), 0));
+}
+
+async fn commit_row(
+    s: &EmbeddedStore,
+    start_ts: Timestamp,
+    i: usize,
+    check: Check,
+) -> Result<Timestamp, Error> {
+    let request = CommitRequest {
+        start_ts,
+        mutations: vec![mutation(&key(i), Some("mine"), check)],
+        ..CommitRequest::default()
+    };
+    s.commit(request).await
+}
+
+#[tokio::test]
+async fn a_commit_goes_by_a_copy_only_where_nothing_was_written_since_it_began() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    let begin = async || s.begin_timestamp().await.unwrap();
+    write_often(&s, 2, 1).await;
+    let before_the_copy = begin().await;
+    write(&*s, &[(&key(1), None)]).await;
+    let (keyspace, _) = filled(&s);
+    let refused = commit_row(&s, before_the_copy, 1, Check::Unchanged).await;
+    assert!(matches!(refused, Err(Error::WriteConflict { .. })), "{refused:?}");
+    let refused = commit_row(&s, begin().await, 0, Check::MustNotExist).await;
+    assert!(matches!(refused, Err(Error::KeyExists { .. })), "{refused:?}");
+
+    let (first, second, beside) = (begin().await, begin().await, begin().await);
+    commit_row(&s, first, 1, Check::MustNotExist).await.unwrap();
+    let refused = commit_row(&s, second, 1, Check::Unchanged).await;
+    assert!(matches!(refused, Err(Error::WriteConflict { .. })), "{refused:?}");
+    let last = commit_row(&s, beside, 0, Check::Unchanged).await.unwrap();
+
+    // The engine is not asked: it has this row.
+    let gone = stored_key(1);
+    keyspace.cache.write([(&gone[..], last, None)].into_iter());
+    commit_row(&s, begin().await, 1, Check::MustNotExist)
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_commit_meets_the_piece_of_a_large_transaction_that_no_copy_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    write_often(&s, 2, 1).await;
+    let large = s.begin_timestamp().await.unwrap();
+    let piece = vec![mutation(&key(0), Some("new"), Check::Unchanged)];
+    let mut stage = s.stage(large, true).unwrap();
+    stage.write(piece).await.unwrap();
+    filled(&s);
+    let start_ts = s.begin_timestamp().await.unwrap();
+    let refused = commit_row(&s, start_ts, 0, Check::Unchanged).await;
+    assert!(matches!(refused, Err(Error::WriteConflict { .. })), "{refused:?}");
 }
 
 #[tokio::test]

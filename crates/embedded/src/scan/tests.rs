@@ -138,6 +138,21 @@ async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
             let rows = scan_all(&s, range, ts, options).await;
             assert_eq!(rows, expected[from..to][..limit.min(to - from)]);
         }
+        // As a join looks them up: ranges of 1 to 40 rows, in batches that end within some.
+        let spans = Vec::from_iter((0..200usize).map(|nth| (40 * nth, 40 * nth + 1 + nth % 40)));
+        let range =
+            |(from, to): &(usize, usize)| KeyRange::new(expected[*from].0.clone(), expected[*to].0.clone());
+        let mut ranges: VecDeque<KeyRange> = spans.iter().map(range).collect();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let (mut rows, mut batch) = (Vec::<(String, String)>::new(), KvBatch::new());
+        while !ranges.is_empty() {
+            s.read_ranges(&mut ranges, ts, &mut batch, 1000, false)
+                .await
+                .unwrap();
+            rows.extend(batch.iter().map(|(k, v)| (text(k), text(v))));
+        }
+        let wanted = spans.iter().flat_map(|(from, to)| &expected[*from..*to]);
+        assert_eq!(rows, wanted.cloned().collect::<Vec<_>>());
     }
 }
 
@@ -207,4 +222,29 @@ async fn a_scan_of_many_old_versions_goes_on_in_the_cache_and_says_the_same() {
     let mut rows = scan_all(&s, KeyRange::prefix(b"pA"), ts, reverse).await;
     rows.reverse();
     assert_eq!(rows, expected);
+}
+
+#[tokio::test]
+async fn the_batch_of_a_short_range_does_not_grow() {
+    let dir = tempfile::tempdir().unwrap();
+    let (s, _) = filled(&dir).await;
+    let ts = s.timestamp().await.unwrap();
+    for reverse in [false, true] {
+        let room = |rows: usize, limit: usize| {
+            let options = ScanOptions {
+                reverse,
+                limit,
+                bypass_cache: true,
+                ..ScanOptions::default()
+            };
+            let (keyspaces, range) = (&s.core.keyspaces, KeyRange::new(key(100), key(100 + rows)));
+            let mut scan = EmbeddedScan::new(keyspaces.clone(), keyspaces.view(), &range, ts, options);
+            let mut batch = KvBatch::new();
+            scan.read_batch(&mut batch).unwrap();
+            assert_eq!(batch.len(), rows.min(limit));
+            batch.capacity_bytes()
+        };
+        assert_eq!(room(100, usize::MAX), room(2, usize::MAX));
+        assert!(room(100, 1) < 100);
+    }
 }

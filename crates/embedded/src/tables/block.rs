@@ -18,6 +18,10 @@ const TRAILER_BYTES: usize = 31;
 const END_OF_ENTRIES: u8 = 0xff;
 /// The types of entries without a value.
 const TOMBSTONES: [u8; 2] = [1, 2];
+/// What the processor fetches from memory at once.
+const LINE_BYTES: usize = 64;
+/// So many places of a block are fetched ahead, at most.
+const MAX_FETCHED: usize = 48;
 
 /// Start and end within some bytes.
 pub(super) type Span = (usize, usize);
@@ -56,9 +60,14 @@ fn order(mut a: &[u8], mut b: &[u8]) -> Ordering {
     a.iter().cmp(b)
 }
 
-#[inline]
+#[inline(always)]
 fn number(data: &[u8], at: &mut usize) -> u64 {
-    let (mut number, mut shift) = (0, 0);
+    let first = data[*at];
+    *at += 1;
+    if first < 0x80 {
+        return first.into();
+    }
+    let (mut number, mut shift) = (u64::from(first & 0x7f), 7);
     loop {
         let byte = data[*at];
         *at += 1;
@@ -71,11 +80,17 @@ fn number(data: &[u8], at: &mut usize) -> u64 {
 }
 
 /// Bytes behind their length.
-#[inline]
+#[inline(always)]
 fn span(data: &[u8], at: &mut usize) -> Span {
     let len = number(data, at) as usize;
     *at += len;
     (*at - len, *at)
+}
+
+/// Has these places fetched from memory side by side. A search would wait for one after the other: each says where the next is.
+#[inline]
+fn fetch(data: &[u8], places: impl Iterator<Item = usize>) {
+    std::hint::black_box(places.take(MAX_FETCHED).fold(0u8, |bits, at| bits | data[at]));
 }
 
 #[derive(Clone, Copy)]
@@ -110,8 +125,9 @@ impl Restarts {
     /// The first from `low` on whose key is not before `to`; `count` if there is none. `numbers`: those before an entry's key.
     #[inline]
     fn search(&self, data: &[u8], mut low: usize, numbers: usize, to: &[u8]) -> usize {
-        // What is looked for next is often near.
+        // What is looked for next is often near: the steps from there begin short.
         let (mut high, mut middle) = (self.count, low);
+        let mut step = if low == 0 { self.count } else { 1 };
         while low < high {
             let mut at = self.get(data, middle) + 1;
             for _ in 0..numbers {
@@ -122,7 +138,8 @@ impl Restarts {
                 true => low = middle + 1,
                 false => high = middle,
             }
-            middle = low.midpoint(high);
+            middle = low.midpoint(high).min(low + step);
+            step = self.count.min(4 * step);
         }
         low
     }
@@ -194,26 +211,51 @@ impl Entries {
         self.place.next(&self.data, self.base, self.restarts.interval)
     }
 
-    /// Goes on behind the entries that `take` takes, which is given the block with each. The last of them.
-    #[inline]
-    pub(super) fn pass_while(&mut self, mut take: impl FnMut(&[u8], &Item) -> bool) -> Option<Item> {
+    /// Goes on behind the entries that `take` takes, which is given the block with each. Where the last of them begins: to keep
+    /// all of each, in case it is the last, would be much of the loop's work.
+    #[inline(always)]
+    pub(super) fn pass_while(&mut self, mut take: impl FnMut(&[u8], &Item) -> bool) -> Option<usize> {
         let (data, base, interval) = (&self.data[..], self.base, self.restarts.interval);
-        let (mut place, mut behind, mut last) = (self.place, self.place, None);
-        while let Some(item) = behind.next(data, base, interval)
-            && take(data, &item)
-        {
-            (place, last) = (behind, Some(item));
+        let (mut place, mut last) = (self.place, self.place.at);
+        loop {
+            let mut behind = place;
+            match behind.next(data, base, interval) {
+                Some(item) if take(data, &item) => (last, place) = (place.at, behind),
+                _ => break,
+            }
         }
         self.place = place;
-        last
+        (last < place.at).then_some(last)
+    }
+
+    /// The entry that was passed last, which begins `at`.
+    pub(super) fn passed(&self, at: usize) -> Option<Item> {
+        let interval = self.restarts.interval;
+        let mut place = Place {
+            at,
+            // None, if it is a restart.
+            left: (self.place.left + 1) % interval,
+            ..self.place
+        };
+        place.next(&self.data, self.base, interval)
     }
 
     /// Goes on so that the next is the first at or behind `to`, unless it is beyond that.
     pub(super) fn seek(&mut self, to: &[u8]) {
-        let behind = self.restarts.search(&self.data, self.place.restart, 1, to);
+        let (data, restarts) = (&self.data[..], self.restarts);
+        if self.place.at == 0 {
+            fetch(data, (0..restarts.count).map(|nth| restarts.get(data, nth)));
+        }
+        let behind = restarts.search(data, self.place.restart, 1, to);
         if behind > self.place.restart {
+            let at = restarts.get(data, behind - 1);
+            let end = match behind < restarts.count {
+                true => restarts.get(data, behind),
+                false => restarts.at,
+            };
+            fetch(data, (at..end).step_by(LINE_BYTES));
             self.place = Place {
-                at: self.restarts.get(&self.data, behind - 1),
+                at,
                 restart: behind - 1,
                 ..Place::default()
             };

@@ -21,6 +21,8 @@ impl TableIter {
     /// The entry that `advance` went to is the last row of the batch. Adds the rows that follow it in its block, up to the first
     /// entry that is anything but the newest version of a row that is there, at a time that the reader `sees`. It is then at the
     /// last of them; how many they are.
+    // By itself, so that the loop has the registers.
+    #[inline(never)]
     pub(crate) fn copy_rows(
         &mut self,
         wanted: &RowsWanted<'_>,
@@ -41,6 +43,12 @@ impl TableIter {
         };
         // The key of an entry before the end is before it, too.
         let limit = self.bound.as_deref().into_iter().chain(wanted.end).min();
+        let (most_rows, most_bytes) = (before.saturating_add(wanted.rows), wanted.batch_bytes);
+        let key_only = wanted.key_only;
+        // Kept here: to read from the batch what was just written waits for all that was written before.
+        let mut last_byte = batch.key(before - 1).last().copied();
+        // Neighbours were often written at one time.
+        let mut seen: Option<Timestamp> = None;
         lead.pass_while(limit, |data, item| {
             let shared = &data[item.prefix.0..item.prefix.1];
             // One that shares all of its stored key with another is a version of that.
@@ -49,18 +57,24 @@ impl TableIter {
             let (Some((rest, ts)), Some(value)) = (rest, value) else {
                 return false;
             };
-            let last = &batch.key(batch.len() - 1)[prefix_len..];
-            let is_older = last.last() == rest.last() && is_joined(last, shared, rest);
-            let is_full = batch.len() - before >= wanted.rows || batch.bytes() >= wanted.batch_bytes;
-            if is_older || is_full || !sees(ts) {
+            let is_older = last_byte == rest.last().copied()
+                && is_joined(&batch.key(batch.len() - 1)[prefix_len..], shared, rest);
+            if is_older || batch.len() >= most_rows || batch.bytes() >= most_bytes {
                 return false;
             }
+            if seen != Some(ts) {
+                if !sees(ts) {
+                    return false;
+                }
+                seen = Some(ts);
+            }
+            last_byte = rest.last().copied();
             let key = [
                 (prefix, prefix_len),
                 (&data[item.prefix.0..], shared.len()),
                 (&data[item.rest.0..], rest.len()),
             ];
-            batch.push_parts(key, if wanted.key_only { &[] } else { value });
+            batch.push_parts(key, if key_only { &[] } else { value });
             true
         });
         batch.len() - before

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use lsm_tree::table::block::BlockType;
 use lsm_tree::table::{Block, BlockHandle, GlobalTableId};
 use lsm_tree::{
-    AbstractTree, AnyTree, DescriptorTable, InternalValue, Memtable, Result, SeqNo, Table, TreeId, UserKey,
-    UserValue, ValueType,
+    AbstractTree, AnyTree, Cache, DescriptorTable, InternalValue, Memtable, Result, SeqNo, Table, TreeId,
+    UserKey, UserValue, ValueType,
 };
 
 use super::block::{Entries, Handles, Item};
@@ -71,7 +71,7 @@ impl Source {
         let blocks = Blocks {
             tree: tree.id(),
             files: tree.tree_config().descriptor_table.clone(),
-            is_long: reach.is_long,
+            long: reach.is_long.then(Room::default),
             run,
             left: first..first + wanted,
             from: reach.from.to_vec(),
@@ -160,7 +160,7 @@ impl Source {
 
     /// Goes on within the block for as long as entries lie before `limit` and `take` takes them, which is given the block with
     /// each. It must take none with the key of the one before.
-    #[inline]
+    #[inline(always)]
     pub(super) fn pass_while(&mut self, limit: Option<&[u8]>, mut take: impl FnMut(&[u8], &Item) -> bool) {
         let Rest::Blocks(blocks) = &mut self.rest else {
             return;
@@ -176,7 +176,7 @@ impl Source {
                 && limit.is_none_or(|limit| item.is_before(data, limit))
                 && take(data, item)
         });
-        if let Some(item) = last {
+        if let Some(item) = last.and_then(|at| entries.passed(at)) {
             self.key.clear();
             self.key
                 .extend_from_slice(&entries.data[item.prefix.0..item.prefix.1]);
@@ -293,7 +293,8 @@ impl Recent {
 struct Blocks {
     tree: TreeId,
     files: Files,
-    is_long: bool,
+    /// Of a long read.
+    long: Option<Room>,
     run: Run,
     /// Its tables that are still to come.
     left: Range<usize>,
@@ -373,7 +374,7 @@ impl Blocks {
                 continue;
             };
             if let Some(handle) = open.next_handle(&self.from)? {
-                let block = open.file.block(handle, BlockType::Data, self.is_long)?;
+                let block = open.file.block(handle, BlockType::Data, self.long.as_mut())?;
                 let mut entries = Entries::new(block, open.file.table.global_seqno());
                 entries.seek(&self.from);
                 return Ok(Some(entries));
@@ -403,6 +404,26 @@ impl OpenTable {
     }
 }
 
+/// Whether the cache has room for the blocks of a long read.
+#[derive(Default)]
+struct Room {
+    /// For so many more it counts as full: to ask takes the lock of each of its shards.
+    full_for: u8,
+}
+
+impl Room {
+    fn is_left(&mut self, cache: &Cache, bytes: u32) -> bool {
+        if self.full_for > 0 {
+            self.full_for -= 1;
+        } else if cache.size() + u64::from(bytes) < cache.capacity() / 8 * 7 {
+            return true;
+        } else {
+            self.full_for = u8::MAX;
+        }
+        false
+    }
+}
+
 struct TableFile {
     table: Table,
     id: GlobalTableId,
@@ -411,11 +432,11 @@ struct TableFile {
 
 impl TableFile {
     fn index_block(&self, at: BlockHandle) -> Result<Handles> {
-        self.block(at, BlockType::Index, false).map(Handles::new)
+        self.block(at, BlockType::Index, None).map(Handles::new)
     }
 
     /// From the engine's cache, or into it; for a long read only while there is room.
-    fn block(&self, at: BlockHandle, of: BlockType, is_long: bool) -> Result<Block> {
+    fn block(&self, at: BlockHandle, of: BlockType, long: Option<&mut Room>) -> Result<Block> {
         let (cache, metadata) = (&self.table.cache, &self.table.metadata);
         if let Some(block) = cache.get_block(self.id, at.offset()) {
             return Ok(block);
@@ -431,7 +452,7 @@ impl TableFile {
                 block.header.block_type.into(),
             )));
         }
-        if !is_long || cache.size() + u64::from(at.size()) < cache.capacity() / 8 * 7 {
+        if long.is_none_or(|room| room.is_left(cache, at.size())) {
             cache.insert_block(self.id, at.offset(), block.clone());
         }
         Ok(block)

@@ -28,15 +28,21 @@ pub(crate) struct ExplainArgs {
 pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let verb = args.statement.split_whitespace().next().unwrap_or_default();
     // EXPLAIN ANALYZE would run what follows.
-    if !["ALTER", "CREATE", "DROP"]
-        .iter()
-        .any(|known| known.eq_ignore_ascii_case(verb))
-    {
-        return Err("a schema change begins with ALTER, CREATE or DROP".into());
+    let verbs = [
+        "ALTER",
+        "CREATE",
+        "DROP",
+        "RENAME",
+        "TRUNCATE",
+        "RECOVER",
+        "FLASHBACK",
+    ];
+    if !verbs.iter().any(|known| known.eq_ignore_ascii_case(verb)) {
+        return Err(format!("a schema change begins with one of {}", verbs.join(", ")));
     }
     let mut conn = args.server.connect(args.database.as_deref()).await?;
-    let format = if args.json { "FORMAT = JSON " } else { "" };
-    let explain = format!("EXPLAIN {format}{}", args.statement);
+    let format = if args.json { "JSON" } else { "TRADITIONAL" };
+    let explain = format!("EXPLAIN FORMAT = {format} {}", args.statement);
     // Only one statement can be prepared: those behind it would be run, not explained.
     conn.prep(&explain).await.map_err(text)?;
     let rows: Vec<Row> = conn.query(explain).await.map_err(text)?;

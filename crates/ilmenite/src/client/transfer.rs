@@ -30,6 +30,10 @@ pub(crate) struct BackupArgs {
     #[arg(long, value_name = "N")]
     keep: Option<std::num::NonZeroU32>,
 
+    /// Not as they are now, but as they were at this time or timestamp
+    #[arg(long, value_name = "TIME")]
+    snapshot: Option<String>,
+
     #[command(flatten)]
     how: How,
 
@@ -189,7 +193,10 @@ pub(super) fn quoted(text: &str) -> String {
 
 pub(crate) async fn backup(args: BackupArgs) -> Result<(), String> {
     let incremental = if args.incremental { " INCREMENTAL" } else { "" };
-    let options = args.how.options() + incremental + &clause("KEEP =", args.keep);
+    let options = args.how.options()
+        + incremental
+        + &clause("KEEP =", args.keep)
+        + &clause("SNAPSHOT =", args.snapshot.as_deref().map(quoted));
     let sql = format!("BACKUP {} TO {}{options}", args.what.names(), quoted(&args.uri));
     let conn = args.server.connect(None).await?;
     print_backup(&run(&args.server, conn, &sql, Watched::Task("SHOW BACKUPS")).await?);
@@ -252,6 +259,15 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), String> {
         args.with.options()
     );
     let rows = match answer(&args.server, conn, &sql, Watched::Import(&table)).await? {
+        // It is detached.
+        (Some(row), _) if cell(&row, "Status") != "finished" => {
+            println!(
+                "{table}: job {} is {}",
+                cell(&row, "Job_ID"),
+                cell(&row, "Status")
+            );
+            return Ok(());
+        }
         (Some(row), _) => cell(&row, "Imported_Rows"),
         (None, affected) => affected.to_string(),
     };

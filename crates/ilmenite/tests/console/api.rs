@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::slow_build;
+use crate::support::cluster::Cluster;
 use crate::support::http::{Answer, Visitor, request};
 use crate::support::{Server, job, rows, run, value, wait_until};
 
@@ -160,6 +161,7 @@ const HOSTILE: &str = r#"
 403 | ann:right     | POST /jobs/$JOB | | {"act": "undo"}
 403 | ann:right     | POST /kill | | {"act": "connection", "connection": $CONNECTION}
 403 | ann:right     | GET /nodes | |
+403 | ann:right     | GET /settings/nodes | |
 403 | ann:right     | GET /jobs/$JOB/trace | |
 404 | ann:right     | GET /jobs/$JOB | |
 400 | root:         | GET /jobs/1%20OR%201 | |
@@ -280,6 +282,8 @@ async fn the_command_explain_runs_nothing() {
     for (statement, exit) in [
         ("ALTER TABLE t ADD INDEX i (a); DROP TABLE t", 1),
         ("ALTER TABLE t ADD INDEX i (a);", 0),
+        ("RENAME TABLE t TO u", 0),
+        ("TRUNCATE t", 0),
     ] {
         let (mut command, port) = (crate::support::binary(), server.address().port().to_string());
         command.args(["explain", "--port", &port, "--database", "test", statement]);
@@ -287,4 +291,215 @@ async fn the_command_explain_runs_nothing() {
         assert_eq!(code, Some(exit), "{said}");
     }
     run(&mut conn, "SELECT * FROM t").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_table_comes_back_from_its_page() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE TABLE t (a INT)",
+        "INSERT INTO t VALUES (7)",
+        "DROP TABLE t",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let id = job::newest(&mut conn).await.id;
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let page = root.get(&format!("/jobs/{id}")).await.body;
+    assert!(page.contains("Bring its rows back"), "{page}");
+    let kept = "can be recovered for 24 h, 1 table is kept until then and takes about";
+    assert!(page.contains(kept), "{page}");
+    let recover = format!("RECOVER TABLE BY JOB {id}");
+    let fields = |act| [("statement", recover.as_str()), ("act", act)];
+    let explained = root.post("/change", &fields("explain")).await.body;
+    assert!(
+        explained.contains("<strong>recover table</strong> instant"),
+        "{explained}"
+    );
+    assert!(rows(&mut conn, "SHOW TABLES").await.is_empty());
+    assert_eq!(root.post("/change", &fields("run")).await.status, 303);
+    assert_eq!(value(&mut conn, "SELECT a FROM t").await, "7");
+    // What is kept now is another job's.
+    run(&mut conn, "DROP TABLE t").await;
+    let page = root.get(&format!("/jobs/{id}")).await.body;
+    assert!(
+        !page.contains("Bring its rows back") && !page.contains(kept),
+        "{page}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_database_comes_back_from_its_page_for_who_could_have_moved_its_tables() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE USER ann IDENTIFIED BY 'a'",
+        "GRANT ALL ON hers.* TO ann",
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (a INT)",
+        "INSERT INTO d.t VALUES (7)",
+        "DROP DATABASE d",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let id = job::newest(&mut conn).await.id;
+    let ann = Visitor::login(server.status_address(), "ann", "a").await;
+    let taking = [("statement", "FLASHBACK DATABASE d TO hers"), ("act", "run")];
+    assert_ne!(ann.post("/change", &taking).await.status, 303);
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let page = root.get(&format!("/jobs/{id}")).await.body;
+    assert!(page.contains(&format!("DATABASE+%60d%60+BY+JOB+{id}")), "{page}");
+    let flashback = format!("FLASHBACK DATABASE `d` BY JOB {id}");
+    let fields = [("statement", flashback.as_str()), ("act", "run")];
+    assert_eq!(root.post("/change", &fields).await.status, 303);
+    assert_eq!(value(&mut conn, "SELECT a FROM d.t").await, "7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_of_a_truncate_brings_back_its_own_rows_and_not_those_of_a_later_one() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in ["CREATE TABLE t (a INT)", "INSERT INTO t VALUES (7)", "TRUNCATE t"] {
+        run(&mut conn, sql).await;
+    }
+    let id = job::newest(&mut conn).await.id;
+    run(&mut conn, "INSERT INTO t VALUES (8)").await;
+    run(&mut conn, "TRUNCATE t").await;
+    let later = job::newest(&mut conn).await.id;
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let page = root.get(&format!("/jobs/{id}")).await.body;
+    assert!(page.contains(&format!("%60t%60+BY+JOB+{id}+TO+")), "{page}");
+    run(&mut conn, &format!("FLASHBACK TABLE t BY JOB {id} TO t_before")).await;
+    assert_eq!(value(&mut conn, "SELECT a FROM t_before").await, "7");
+    // Rights are asked of the name: the job's number alone finds nothing.
+    let other = format!("FLASHBACK TABLE other BY JOB {later} TO u");
+    assert_eq!(crate::support::error(&mut conn, &other).await.code, 8292);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflicts_have_their_rows_for_whoever_may_select_them() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE TABLE t (k VARCHAR(9), p INT, a INT, s TEXT, PRIMARY KEY (k, p)) PARTITION BY HASH (p) PARTITIONS 2",
+        "INSERT INTO t VALUES ('x', 0, 7, NULL), ('y', 1, 7, REPEAT('s', 5000))",
+        "CREATE USER ann, bob",
+        "GRANT SELECT ON test.t TO ann",
+        "GRANT SELECT (a), ALTER ON test.t TO bob",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let build = "ALTER TABLE t ADD UNIQUE u (a) GLOBAL";
+    assert_eq!(crate::support::error(&mut conn, build).await.code, 1062);
+    let line = format!("GET /jobs/{}/conflicts", job::newest(&mut conn).await.id);
+    let seen_by = async |account: &str| {
+        let answer = send(&server, account, &line, "", "").await;
+        let answer: Value = serde_json::from_str(&answer.body).expect("JSON");
+        let both = ["first_row", "second_row"].map(|column| answer["rows"][0][column].as_str());
+        let mut both: Vec<String> = both.into_iter().flatten().map(str::to_owned).collect();
+        both.sort();
+        both
+    };
+    let long = format!("k='y', p=1, a=7, s='{}…'", "s".repeat(100));
+    assert_eq!(seen_by("ann:").await, ["k='x', p=0, a=7, s=NULL", long.as_str()]);
+    assert!(seen_by("bob:").await.is_empty());
+    run(&mut conn, "DELETE FROM t WHERE k = 'y'").await;
+    run(&mut conn, "RENAME TABLE t TO hidden").await;
+    assert!(seen_by("ann:").await.is_empty());
+    assert_eq!(seen_by("root:").await, ["k='x', p=0, a=7, s=NULL"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_breaks_a_check_shows_its_bits_and_bytes_and_is_not_called_a_duplicate() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(
+        &mut conn,
+        "CREATE TABLE t (a INT, s TEXT, b VARBINARY(9), f BIT(9), e ENUM('NULL'))",
+    )
+    .await;
+    run(
+        &mut conn,
+        r"INSERT INTO t VALUES (7, 'x'', y=\n', 0xFF00, 5, 'NULL')",
+    )
+    .await;
+    let check = "ALTER TABLE t ADD CHECK (a < 7)";
+    assert_eq!(crate::support::error(&mut conn, check).await.code, 3819);
+    assert_eq!(
+        value(
+            &mut conn,
+            "SELECT FIRST_ROW FROM information_schema.ddl_conflicts"
+        )
+        .await,
+        r"a=7, s='x\', y=\n', b=x'FF00', f=b'101', e='NULL'"
+    );
+    let id = job::newest(&mut conn).await.id;
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let page = root.get(&format!("/jobs/{id}")).await.body;
+    assert!(
+        page.contains("Values that do not fit") && !page.contains("not unique"),
+        "{page}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_say_what_each_node_was_started_with_and_where_nodes_differ() {
+    let mut cluster = Cluster::start(1, &[], &["--slots", "2"]).await;
+    cluster
+        .add_node(&["--slots", "2", "--service-scope", "far"])
+        .await;
+    let near = &cluster.nodes[0];
+    let found = async |search: &str| {
+        let answer = call(near, &format!("GET /settings/nodes?search={search}"), "").await;
+        let rows = answer["rows"].as_array().expect("rows").iter();
+        rows.map(|row| json!([row["value"], row["source"], row["differs_by_node"]]))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(found("slots").await, vec![json!(["2", "flag", "NO"]); 2]);
+    assert_eq!(found("service-scope").await, [json!(["far", "flag", "YES"])]);
+    assert!(found("version").await.is_empty());
+    let root = Visitor::login(near.status_address(), "root", "").await;
+    let page = root.get("/settings?search=slots").await.body;
+    assert!(page.contains("one a core"), "{page}");
+    run(
+        &mut near.connect().await,
+        "SET GLOBAL tidb_service_scope = 'near'",
+    )
+    .await;
+    let scopes = found("tidb_service_scope").await;
+    assert!(scopes.contains(&json!(["near", "variable", "YES"])), "{scopes:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_by_itself_has_a_lease_without_an_end() {
+    let server = Server::start().await;
+    let ends = "SELECT COUNT(*), COUNT(LEASE_END) FROM information_schema.cluster_info";
+    assert_eq!(rows(&mut server.connect().await, ends).await, [["1", "0"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_jobs_lists_live_ones_first() {
+    let server = Server::with_small_slots().await;
+    let mut conn = server.connect().await;
+    let id = slow_build(&server, &mut conn).await;
+    run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
+    run(&mut conn, "CREATE TABLE later (a INT)").await;
+    let port = server.address().port().to_string();
+    let jobs = |flags: &[&str]| {
+        let mut command = crate::support::binary();
+        command.args(["jobs", "--port", &port]).args(flags);
+        crate::support::output(command, 60)
+    };
+    let (code, said) = jobs(&[]).await;
+    let first = said.lines().nth(1).unwrap_or_default();
+    assert!(
+        code == Some(0) && first.contains("test.w") && first.contains("paus"),
+        "{said}"
+    );
+    let (_, said) = jobs(&["--json", "--last", "1"]).await;
+    let listed: Vec<Value> = serde_json::from_str(&said).expect("a list");
+    assert_eq!(listed.len(), 2, "{said}");
+    assert_eq!(listed[0]["job_id"], id, "{said}");
+    assert_eq!(listed[1]["table_name"], "later", "{said}");
 }

@@ -71,11 +71,27 @@ async fn inspect(browser: &mut Browser, name: &str) {
             }
         }
     }
-    let paint = browser
-        .evaluate("Math.round(performance.getEntriesByName('first-contentful-paint')[0]?.startTime)")
-        .await;
-    println!("{name}: first paint after {paint} ms");
     browser.evaluate("getSelection().removeAllRanges()").await;
+}
+
+/// In milliseconds from the request; null where nothing is painted within a second of the page's arrival.
+const FIRST_PAINT: &str = "new Promise((say) => { setTimeout(say, 1000, null); new PerformanceObserver((all) => \
+    all.getEntriesByName('first-contentful-paint').forEach((paint) => say(paint.startTime)))\
+    .observe({ type: 'paint', buffered: true }); })";
+
+/// The best of many tries counts: a busy machine makes some of them slow, a slow page all.
+async fn paints_in_time(browser: &mut Browser, url: &str) {
+    let mut best = f64::INFINITY;
+    for tries in 1..=30 {
+        browser.open(url).await;
+        best = best.min(browser.evaluate(FIRST_PAINT).await.as_f64().unwrap_or(best));
+        if best <= 200.0 {
+            println!("{url}: first paint after {best:.0} ms, at try {tries}");
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50 * tries)).await;
+    }
+    panic!("{url}: first paint after {best:.0} ms at best");
 }
 
 async fn state_is(browser: &mut Browser, state: &str) {
@@ -150,6 +166,7 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
     browser.sees("Store answers in").await;
     inspect(browser, "nodes").await;
     browser.press("Settings").await;
+    browser.sees("one a core").await;
     browser.fill("search", "_ddl_").await;
     browser.press("Search").await;
     inspect(browser, "settings").await;
@@ -273,9 +290,22 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 3);
     browser.press("Undo…").await;
     browser.press("Undo job").await;
+    browser.sees("This change was undone").await;
+    browser.press("job ").await;
     browser.sees("ADMIN UNDO DDL JOBS").await;
     follow_advice(browser).await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
+    paints_in_time(browser, job.as_str().expect("an address")).await;
+    for page in [
+        "/",
+        "/change",
+        "/tables?database=test",
+        "/statements",
+        "/nodes",
+        "/settings",
+    ] {
+        paints_in_time(browser, &format!("{base}{page}")).await;
+    }
     browser.press("Log out").await;
     browser.until("location.pathname == '/login'").await;
     assert_eq!(browser.asked.iter().find(|url| !url.starts_with(&base)), None);

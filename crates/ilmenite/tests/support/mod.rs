@@ -87,6 +87,8 @@ pub(crate) struct Server {
     /// `--store`; none: a directory of its own.
     store: Option<String>,
     args: Vec<String>,
+    /// `TZ`; none: the machine's.
+    zone: Option<String>,
     child: Option<Child>,
     address: SocketAddr,
     status_address: SocketAddr,
@@ -136,6 +138,7 @@ impl Server {
             dir,
             store,
             args,
+            zone: None,
             child: None,
             address: nowhere,
             status_address: nowhere,
@@ -170,6 +173,11 @@ impl Server {
     /// Other settings from the next start on.
     pub(crate) fn set_args(&mut self, args: &[&str]) {
         self.args = args.iter().map(ToString::to_string).collect();
+    }
+
+    /// Another time zone of the system from the next start on.
+    pub(crate) fn set_zone(&mut self, zone: &str) {
+        self.zone = Some(zone.to_owned());
     }
 
     /// How much it has logged so far.
@@ -214,7 +222,8 @@ impl Server {
             .args(["--port", "0", "--status-port", "0"])
             .arg("--secure-file-priv")
             .arg(std::env::temp_dir())
-            .args(&self.args);
+            .args(&self.args)
+            .envs(self.zone.iter().map(|zone| ("TZ", zone)));
         command
     }
 

@@ -1,10 +1,13 @@
 //! Who comes in, what is kept from others' eyes, and steering from any node.
 
+use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use mysql_async::{Conn, Opts};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use super::support::cluster::Cluster;
 use super::support::raw::Raw;
@@ -12,6 +15,7 @@ use super::support::{Server, error, files_below, rows, run, value, within};
 use super::{connect_as, refused};
 
 /// S30: docs/faults.md says what failed.
+/// Against F459, F464 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_can_be_killed_from_any_node() {
     let cluster = Cluster::start(2, &[], &[]).await;
@@ -236,6 +240,7 @@ async fn answers(server: &Server, user: &str) -> Vec<Vec<u8>> {
 }
 
 /// S21: docs/faults.md says what failed.
+/// Against F468 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
     let server = Server::start().await;
@@ -292,6 +297,91 @@ async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
     let others = began.elapsed();
     as_user("bob", "x").await.expect("nobody is locked out");
     assert!(others < Duration::from_secs(3), "{others:?}");
+}
+
+/// Nothing, what has a meaning of its own, or noise as long as some proof is.
+fn any_proof(rng: &mut StdRng) -> Vec<u8> {
+    match rng.random_range(0..8usize) {
+        0 => Vec::new(),
+        1 => vec![0],
+        2 => vec![2],
+        3 => vec![0; 20],
+        n => (0..[1, 20, 32, 256][n - 4]).map(|_| rng.random::<u8>()).collect(),
+    }
+}
+
+/// Goes through a handshake as `user`, with any capabilities, method and proofs, and at times a byte changed or the end missing.
+async fn is_let_in_by_chance(address: SocketAddr, user: &str, rng: &mut StdRng) -> bool {
+    const PLUGINS: [&str; 5] = [
+        "mysql_native_password",
+        "caching_sha2_password",
+        "mysql_clear_password",
+        "auth_socket",
+        "",
+    ];
+    // Of this protocol, without TLS, and mostly with plugins.
+    let plugins = u32::from(rng.random_bool(0.7)) << 19;
+    let capabilities = (rng.random::<u32>() | 1 << 9 | plugins) & !(1 << 11);
+    let mut hello = capabilities.to_le_bytes().to_vec();
+    hello.extend_from_slice(&[0, 0, 0, 1, 45]);
+    hello.extend_from_slice(&[0; 23]);
+    hello.extend_from_slice(user.as_bytes());
+    let mut proof = any_proof(rng);
+    proof.truncate(32);
+    hello.extend_from_slice(&[0, proof.len() as u8]);
+    hello.extend_from_slice(&proof);
+    // No database.
+    if capabilities & 1 << 3 != 0 {
+        hello.push(0);
+    }
+    hello.extend_from_slice(PLUGINS[rng.random_range(0..PLUGINS.len())].as_bytes());
+    hello.push(0);
+    let at = rng.random_range(4..hello.len());
+    match rng.random_range(0..6usize) {
+        0 => hello[at] = rng.random(),
+        1 => hello.truncate(at),
+        _ => {}
+    }
+    let mut raw = Raw::greeted(address).await;
+    raw.send(1, &hello).await;
+    while let Some((sequence, answer)) = raw.read().await {
+        match answer[..] {
+            [0xff, ..] => break,
+            [0, ..] | [1, 3] => return true,
+            _ => raw.send(sequence + 1, &any_proof(rng)).await,
+        }
+    }
+    false
+}
+
+/// Against F468 of docs/faults.md.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_handshake_at_random_passes_for_a_password() {
+    let server = Server::start().await;
+    let mut root = server.connect().await;
+    let mut clients = Vec::new();
+    for seed in 0..8u64 {
+        let plugin = ["mysql_native_password", "caching_sha2_password"][seed as usize % 2];
+        // Many accounts, since guessing at one gets slow.
+        let users: Vec<String> = (0..6).map(|n| format!("guessed_{seed}_{n}")).collect();
+        for user in &users {
+            let create = format!("CREATE USER {user} IDENTIFIED WITH {plugin} BY 'nobody knows'");
+            run(&mut root, &create).await;
+        }
+        let address = server.address();
+        clients.push(tokio::spawn(async move {
+            let mut rng = StdRng::seed_from_u64(seed);
+            for attempt in 0..4 * users.len() {
+                let user = &users[attempt % users.len()];
+                let is_in = is_let_in_by_chance(address, user, &mut rng).await;
+                assert!(!is_in, "seed {seed}, attempt {attempt}");
+            }
+        }));
+    }
+    for client in clients {
+        client.await.expect("nobody came in");
+    }
+    run(&mut server.connect().await, "SELECT 1").await;
 }
 
 /// The way back in, when no administrator can log in any more.

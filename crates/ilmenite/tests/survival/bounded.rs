@@ -63,6 +63,7 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
 }
 
 /// S07: docs/faults.md says what failed.
+/// Against F462 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_waits_holds_no_thread() {
     let server = Server::start().await;

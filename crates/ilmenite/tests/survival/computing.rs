@@ -74,6 +74,7 @@ async fn whatever_the_text_reading_it_comes_to_an_end() {
 }
 
 /// S02, S11: docs/faults.md says what failed.
+/// Against F460 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_that_compute_keep_nobody_waiting() {
     const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 3000 } else { 1000 });

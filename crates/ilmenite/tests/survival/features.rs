@@ -113,6 +113,15 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
         if example.starts_with("FLASHBACK TABLE") {
             run(&mut conn, "TRUNCATE TABLE t").await;
         }
+        if example.starts_with("FLASHBACK DATABASE") {
+            for sql in [
+                "CREATE DATABASE d",
+                "CREATE TABLE d.kept (a INT)",
+                "DROP DATABASE d",
+            ] {
+                run(&mut conn, sql).await;
+            }
+        }
         let example = &example.replace("file:///", &format!("file://{}/", server.dir().display()));
         if example.starts_with("RESTORE") {
             let backup = example
@@ -132,6 +141,8 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
         let outcome = match conn.query_drop(example).await {
             Ok(()) => match &rows(&mut conn, "SHOW WARNINGS").await[..] {
                 [] => "done".to_owned(),
+                // FLASHBACK DATABASE always says what it has brought back.
+                [note] if note[2].starts_with("Tables are recovered") => "done".to_owned(),
                 [first, ..] => format!("warned {}", first[1]),
             },
             Err(Error::Server(error)) => format!("refused {}", error.code),
@@ -160,6 +171,9 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
         if example.starts_with("FLASHBACK TABLE") {
             run(&mut conn, "DROP TABLE t").await;
             run(&mut conn, "RENAME TABLE u TO t").await;
+        }
+        if example.starts_with("FLASHBACK DATABASE") {
+            run(&mut conn, "DROP TABLE d.kept").await;
         }
         if kind == "sql_mode" {
             run(&mut conn, "SET SESSION sql_mode = DEFAULT").await;

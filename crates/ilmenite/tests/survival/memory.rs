@@ -140,6 +140,7 @@ fn assert_within_the_limit(server: &Server, what: &str) {
 }
 
 /// S06: docs/faults.md says what failed.
+/// Against F461 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_takes_memory_ends_before_the_server() {
     let server = prepared(&[]).await;
@@ -178,6 +179,40 @@ async fn whatever_takes_memory_ends_before_the_server() {
     let slowest = other.await.expect("the other client is served");
     println!("the other client's slowest statement: {slowest:?}");
     assert!(slowest < Duration::from_secs(60), "{slowest:?}");
+}
+
+/// Against F461 of docs/faults.md. Of 30 KB of text come 180 MB of entries, where builds have 64 MiB.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
+    const ROWS: usize = 6000;
+    let server = Server::with_args(&["--slots", "2", "--cache-bytes", "33554432"]).await;
+    let mut conn = server.connect().await;
+    let keys: Vec<String> = (0..64)
+        .map(|n| format!("{} k{n} (c, id)", ["KEY", "UNIQUE KEY"][n % 2]))
+        .collect();
+    let text: String = (0..ROWS).map(|id| id.to_string() + "\n").collect();
+    let file = server.dir().join("t.csv");
+    std::fs::write(&file, text).expect("a file");
+    for sql in [
+        format!("SET GLOBAL ilmenite_ddl_memory_budget = {}", 64 * MIB),
+        format!("CREATE TABLE t (id INT, c VARBINARY(400), {})", keys.join(", ")),
+    ] {
+        run(&mut conn, &sql).await;
+    }
+    let before = server.peak_resident_bytes();
+    let import = format!(
+        "IMPORT INTO t (id) SET c = REPEAT('x', 400) FROM 'file://{}'",
+        file.display()
+    );
+    within(170, "the import", run(&mut conn, &import)).await;
+    let added = server.peak_resident_bytes() - before;
+    println!("the import took {} MiB more", added / MIB);
+    // Beside the budget: the cache, the look at the first rows, and what the allocator keeps.
+    assert!(added < 288 * MIB, "{} MiB", added / MIB);
+    for index in ["k0", "k63"] {
+        let count = format!("SELECT COUNT(*) FROM t FORCE INDEX ({index}) WHERE c > ''");
+        assert_eq!(value(&mut conn, &count).await, ROWS.to_string());
+    }
 }
 
 /// S06: what a client keeps counts as well, and so does what it sends.

@@ -358,6 +358,7 @@ async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
     assert_eq!(raw.read().await.expect("an answer").1[0], 0);
 }
 
+/// Against F462 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_connection_commits_nothing_and_holds_nothing() {
     let server = Server::start().await;
@@ -397,6 +398,7 @@ async fn a_file_that_does_not_come_is_not_waited_for() {
     raw.read_to_end().await;
 }
 
+/// Against F459 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_was_stopped_stops_no_command_behind_it() {
     let server = Server::start().await;

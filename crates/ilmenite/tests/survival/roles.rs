@@ -19,6 +19,7 @@ async fn grants(conn: &mut mysql_async::Conn, text: &str) -> Vec<String> {
 }
 
 /// What a session may do changes with the roles it has and with theirs, at the next statement.
+/// Against F466 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_are_had_while_they_are_active_and_granted() {
     let server = Server::start().await;
@@ -80,6 +81,7 @@ async fn roles_are_had_while_they_are_active_and_granted() {
     assert_eq!(grants(&mut root, "SHOW GRANTS FOR u").await.len(), 1);
 }
 
+/// Against F466 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_begins_with_default_and_mandatory_roles() {
     let server = Server::start().await;
@@ -111,6 +113,9 @@ async fn a_login_begins_with_default_and_mandatory_roles() {
     run(&mut v, "SET ROLE NONE").await;
     run(&mut v, "SET ROLE DEFAULT").await;
     run(&mut v, "SELECT * FROM test.t").await;
+    // Taken and given again, it is no default any more.
+    all(&mut root, &["REVOKE reader FROM v", "GRANT reader TO v"]).await;
+    assert_eq!(value(&mut connect_as(&server, "v").await, active).await, "NONE");
 
     run(&mut root, "SET GLOBAL mandatory_roles = '`everyone`@`%`,later'").await;
     assert_eq!(

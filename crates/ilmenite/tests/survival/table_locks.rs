@@ -161,6 +161,7 @@ async fn all_refused(conn: &mut Conn, code: u16, texts: &[&str]) {
 }
 
 /// S24: docs/faults.md says what failed.
+/// Against F465 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_tables_are_locked_on_all_nodes() {
     within(300, "the test", async {

@@ -1,8 +1,10 @@
 //! Forms that applications write and random trees do not come upon, over random columns: names that mean two things, aggregates of
 //! outer rows, operators without parentheses, ids as strings.
 
+use super::schema::Column;
 use super::types::Class;
 use super::{Made, Maker, Output};
+use crate::chance::Chance;
 use crate::tree::{Kind, Tree};
 
 /// `$t` is a table, `$a` and `$b` are columns of it, `$v` is a value of `$a` as a string, `{}` a condition on its rows.
@@ -52,6 +54,27 @@ const OPERATORS: &[&str] = &[
     "+ @v0 *",
 ];
 
+fn loose(tree: Tree) -> Made {
+    Made {
+        tree,
+        outputs: vec![Output {
+            name: "x0".into(),
+            class: Class::Text,
+            is_loose: true,
+        }],
+        is_ordered: false,
+    }
+}
+
+/// One that fits, or else any.
+fn one_of<'c>(chance: &mut Chance, columns: &'c [Column], fits: impl Fn(&Column) -> bool) -> &'c Column {
+    let fitting: Vec<&Column> = columns.iter().filter(|column| fits(column)).collect();
+    match fitting.get(chance.below(fitting.len())).copied() {
+        Some(column) => column,
+        None => chance.pick(columns),
+    }
+}
+
 impl Maker {
     /// Operators without parentheses, which random trees always have.
     fn chain(&mut self) -> Tree {
@@ -68,15 +91,45 @@ impl Maker {
             true => self.chain(),
             false => self.form_over_columns(),
         };
-        Made {
-            tree,
-            outputs: vec![Output {
-                name: "x0".into(),
-                class: Class::Text,
-                is_loose: true,
-            }],
-            is_ordered: false,
-        }
+        loose(tree)
+    }
+
+    /// Sums of the large table by a column of a small one. With statistics its rows are grouped before they are joined.
+    pub(crate) fn report(&mut self) -> Made {
+        let (many, few) = (&self.tables[0], &self.tables[self.tables.len() - 1]);
+        let is_number = |column: &Column| matches!(column.ty.class, Class::Int | Class::Decimal);
+        let is_date = |column: &Column| matches!(column.ty.class, Class::Date | Class::Datetime);
+        let key = one_of(&mut self.chance, &many.columns, |column| {
+            !column.is_key && (is_number(column) || is_date(column))
+        });
+        let other = one_of(&mut self.chance, &few.columns, |column| {
+            column.ty.class == key.ty.class
+        });
+        let (a, b) = (&key.name, &other.name);
+        let on = match key.ty.class == other.ty.class {
+            true => format!("a.{a} {} b.{b}", self.chance.pick(&["=", "=", "<=>", "<"])),
+            false => format!("a.{a} IS NULL OR b.{b} IS NULL"),
+        };
+        let summed = one_of(&mut self.chance, &many.columns, is_number);
+        let names: &[&str] = match is_number(summed) {
+            true => &["COUNT", "SUM", "AVG", "MIN", "MAX"],
+            false => &["COUNT"],
+        };
+        let calls = names
+            .iter()
+            .map(|name| Tree::text(format!("{name}(a.{})", summed.name)));
+        let form = format!(
+            "SELECT COUNT(*), {{}} FROM {} AS a {} {} AS b ON {on} GROUP BY b.{}",
+            many.name,
+            self.chance.pick(&["LEFT JOIN", "LEFT JOIN", "STRAIGHT_JOIN"]),
+            few.name,
+            self.chance.pick(&few.columns).name,
+        );
+        loose(Tree::form(
+            Kind::Query,
+            &form,
+            vec![Tree::list(calls.collect(), ", ", 1)],
+        ))
     }
 
     fn form_over_columns(&mut self) -> Tree {

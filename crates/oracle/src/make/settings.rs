@@ -9,6 +9,7 @@ const SWITCHES: &[&str] = &[
     "index_merge",
     "outer_join_simplification",
     "semijoin",
+    "partial_aggregation",
     "partial_order",
     "skip_scan",
     "subquery_ranges",

@@ -71,6 +71,7 @@ fn unusable_uris_are_refused_without_their_secrets() {
         ("no uri", "relative URL"),
         ("ftp://bucket/x?secret-access-key=hidden", "unknown scheme 'ftp'"),
         ("s3://", "bucket is missing"),
+        ("s3://bucket/x#secret-access-key=hidden", "behind a '?'"),
         (
             "s3:///prefix?access-key=hidden&secret-access-key=hidden",
             "bucket is missing",

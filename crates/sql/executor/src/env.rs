@@ -1,6 +1,6 @@
 //! What a statement at work uses of its node and its session, and nothing else of either.
 
-use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,6 +11,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_types::Datum;
 
 use crate::result::Row;
+use crate::spill::SpillDir;
 use crate::statement::StatementContext;
 use crate::tables::TableCache;
 
@@ -23,7 +24,7 @@ pub struct StatementEnv<'a> {
     pub pins: &'a dyn PinnedTables,
     pub virtual_rows: &'a dyn VirtualRows,
     /// Where operators spill.
-    pub spill_dir: &'a Path,
+    pub spill_dir: &'a Arc<SpillDir>,
     pub statement: &'a StatementContext,
     pub settings: Settings,
 }

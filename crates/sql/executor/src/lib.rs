@@ -56,6 +56,7 @@ pub use query::{Sent, send};
 pub use result::{OkInfo, ResultSink, Row, SessionStatus, StatementOutcome};
 pub use retry::Retries;
 pub use runtime::{ReadView, SubqueryRows};
+pub use spill::SpillDir;
 pub use spool::{Spool, SpoolFiles};
 pub use statement::{LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_aside, compute_detached};
 pub use tables::TableCache;

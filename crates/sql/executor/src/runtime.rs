@@ -301,6 +301,11 @@ impl<'a> SubqueryRunner<'a> {
         }
     }
 
+    /// Has the statement none, and no CTE that is kept?
+    pub(crate) fn is_empty(&self) -> bool {
+        self.plans.is_empty()
+    }
+
     /// The rows that `prepare` has made ready.
     pub(crate) fn ready(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
         self.rows.rows(id)

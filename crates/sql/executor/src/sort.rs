@@ -159,15 +159,7 @@ async fn sort_rows(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> R
     let run = (BYTES_PER_LOOK / (largest as usize).max(1)).clamp(1, ROWS_PER_LOOK_MAX);
     for run in rows.chunks_mut(run) {
         rt.env.statement.turn().await?;
-        let mut failed = None;
-        run.sort_by(|a, b| match compare(a, b, keys, eval) {
-            Ok(order) => order,
-            Err(e) => {
-                failed.get_or_insert(e);
-                Ordering::Equal
-            }
-        });
-        failed.map_or(Ok(()), Err)?;
+        sort_run(run, keys, eval)?;
     }
     let mut length = run;
     while length < rows.len() {
@@ -180,6 +172,33 @@ async fn sort_rows(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> R
         length *= 2;
     }
     Ok(())
+}
+
+/// Sorts at one go. Where the first key of each row has a leading number, those decide most comparisons without a look at the rows.
+fn sort_run(run: &mut [Row], keys: &[SortKey], eval: &EvalContext) -> Result<()> {
+    let leading = |row: &Row| {
+        let key = keys.first()?;
+        let number = key.comparer.leading(&row[key.slot])?;
+        Some(if key.descending { !number } else { number })
+    };
+    let numbers: Option<Vec<u64>> = run.iter().map(leading).collect();
+    let numbers = numbers.into_iter().flatten().chain(std::iter::repeat(0));
+    let mut led: Vec<(u64, Row)> = Vec::with_capacity(run.len());
+    led.extend(numbers.zip(run.iter_mut().map(std::mem::take)));
+    let mut failed = None;
+    led.sort_by(|a, b| {
+        a.0.cmp(&b.0).then_with(|| match compare(&a.1, &b.1, keys, eval) {
+            Ok(order) => order,
+            Err(e) => {
+                failed.get_or_insert(e);
+                Ordering::Equal
+            }
+        })
+    });
+    for (place, (_, row)) in run.iter_mut().zip(led) {
+        *place = row;
+    }
+    failed.map_or(Ok(()), Err)
 }
 
 /// Takes the rows of two sorted runs over into `out`, in order. `look`: so many rows between two looks.

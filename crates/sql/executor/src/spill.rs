@@ -4,17 +4,21 @@ use std::cell::Cell;
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
+use ilmenite_base::{ErrorClass, disk};
 use ilmenite_types::{Datum, Decimal, Duration, Json, Time, TimeKind};
 
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
+/// Left free above the store's reserve, for what the store writes until a statement that was refused has removed its files.
+const MARGIN_BYTES: u64 = 64 << 20;
 
 tokio::task_local! {
     static SPILLED_BYTES: Cell<u64>;
@@ -29,9 +33,86 @@ pub(crate) async fn counting_spills<T>(work: impl Future<Output = T>) -> (T, u64
     SPILLED_BYTES.scope(Cell::new(0), counted).await
 }
 
+/// Where all statements of a node spill, and how much they may.
+pub struct SpillDir {
+    path: PathBuf,
+    quota_bytes: u64,
+    keep_free_bytes: u64,
+    used_bytes: AtomicU64,
+}
+
+impl SpillDir {
+    /// `reserve_bytes`: what a store on the same disk needs free.
+    pub fn new(path: PathBuf, quota_bytes: Option<u64>, reserve_bytes: Option<u64>) -> Arc<Self> {
+        Arc::new(SpillDir {
+            path,
+            quota_bytes: quota_bytes.unwrap_or(u64::MAX),
+            keep_free_bytes: reserve_bytes.map_or(0, |bytes| bytes.saturating_add(MARGIN_BYTES)),
+            used_bytes: AtomicU64::new(0),
+        })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Refuses so many more bytes where they would leave too little of the disk for commits.
+    pub fn check_disk(&self, bytes: u64) -> Result<()> {
+        let free = disk::free_bytes(&self.path).map_err(io_error)?;
+        if free >= self.keep_free_bytes.saturating_add(bytes) {
+            return Ok(());
+        }
+        Err(Error::disk_full(format!(
+            "no room for this statement's temporary files: {} MiB are free, {} MiB are kept for commits; --temp-dir can name another disk",
+            free >> 20,
+            self.keep_free_bytes >> 20
+        )))
+    }
+
+    fn take(&self, bytes: u64) -> Result<()> {
+        self.check_disk(bytes)?;
+        if self.used_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= self.quota_bytes {
+            return Ok(());
+        }
+        self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let said = format!(
+            "Out Of Quota For Local Temporary Space! Statements and cursors on this server may have {} bytes in temporary files together. \
+             Narrow the query, raise tidb_mem_quota_query so that it spills less, or start the server with a higher --tmp-storage-quota",
+            self.quota_bytes
+        );
+        Err(Error::other(ErrorClass::Resource, said))
+    }
+}
+
+/// A file whose bytes count against the quota for as long as it is there.
+struct CountedFile {
+    file: File,
+    dir: Arc<SpillDir>,
+    bytes: u64,
+}
+
+impl Write for CountedFile {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.dir.take(bytes.len() as u64).map_err(std::io::Error::other)?;
+        self.bytes += bytes.len() as u64;
+        self.file.write_all(bytes)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Drop for CountedFile {
+    fn drop(&mut self) {
+        self.dir.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 /// Rows being written. The file has no name: it is gone when dropped, whatever happens.
 pub(crate) struct SpillWriter {
-    file: BufWriter<File>,
+    file: BufWriter<CountedFile>,
     scratch: Vec<u8>,
     rows: u64,
     bytes: u64,
@@ -40,7 +121,7 @@ pub(crate) struct SpillWriter {
 
 /// Rows that were written, to be read as often as wanted.
 pub(crate) struct SpilledRows {
-    file: Arc<File>,
+    file: Arc<CountedFile>,
     rows: u64,
     longest: usize,
 }
@@ -56,29 +137,30 @@ pub(crate) struct SpillReader {
 
 /// Where one reader is in a file that others may read as well.
 struct Place {
-    file: Arc<File>,
+    file: Arc<CountedFile>,
     at: u64,
 }
 
 impl Read for Place {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-        let read = self.file.read_at(into, self.at)?;
+        let read = self.file.file.read_at(into, self.at)?;
         self.at += read as u64;
         Ok(read)
     }
 }
 
 fn io_error(e: std::io::Error) -> Error {
+    let e = match e.downcast::<Error>() {
+        Ok(refused) => return refused,
+        Err(e) => e,
+    };
     if matches!(
         e.kind(),
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded
     ) {
         return Error::disk_full(e);
     }
-    Error::other(
-        ilmenite_base::ErrorClass::Permanent,
-        format!("temporary file: {e}"),
-    )
+    Error::other(ErrorClass::Permanent, format!("temporary file: {e}"))
 }
 
 fn damaged() -> Error {
@@ -86,8 +168,12 @@ fn damaged() -> Error {
 }
 
 impl SpillWriter {
-    pub(crate) fn new(dir: &Path) -> Result<Self> {
-        let file = tempfile::tempfile_in(dir).map_err(io_error)?;
+    pub(crate) fn new(dir: &Arc<SpillDir>) -> Result<Self> {
+        let file = CountedFile {
+            file: tempfile::tempfile_in(&dir.path).map_err(io_error)?,
+            dir: dir.clone(),
+            bytes: 0,
+        };
         Ok(SpillWriter {
             file: BufWriter::with_capacity(BUFFER_BYTES, file),
             scratch: Vec::new(),
@@ -291,6 +377,36 @@ fn decode(bytes: &Bytes, at: &mut usize) -> Result<Datum> {
 mod tests {
     use super::*;
 
+    /// Each takes 17 bytes.
+    fn spilled(dir: &Arc<SpillDir>, rows: i64) -> Result<SpillReader> {
+        let mut writer = SpillWriter::new(dir)?;
+        (0..rows).try_for_each(|n| writer.write(&[Datum::Int(n)]))?;
+        writer.finish()
+    }
+
+    /// F279.
+    #[test]
+    fn files_share_the_quota_for_as_long_as_they_are_there() {
+        let dir = SpillDir::new(std::env::temp_dir(), Some(17 * 50_000), None);
+        let first = spilled(&dir, 30_000).unwrap();
+        for rows in [20_001, 100_000] {
+            let refused = spilled(&dir, rows).err().unwrap();
+            assert!(refused.message.contains("--tmp-storage-quota"), "{refused}");
+        }
+        assert!(spilled(&dir, 20_000).is_ok());
+        drop(first);
+        assert!(spilled(&dir, 50_000).is_ok());
+        assert_eq!(dir.used_bytes.load(Ordering::Relaxed), 0);
+    }
+
+    /// F279.
+    #[test]
+    fn what_the_store_needs_of_the_disk_is_left_to_it() {
+        let dir = SpillDir::new(std::env::temp_dir(), None, Some(u64::MAX));
+        assert_eq!(spilled(&dir, 1).err().map(|refused| refused.code), Some(1021));
+        assert_eq!(dir.used_bytes.load(Ordering::Relaxed), 0);
+    }
+
     #[test]
     fn rows_come_back_as_they_were() {
         let rows = vec![
@@ -312,7 +428,7 @@ mod tests {
             ],
             vec![],
         ];
-        let mut writer = SpillWriter::new(&std::env::temp_dir()).unwrap();
+        let mut writer = SpillWriter::new(&SpillDir::new(std::env::temp_dir(), None, None)).unwrap();
         for row in &rows {
             writer.write(row).unwrap();
         }

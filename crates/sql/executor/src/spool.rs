@@ -1,7 +1,6 @@
 //! The rows of a cursor, which outlast their statement: in the client's memory while they are few, otherwise in a temporary file.
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,7 +9,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-use super::spill::{BUFFER_BYTES, SpillReader, SpillWriter};
+use super::spill::{BUFFER_BYTES, SpillDir, SpillReader, SpillWriter};
 
 /// More than this goes to a file: a cursor stays for as long as its client likes, whose statements need the quota, too.
 const MEMORY_BYTES: u64 = 1 << 20;
@@ -32,7 +31,7 @@ impl Default for SpoolFiles {
 
 /// Rows as they will be sent. All are pushed, then it is finished, then they are popped in the same order.
 pub struct Spool {
-    dir: PathBuf,
+    dir: Arc<SpillDir>,
     files: SpoolFiles,
     /// For the rows, or for the buffer of their file.
     held: Held,
@@ -45,9 +44,9 @@ pub struct Spool {
 }
 
 impl Spool {
-    pub fn new(dir: &Path, files: &SpoolFiles, memory: &Arc<Tracker>) -> Self {
+    pub fn new(dir: &Arc<SpillDir>, files: &SpoolFiles, memory: &Arc<Tracker>) -> Self {
         Spool {
-            dir: dir.to_path_buf(),
+            dir: dir.clone(),
             files: files.clone(),
             held: memory.holder(),
             rows: VecDeque::new(),
@@ -116,7 +115,8 @@ mod tests {
     fn rows_come_back_in_order_and_few_are_in_memory() {
         for (count, is_in_file) in [(0u32, false), (100, false), (100_000, true)] {
             let memory = Arc::new(Tracker::default());
-            let mut spool = Spool::new(&std::env::temp_dir(), &SpoolFiles::default(), &memory);
+            let dir = SpillDir::new(std::env::temp_dir(), None, None);
+            let mut spool = Spool::new(&dir, &SpoolFiles::default(), &memory);
             for n in 0..count {
                 spool.push(n.to_le_bytes().to_vec()).unwrap();
                 assert!((1..=MEMORY_BYTES).contains(&memory.used_bytes()));

@@ -463,11 +463,20 @@ impl Expr {
         }
     }
 
-    /// Whether the session's zone or its weeks have a say in this operator: what a table keeps of it may be something else.
+    /// Whether the session's zone, its weeks or its date have a say in this operator: what a table keeps of it may be something
+    /// else.
     pub fn goes_by_settings(&self) -> bool {
+        // Where a date is wanted, a TIME is of today.
+        let of_time = self.args.iter().any(|arg| arg.ty.tp == TypeCode::Duration);
         match &self.op {
+            _ if of_time && self.ty.is_time() => true,
+            Op::Func(def) if of_time && def.purity == Purity::Calendar => true,
             Op::Func(def) => def.name == "FROM_UNIXTIME" || def.name == "WEEK" && self.args.len() == 1,
-            op => matches!(op, Op::Extract(Unit::Week)),
+            Op::Cast { target, .. } => of_time && matches!(**target, CastTarget::Year | CastTarget::FullYear),
+            Op::DateArith { .. } => of_time && self.ty.tp != TypeCode::Duration,
+            Op::Extract(Unit::Week) => true,
+            Op::Extract(_) | Op::TimestampDiff(_) | Op::Compare(_, Comparer::Time) => of_time,
+            _ => false,
         }
     }
 

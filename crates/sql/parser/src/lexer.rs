@@ -42,7 +42,7 @@ pub(crate) struct LexError {
 }
 
 /// `String::from_utf8_lossy`, which looks at each byte for what it may replace: most text has nothing of that.
-pub(crate) fn lossy(text: &[u8]) -> Cow<'_, str> {
+pub fn lossy(text: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed)
 }
 

@@ -13,7 +13,7 @@
 //!   and `forms`, expressions with a syntax of their own; `column_names` are those that nobody gave, and `changes` has what else a
 //!   DELETE or UPDATE may say;
 //! - `create`, `alter`, `view`, with what both are made of (`column`, `index`, `options`); `show`, `admin`, `set`, `account`,
-//!   `password`, `grant`, `role`, `load_data`, `import`: the others, a file each;
+//!   `password`, `grant`, `role`, `load_data`, `import`, `analyze`: the others, a file each;
 //! - `binding`: hints that are kept for statements; `template`: a text with `?` for its values, without reading it;
 //! - `programs`: what may be said of stored ones, though there are none;
 //! - `ast`: what comes of it; `canonical`: expressions that a table keeps, as text;
@@ -28,6 +28,7 @@
 mod account;
 mod admin;
 mod alter;
+mod analyze;
 mod ast;
 mod backup;
 mod binding;
@@ -86,12 +87,12 @@ pub use canonical::expression_text;
 pub use changes::{is_delete_ignore, with_before};
 use cursor::{Cursor, Stop};
 pub use digest::Digest;
-pub use features::{FEATURES, Feature, FeatureKind, Support};
+pub use features::{Feature, FeatureKind, Support, all_features};
 use heads::Heads;
 pub use hint::{Hint, hints};
 use ilmenite_base::memory::{Held, Tracker};
 use ilmenite_error::{Error, Result};
-pub use lexer::LexMode;
+pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use secrets::{has_secrets, masked};
@@ -276,7 +277,8 @@ fn parse_one(
         return with_rows(insert, rows, &text[from..to]).map(|parsed| Some(Parsed { digest, ..parsed }));
     }
     let aside = modifiers::take(&mut tokens);
-    let mut tokens = table_lists::to_joins(rewrite::open_first_blocks(rewrite::before_parsing(tokens)));
+    let tokens = rewrite::columns_before_query(rewrite::before_parsing(tokens));
+    let mut tokens = table_lists::to_joins(rewrite::open_first_blocks(tokens));
     let into = rewrite::take_into(&mut tokens)?;
     let has_into = !into.is_empty();
     let mut cursor = Cursor::new(tokens, end, mode);

@@ -52,6 +52,9 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let inserts = ["INSERT", "REPLACE"];
     let start = behind_explain(&tokens);
     let inserts = inserts.iter().any(|word| word_is(tokens.get(start), word));
+    // Behind the TABLE of `CREATE [GLOBAL] [TEMPORARY] TABLE` another one needs no AS to be a query.
+    let created = (start + 1..=start + 3).find(|at| word_is(tokens.get(*at), "TABLE"));
+    let created = created.filter(|_| word_is(tokens.get(start), "CREATE"));
     // Between UPDATE and SET, outside of parentheses.
     let mut in_update_list = false;
     let mut deletes = false;
@@ -68,7 +71,10 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             continue;
         }
         let before = at.checked_sub(1).map(|before| &tokens[before]);
-        if word_is(Some(here), "TABLE") && (inserts || at == start || before.is_some_and(is_before_query)) {
+        let fills =
+            created.is_some_and(|created| at > created) && before.is_some_and(|t| t.token != Token::Period);
+        let may_be_query = inserts || fills || at == start || before.is_some_and(is_before_query);
+        if word_is(Some(here), "TABLE") && may_be_query {
             let star = TokenWithSpan {
                 token: Token::Mul,
                 span: here.span,
@@ -113,6 +119,32 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         at += 1;
     }
     out
+}
+
+/// `INSERT INTO t (VALUES …)` becomes `INSERT INTO t () (VALUES …)`, and so with WITH: sqlparser takes the first parentheses for
+/// columns unless they begin with SELECT.
+pub(crate) fn columns_before_query(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let start = behind_explain(&tokens);
+    if !word_is(tokens.get(start), "INSERT") && !word_is(tokens.get(start), "REPLACE") {
+        return tokens;
+    }
+    let is_open = |token: &TokenWithSpan| token.token == Token::LParen;
+    let is_any = |token: &TokenWithSpan, words: &[&str]| words.iter().any(|word| word_is(Some(token), word));
+    let ends_name = |token: &TokenWithSpan| {
+        is_open(token) || is_any(token, &["VALUES", "VALUE", "SELECT", "WITH", "SET"])
+    };
+    let is_word = |at: usize, word: &str| word_is(tokens.get(at), word);
+    if let Some(at) = tokens.iter().position(ends_name)
+        && is_open(&tokens[at])
+        && let Some(first) = tokens[at..].iter().position(|token| !is_open(token))
+        && (is_word(at + first, "WITH") || (is_word(at + first, "VALUES") && is_word(at + first + 1, "ROW")))
+    {
+        let span = tokens[at].span;
+        for token in [Token::RParen, Token::LParen] {
+            tokens.insert(at, TokenWithSpan { token, span });
+        }
+    }
+    tokens
 }
 
 /// Where the statement begins, behind EXPLAIN and its options if there are any.

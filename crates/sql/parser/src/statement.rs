@@ -6,8 +6,8 @@ use sqlparser::tokenizer::Token;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, Stop};
 use super::{
-    account, admin, alter, backup, changes, column_names, create, features, grant, import, load_data,
-    programs, set, show,
+    account, admin, alter, analyze, backup, changes, column_names, create, features, grant, import,
+    load_data, programs, set, show,
 };
 use ilmenite_error::Error;
 
@@ -112,13 +112,14 @@ pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
     Ok(Box::new(statement))
 }
 
-/// TRUNCATE is no reserved word: by itself it names a table that is to be described.
-fn begins_schema_change(c: &Cursor) -> bool {
-    let truncates = c.peek_word("TRUNCATE") && c.peek_word_at(1, "TABLE");
-    truncates
-        || ["ALTER", "CREATE", "DROP", "RENAME"]
-            .iter()
-            .any(|word| c.peek_word(word))
+/// TRUNCATE, RECOVER and FLASHBACK are no reserved words: by itself each names a table that is to be described, which has no format.
+fn begins_schema_change(c: &Cursor, has_format: bool) -> bool {
+    let is_any = |words: &[&str]| words.iter().any(|word| c.peek_word(word));
+    let has_object = ["TABLE", "DATABASE", "SCHEMA"]
+        .iter()
+        .any(|word| c.peek_word_at(1, word));
+    is_any(&["ALTER", "CREATE", "DROP", "RENAME"])
+        || (is_any(&["TRUNCATE", "RECOVER", "FLASHBACK"]) && (has_format || has_object))
 }
 
 /// Nor is IMPORT one.
@@ -130,7 +131,8 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     c.parser.advance_token();
     let mut format = ExplainFormat::Row;
     let mut analyze = c.word("ANALYZE");
-    if c.peek_word("FORMAT") && c.parser.peek_nth_token_ref(1).token == Token::Eq {
+    let has_format = c.peek_word("FORMAT") && c.parser.peek_nth_token_ref(1).token == Token::Eq;
+    if has_format {
         c.parser.advance_token();
         c.parser.advance_token();
         let offset = c.offset();
@@ -164,7 +166,7 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         .any(|word| c.peek_word(word));
     let target = if is_query {
         ExplainTarget::Query(query(c, text)?)
-    } else if begins_schema_change(c) || begins_load(c) {
+    } else if begins_schema_change(c, has_format) || begins_load(c) {
         match one(c, text)? {
             Statement::Ddl(ddl) => ExplainTarget::Ddl(ddl),
             Statement::LoadData(load) => ExplainTarget::LoadData(load),
@@ -198,17 +200,28 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
 }
 
 fn recover(c: &mut Cursor) -> Parse<Statement> {
-    let may_rename = c.any_word(&["RECOVER", "FLASHBACK"]) == Some("FLASHBACK");
+    let is_flashback = c.any_word(&["RECOVER", "FLASHBACK"]) == Some("FLASHBACK");
+    if is_flashback && c.any_word(&["DATABASE", "SCHEMA"]).is_some() {
+        let name = c.identifier()?;
+        let (job, to) = job_and_new_name(c)?;
+        return Ok(Ddl::Recover(Recover::Database { name, job, to }).into());
+    }
     c.expect_word("TABLE")?;
-    if !may_rename && c.words(&["BY", "JOB"]) {
+    if !is_flashback && c.words(&["BY", "JOB"]) {
         return Ok(Ddl::Recover(Recover::OfJob(c.signed()?)).into());
     }
     let table = c.table_name()?;
-    let to = match may_rename && c.word("TO") {
-        true => Some(c.identifier()?),
-        false => None,
+    let (job, to) = match is_flashback {
+        true => job_and_new_name(c)?,
+        false => (None, None),
     };
-    Ok(Ddl::Recover(Recover::Table { table, to }).into())
+    Ok(Ddl::Recover(Recover::Table { table, job, to }).into())
+}
+
+fn job_and_new_name(c: &mut Cursor) -> Parse<(Option<i64>, Option<String>)> {
+    let job = c.words(&["BY", "JOB"]).then(|| c.signed()).transpose()?;
+    let to = c.word("TO").then(|| c.identifier()).transpose()?;
+    Ok((job, to))
 }
 
 fn rename(c: &mut Cursor) -> Parse<Statement> {
@@ -422,35 +435,6 @@ fn statistics(c: &mut Cursor, change: StatisticsChange) -> Parse<Statement> {
     Ok(Statement::Statistics { change, tables })
 }
 
-/// `[ALL COLUMNS] [WITH n {BUCKETS | TOPN | SAMPLES}, …]`
-fn analyze_options(c: &mut Cursor) -> Parse<AnalyzeOptions> {
-    let mut options = AnalyzeOptions::default();
-    // They are anyway.
-    c.words(&["ALL", "COLUMNS"]);
-    if c.word("WITH") {
-        c.list(|c| {
-            let number = Some(c.unsigned()?);
-            match c.any_word(&["BUCKETS", "TOPN", "SAMPLES"]) {
-                Some("BUCKETS") => options.buckets = number,
-                Some("TOPN") => options.top = number,
-                Some(_) => options.samples = number,
-                None => {
-                    return Err(Stop::Error(Error::not_supported_yet(
-                        "this option of ANALYZE TABLE",
-                    )));
-                }
-            }
-            Ok(())
-        })?;
-    }
-    if !c.at_end() {
-        return Err(Stop::Error(Error::not_supported_yet(
-            "this option of ANALYZE TABLE",
-        )));
-    }
-    Ok(options)
-}
-
 fn maintain(c: &mut Cursor) -> Parse<Statement> {
     let kind = match c.any_word(&["ANALYZE", "OPTIMIZE", "CHECK", "REPAIR", "CHECKSUM"]) {
         Some("ANALYZE") => Maintenance::Analyze(AnalyzeOptions::default()),
@@ -470,10 +454,10 @@ fn maintain(c: &mut Cursor) -> Parse<Statement> {
             if tables.len() == 1 && c.word("PARTITION") {
                 partitions = Some(c.list(Cursor::identifier)?);
             }
-            kind = Maintenance::Analyze(analyze_options(c)?);
+            kind = analyze::options(c, tables.len() == 1)?;
         }
         Maintenance::Check | Maintenance::Repair | Maintenance::Checksum => how_thoroughly(c),
-        Maintenance::Optimize => {}
+        Maintenance::Optimize | Maintenance::Histogram(..) => {}
     }
     Ok(Statement::Maintain {
         kind,

@@ -85,7 +85,7 @@ fn token(text: &[u8]) -> Option<&[u8]> {
     let len = match text {
         [] | [b'"' | b'#' | b'@' | b'?' | b'\\', ..] | [b'-', b'-', ..] | [b'/', b'*', ..] => return None,
         [quote @ (b'\'' | b'`'), rest @ ..] => {
-            let end = rest.iter().position(|byte| byte == quote || *byte == b'\\')?;
+            let end = memchr::memchr2(*quote, b'\\', rest)?;
             (rest[end] == *quote).then_some(end + 2)?
         }
         _ => text.iter().take_while(in_word).count().max(1),

@@ -2,7 +2,6 @@
 //! instead, and given back to its tree. Many of them, as dumps have, are not given back one by one but *packed* into one value: a
 //! node of the tree is some hundred bytes, and so is one of a plan.
 
-use std::fmt::Write;
 use std::mem::take;
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -14,6 +13,8 @@ use ilmenite_error::{Error, Result};
 
 /// Rows of fewer tokens in all are not packed.
 const MIN_PACKED_TOKENS: usize = 256;
+/// With its point: a longer number may be more than a decimal holds.
+const MAX_DECIMAL_BYTES: usize = 66;
 
 /// A value of packed rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,8 +62,10 @@ fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
     let text_bytes = tokens.last()?.span.end.column - tokens.first()?.span.start.column;
     let mut packed = String::with_capacity(text_bytes as usize + tokens.len());
     let (mut values, mut sign) = (0, '+');
-    let is_plain =
-        |number: &str| number.parse::<i64>().is_ok() || number.contains('.') && !number.contains(['e', 'E']);
+    let is_plain = |number: &str| {
+        number.parse::<i64>().is_ok()
+            || number.len() <= MAX_DECIMAL_BYTES && number.contains('.') && !number.contains(['e', 'E'])
+    };
     for token in tokens {
         let (kind, text) = match &token.token {
             Token::LParen | Token::Comma => continue,
@@ -78,7 +81,8 @@ fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
             Token::Word(word) if word.keyword == Keyword::NULL => ('N', ""),
             _ => return None,
         };
-        write!(packed, "{}{kind}", text.len()).ok()?;
+        push_digits(text.len(), &mut packed);
+        packed.push(kind);
         packed.push_str(text);
         values += 1;
     }
@@ -89,6 +93,14 @@ fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
     Some(Parens::with_empty_span(vec![Expr::Value(
         packed.with_empty_span(),
     )]))
+}
+
+/// Without `write!`, whose formatter costs more than the copying of a value.
+fn push_digits(number: usize, out: &mut String) {
+    if number >= 10 {
+        push_digits(number / 10, out);
+    }
+    out.push(char::from(b'0' + (number % 10) as u8));
 }
 
 /// Packs all but the first of the rows in these tokens, where that is worth it. With where that one ends.

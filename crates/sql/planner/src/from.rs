@@ -376,7 +376,7 @@ impl Binder<'_> {
     }
 
     /// Where tables are that are named alone: in a view, beside it.
-    pub(crate) fn default_database(&self) -> Result<Arc<str>> {
+    fn default_database(&self) -> Result<Arc<str>> {
         match self.views.last() {
             Some(view) => Ok(view.database.clone()),
             None => Ok(self.env.current_database()?.into()),
@@ -384,7 +384,7 @@ impl Binder<'_> {
     }
 
     /// A table, virtual table or view of that database and name, as a part of FROM.
-    pub(crate) fn named_table(
+    fn named_table(
         &mut self,
         level: usize,
         (database, table): (&str, &str),

@@ -166,7 +166,7 @@ impl KeyBuilder {
                 _ => vec![self.everything()],
             });
         }
-        if let Some(range) = self.of_ints(bounds, row) {
+        if let Some(range) = self.of_ints(bounds, row, ctx) {
             return Ok(vec![range]);
         }
         if let Some(is_unsigned) = self.int_handle {
@@ -225,15 +225,17 @@ impl KeyBuilder {
         Ok(ranges)
     }
 
-    /// The range where each column equals a signed integer of the row, as in most joins: without a list for each step on the way.
-    fn of_ints(&self, bounds: &[ColumnBound], row: &[Datum]) -> Option<BytesRange> {
+    /// The range where each column equals a signed integer that need not be computed, as in most joins and short statements:
+    /// without a list for each step on the way.
+    fn of_ints(&self, bounds: &[ColumnBound], row: &[Datum], ctx: &EvalContext) -> Option<BytesRange> {
         let int = |bound: &ColumnBound, column: &KeyColumn| {
-            let Op::Column { slot, .. } = bound.only_int()?.op else {
+            let value = bound.only_int()?;
+            let (Op::Column { .. } | Op::Outer { .. } | Op::Const { .. } | Op::Param(_)) = value.op else {
                 return None;
             };
             let is_plain = column.ty.is_signed_integer() && !column.descending && column.elements.is_none();
-            match row.get(slot)? {
-                Datum::Int(value) if is_plain && column.prefix.is_none() => Some(*value),
+            match *value.eval_ref(row, ctx).ok()? {
+                Datum::Int(value) if is_plain && column.prefix.is_none() => Some(value),
                 _ => None,
             }
         };

@@ -254,11 +254,6 @@ impl Binder<'_> {
                 let plan = self.values(values, parent)?;
                 self.finish_rows(plan, tail)
             }
-            SetExpr::Table(table) => {
-                let name = table.table_name.clone().unwrap_or_default();
-                let plan = self.whole_table(table.schema_name.as_deref(), &name, parent)?;
-                self.finish_rows(plan, tail)
-            }
             _ => Err(Error::not_supported_yet("this statement as a query")),
         }
     }

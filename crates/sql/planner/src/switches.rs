@@ -10,6 +10,7 @@ pub(crate) enum Optimization {
     IndexJoin,
     IndexMerge,
     OuterToInner,
+    PartialAggregation,
     PartialOrder,
     SemiJoin,
     SkipScan,
@@ -20,13 +21,14 @@ pub(crate) enum Optimization {
 }
 
 /// By MySQL's or MariaDB's names where they have the same.
-const NAMES: [(Optimization, &str); 13] = [
+const NAMES: [(Optimization, &str); 14] = [
     (Optimization::DerivedPushdown, "derived_condition_pushdown"),
     (Optimization::DerivedMerge, "derived_merge"),
     (Optimization::HashJoin, "hash_join"),
     (Optimization::IndexJoin, "index_join"),
     (Optimization::IndexMerge, "index_merge"),
     (Optimization::OuterToInner, "outer_join_simplification"),
+    (Optimization::PartialAggregation, "partial_aggregation"),
     (Optimization::PartialOrder, "partial_order"),
     (Optimization::SemiJoin, "semijoin"),
     (Optimization::SkipScan, "skip_scan"),

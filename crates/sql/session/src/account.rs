@@ -341,6 +341,11 @@ pub struct Login {
 }
 
 impl Login {
+    /// Tells the accounts of one user apart.
+    pub fn account_host(&self) -> &str {
+        &self.account.host
+    }
+
     pub fn plugin(&self) -> &'static str {
         self.account.credential.plugin()
     }

@@ -320,12 +320,12 @@ async fn checksum(ctx: &SessionContext, tables: &[TableName]) -> Result<RowSet> 
 /// `partitions` are named, the whole table is seen to, and they with it.
 pub(crate) async fn maintain(
     ctx: &mut SessionContext,
-    kind: Maintenance,
+    kind: &Maintenance,
     tables: &[TableName],
     partitions: &Option<Vec<String>>,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    if kind == Maintenance::Checksum {
+    if *kind == Maintenance::Checksum {
         return checksum_like_mysql(ctx, tables).await?.send(sink).await;
     }
     ctx.txn.commit().await?;
@@ -335,9 +335,16 @@ pub(crate) async fn maintain(
         text_column("Msg_type", 10),
         text_column("Msg_text", 1024),
     ]);
+    let is_histogram = matches!(kind, Maintenance::Histogram(..));
+    if is_histogram && tables.len() > 1 {
+        let said = "Only one table can be specified while modifying histogram statistics.";
+        rows.rows.push(maintenance_row("", "histogram", "Error", said));
+        return rows.send(sink).await;
+    }
     for name in tables {
         let op = match kind {
             Maintenance::Analyze(_) => "analyze",
+            Maintenance::Histogram(..) => "histogram",
             Maintenance::Optimize => "optimize",
             Maintenance::Check => "check",
             Maintenance::Repair | Maintenance::Checksum => "repair",
@@ -362,7 +369,9 @@ pub(crate) async fn maintain(
             Ok(table) => table,
             Err(error) => {
                 say("Error", &error.message);
-                say("status", "Operation failed");
+                if !is_histogram {
+                    say("status", "Operation failed");
+                }
                 continue;
             }
         };
@@ -374,6 +383,11 @@ pub(crate) async fn maintain(
             Maintenance::Analyze(options) => {
                 analyze::analyze(ctx, &table, options).await?;
                 say("status", "OK");
+            }
+            Maintenance::Histogram(columns, buckets) => {
+                for (kind, text) in analyze::change_histograms(ctx, &table, columns, *buckets).await? {
+                    say(kind, &text);
+                }
             }
             Maintenance::Check => match check_now(ctx, &table).await {
                 Ok(()) => say("status", "OK"),
@@ -420,16 +434,18 @@ async fn checksum_like_mysql(ctx: &mut SessionContext, tables: &[TableName]) -> 
     let mut rows = RowSet::new(vec![text_column("Table", 128), uint_column("Checksum")]);
     for name in tables {
         let shown = shown_name(ctx, name)?;
-        let own = ctx.own_tables.find(ctx.database_of(name)?, &name.name).cloned();
+        let database = ctx.database_of(name)?;
+        let own = ctx.own_tables.find(database, &name.name).cloned();
+        // Before it is looked for: who may not read it is not told whether it is there.
+        if own.is_none() {
+            ctx.check(Privilege::Select, database, &name.name)?;
+        }
         let sum = match (own, find_table(ctx, name)) {
             (Some(table), _) => {
                 ctx.own_tables.check_whole(table.id, &ctx.engine.catalog).await?;
                 Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor)
             }
-            (None, Ok((database, table))) => {
-                ctx.check(Privilege::Select, &database, &table.name.original)?;
-                Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor)
-            }
+            (None, Ok((_, table))) => Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor),
             (None, Err(error)) => {
                 ctx.warnings.warn(&error);
                 Datum::Null

@@ -1,67 +1,284 @@
 //! ANALYZE TABLE; DROP, LOCK and UNLOCK STATS; FLUSH STATS_DELTA.
 
 use ilmenite_base::lanes::{self, Lane};
-use ilmenite_catalog::{TableId, TableRef};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{AnalyzeOptions, GrantLevel, StatisticsChange, TableName};
+use ilmenite_parser::{AnalyzeOnly, AnalyzeOptions, GrantLevel, StatisticsChange, TableName};
 use ilmenite_planner::Privilege;
 use ilmenite_stats::written::{self, Written};
-use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES};
+use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES, TableStatistics, is_gathered};
+use ilmenite_types::TypeCode;
 
 use crate::admin::{find_table, stopped};
-use crate::auto_analyze::keep_gathered;
+use crate::auto_analyze::{gather_on_all_nodes, keep_gathered};
 use crate::context::SessionContext;
 use crate::steering::Question;
 
-fn detail(options: AnalyzeOptions) -> Detail {
+/// Of buckets, and of frequent values.
+const MAX_KEPT: u64 = 1024;
+const MAX_SAMPLES: u64 = 1_000_000;
+
+fn detail(ctx: &mut SessionContext, options: &AnalyzeOptions) -> Detail {
     let default = Detail::default();
-    let or = |said: Option<u64>, default: usize, most: u64| match said {
-        Some(said) => said.min(most) as usize,
-        None => default,
+    let mut within = |said: Option<u64>, most: u64, word: &str| {
+        let said = said?;
+        if said > most {
+            let text = format!("{said} {word} are too many: {most} are taken");
+            ctx.warnings.push(WarningLevel::Warning, code::unknown, text);
+        }
+        Some(said.min(most) as usize)
     };
+    let samples = options.samples.or(options.sample_rate.map(|_| MAX_SAMPLES));
     Detail {
-        frequent: or(options.top, default.frequent, 1024),
-        buckets: or(options.buckets, default.buckets, 1024),
-        samples: or(options.samples, default.samples, 1_000_000).max(1),
+        frequent: within(options.top, MAX_KEPT, "TOPN").unwrap_or(default.frequent),
+        buckets: within(options.buckets, MAX_KEPT, "BUCKETS").unwrap_or(default.buckets),
+        samples: within(samples, MAX_SAMPLES, "SAMPLES").unwrap_or(default.samples),
+        sample_rate: options.sample_rate.unwrap_or(default.sample_rate),
     }
 }
 
-/// Reads the table and keeps what is known of it from then on. Neither DML nor schema changes wait for it, nor it for them.
-pub(crate) async fn analyze(
-    ctx: &mut SessionContext,
-    table: &TableRef,
-    options: AnalyzeOptions,
-) -> Result<()> {
-    let engine = ctx.engine.clone();
-    if written::of_table(&engine.store, table.id).await?.locked {
-        let said = format!(
-            "The statistics of {} are locked, and stay as they are",
-            table.name
-        );
-        ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
-        return Ok(());
+fn shown_column<'t>(table: &'t TableInfo, name: &str) -> Option<&'t ColumnInfo> {
+    table.column(name).filter(|column| column.is_shown())
+}
+
+/// Why nothing is gathered of it.
+fn left_out(table: &TableInfo, column: &ColumnInfo) -> Option<String> {
+    let why = match column.field_type.tp {
+        TypeCode::Json => "has an unsupported data type",
+        _ => "is virtual, and no index has it",
+    };
+    (!is_gathered(table, column)).then(|| format!("The column '{}' {why}.", column.name.original))
+}
+
+/// Those of the indexes with these names; without names, of all.
+fn indexed_columns(table: &TableInfo, names: &[String]) -> Result<Vec<ColumnId>> {
+    let handle = table.handle_column().map(|column| column.id);
+    let of_index = |index: &IndexInfo| -> Vec<ColumnId> {
+        let columns = index
+            .columns
+            .iter()
+            .filter_map(|part| table.columns.get(part.offset));
+        columns.map(|column| column.id).collect()
+    };
+    let is_public = |index: &&IndexInfo| index.state == SchemaState::Public;
+    if names.is_empty() {
+        return Ok(table
+            .indexes
+            .iter()
+            .filter(is_public)
+            .flat_map(of_index)
+            .chain(handle)
+            .collect());
     }
-    let _sample = ctx.memory.hold(SAMPLE_BYTES)?;
+    let mut ids = Vec::new();
+    for name in names {
+        match (table.index(name).filter(is_public), handle) {
+            (Some(index), _) => ids.extend(of_index(index)),
+            (None, Some(id)) if name.eq_ignore_ascii_case("PRIMARY") => ids.push(id),
+            (None, _) => return Err(Error::key_does_not_exist(name, &table.name.original)),
+        }
+    }
+    Ok(ids)
+}
+
+/// COLUMNS: as in TiDB, those of indexes go along.
+fn named_columns(ctx: &mut SessionContext, table: &TableInfo, names: &[String]) -> Result<Vec<ColumnId>> {
+    let mut ids = indexed_columns(table, &[])?;
+    for name in names {
+        let column = shown_column(table, name).ok_or_else(|| Error::unknown_column(name, "ANALYZE TABLE"))?;
+        if let Some(said) = left_out(table, column) {
+            ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
+        }
+        ids.push(column.id);
+    }
+    Ok(ids)
+}
+
+/// What is said of a table whose statistics are locked.
+async fn locked(ctx: &SessionContext, table: &TableInfo) -> Result<Option<String>> {
+    let is_locked = written::of_table(&ctx.engine.store, table.id).await?.locked;
+    let name = &table.name;
+    Ok(is_locked.then(|| format!("The statistics of {name} are locked, and stay as they are")))
+}
+
+async fn gather(
+    ctx: &SessionContext,
+    table: &TableRef,
+    only: Option<Vec<ColumnId>>,
+    detail: Detail,
+) -> Result<TableStatistics> {
+    let memory = ctx.memory.hold(SAMPLE_BYTES)?;
     let gathering = Gathering {
-        store: engine.store.clone(),
+        store: ctx.engine.store.clone(),
         table: table.clone(),
-        detail: detail(options),
+        only,
+        detail,
+        memory_bytes: memory.bytes(),
         cancel: ctx.statement.cancel.clone(),
     };
     // Whoever reads a whole table leaves the threads of short statements, and so do those it starts.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     let statement = ctx.statement.clone();
-    let gathered = gathering.run(move |rows| statement.progress.set_rows(rows));
-    let gathered = async { gathered.await.map_err(|error| stopped(ctx, error)) };
-    let found = keep_gathered(&engine, table.id, gathered).await?;
+    let seen = move |rows: u64| statement.progress.set_rows(rows);
+    let survey = gathering.survey().await.map_err(|error| stopped(ctx, error))?;
+    match gather_on_all_nodes(&ctx.engine, &gathering, &survey, &seen).await {
+        Ok(Some(found)) => Ok(found),
+        Ok(None) => gathering
+            .run(survey, seen)
+            .await
+            .map_err(|error| stopped(ctx, error)),
+        Err(error) => Err(ctx.statement.check().err().unwrap_or(error)),
+    }
+}
+
+/// The table does not count as analysed by this.
+async fn keep_changed(ctx: &SessionContext, table: &TableInfo, statistics: &TableStatistics) -> Result<()> {
+    let engine = &ctx.engine;
+    let options = engine.catalog.commit_options()?;
+    ilmenite_stats::write(&engine.store, table.id, statistics, options).await?;
+    engine.known_tables.forget(table.id);
+    Ok(())
+}
+
+/// Reads the table and keeps what is known of it from then on. Neither DML nor schema changes wait for it, nor it for them.
+pub(crate) async fn analyze(
+    ctx: &mut SessionContext,
+    table: &TableRef,
+    options: &AnalyzeOptions,
+) -> Result<()> {
+    let only = match &options.only {
+        None => None,
+        Some(AnalyzeOnly::Columns(names)) => Some(named_columns(ctx, table, names)?),
+        Some(AnalyzeOnly::Indexes(names)) => Some(indexed_columns(table, names)?),
+    };
+    if let Some(said) = locked(ctx, table).await? {
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
+        return Ok(());
+    }
+    let detail = detail(ctx, options);
+    let found = if matches!(options.only, Some(AnalyzeOnly::Indexes(_))) {
+        // The other columns are as much in need of it as before.
+        let found = gather(ctx, table, only, detail).await?;
+        keep_changed(ctx, table, &found).await?;
+        found
+    } else {
+        keep_gathered(&ctx.engine, table.id, gather(ctx, table, only, detail)).await?
+    };
     if found.sampled < found.rows {
         let (sampled, rows) = (found.sampled, found.rows);
         let said = format!("Frequent values and buckets are those of a sample: {sampled} of {rows} rows");
         ctx.warnings.push(WarningLevel::Note, code::unknown, said);
     }
     Ok(())
+}
+
+/// A row of ANALYZE TABLE's answer: its kind, and its text.
+type Said = (&'static str, String);
+
+/// UPDATE HISTOGRAM, or without `buckets` DROP HISTOGRAM. A column's histogram is its frequent values and buckets.
+pub(crate) async fn change_histograms(
+    ctx: &SessionContext,
+    table: &TableRef,
+    names: &[String],
+    buckets: Option<u64>,
+) -> Result<Vec<Said>> {
+    if table.view.is_some() || table.sequence.is_some() {
+        return Ok(vec![(
+            "Error",
+            "Cannot create histogram statistics for a view.".to_owned(),
+        )]);
+    }
+    if let Some(said) = locked(ctx, table).await? {
+        return Ok(vec![("Error", said)]);
+    }
+    match buckets {
+        Some(buckets) => update_histograms(ctx, table, names, buckets as usize).await,
+        None => drop_histograms(ctx, table, names).await,
+    }
+}
+
+/// MySQL has no histogram of such a column.
+fn is_unique(table: &TableInfo, column: &ColumnInfo) -> bool {
+    let covers = |index: &IndexInfo| {
+        index.unique && matches!(&index.columns[..], [part] if part.offset == column.offset)
+    };
+    table.indexes.iter().any(covers) || table.handle_column().is_some_and(|handle| handle.id == column.id)
+}
+
+async fn update_histograms(
+    ctx: &SessionContext,
+    table: &TableRef,
+    names: &[String],
+    buckets: usize,
+) -> Result<Vec<Said>> {
+    let (mut said, mut ids) = (Vec::<Said>::new(), Vec::new());
+    for name in names {
+        let Some(column) = shown_column(table, name) else {
+            said.push(("Error", format!("The column '{name}' does not exist.")));
+            continue;
+        };
+        let name = &column.name.original;
+        if let Some(why) = left_out(table, column) {
+            said.push(("Error", why));
+        } else if is_unique(table, column) {
+            said.push((
+                "Error",
+                format!("The column '{name}' is covered by a single-part unique index."),
+            ));
+        } else {
+            said.push((
+                "status",
+                format!("Histogram statistics created for column '{name}'."),
+            ));
+            ids.push(column.id);
+        }
+    }
+    if !ids.is_empty() {
+        // Where there are no more values than buckets, MySQL keeps each by itself, too.
+        let detail = Detail {
+            frequent: buckets,
+            buckets,
+            ..Detail::default()
+        };
+        let found = gather(ctx, table, Some(ids), detail).await?;
+        keep_changed(ctx, table, &found).await?;
+    }
+    Ok(said)
+}
+
+async fn drop_histograms(ctx: &SessionContext, table: &TableInfo, names: &[String]) -> Result<Vec<Said>> {
+    let known = ilmenite_stats::read(&ctx.engine.store, &[table.id]).await?.pop();
+    let mut known = known.flatten().unwrap_or_default();
+    let (mut said, mut is_changed) = (Vec::<Said>::new(), false);
+    for name in names {
+        let column = shown_column(table, name).filter(|column| !is_unique(table, column));
+        let id = column.map(|column| column.id);
+        match known
+            .columns
+            .iter_mut()
+            .find(|of| Some(of.id) == id && of.has_values())
+        {
+            Some(of) => {
+                of.frequent.clear();
+                of.buckets.clear();
+                is_changed = true;
+                said.push((
+                    "status",
+                    format!("Histogram statistics removed for column '{name}'."),
+                ));
+            }
+            None => said.push((
+                "Error",
+                format!("No histogram statistics found for column '{name}'."),
+            )),
+        }
+    }
+    if is_changed {
+        keep_changed(ctx, table, &known).await?;
+    }
+    Ok(said)
 }
 
 /// DROP, LOCK and UNLOCK STATS.
@@ -121,21 +338,14 @@ pub(crate) async fn flush(
         }
     }
     ctx.txn.commit().await?;
+    engine.tell_written_rows().await?;
     if cluster {
-        let own: Option<Vec<(TableId, u64)>> = Some(Vec::new());
-        let answers = ctx.ask_all(own, Question::HandOverWrittenRows).await?;
-        for (address, counts) in answers {
-            match counts.flatten() {
-                Some(counts) => engine.written_rows.add(&counts),
-                None => {
-                    let said = format!(
-                        "Node {address} has not handed over its counts: they may come a little later"
-                    );
-                    ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
-                }
-            }
+        let answers = ctx.ask_all(true, Question::TellWrittenRows).await?;
+        for (address, _) in answers.iter().filter(|(_, told)| *told != Some(true)) {
+            let said =
+                format!("Node {address} has not confirmed that its counts are stored: they come later");
+            ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
         }
     }
-    engine.tell_written_rows().await?;
     Ok(StatementOutcome::default())
 }

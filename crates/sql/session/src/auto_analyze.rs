@@ -1,15 +1,16 @@
 //! Tables whose statistics are out of date are analysed by themselves: one after the other, by the node that decides, on a thread
-//! that leaves the processor to statements.
+//! that leaves the processor to statements, or by a task.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ilmenite_base::background::{self, Priority};
+use ilmenite_base::memory::{Held, Tracker};
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{TableId, TableRef};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_stats::written::{self, Analyzed, Written};
-use ilmenite_stats::{Detail, Gathering, TableStatistics};
+use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES, Survey, TableStatistics};
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::Engine;
@@ -18,6 +19,8 @@ use crate::engine::Engine;
 const POLL: Duration = Duration::from_secs(5);
 /// Fewer rows are read as quickly whatever is known of them.
 const LEAST_ROWS: u64 = 1_000;
+/// So little is given however full the process is.
+const LEAST_MEMORY_BYTES: u64 = 2 << 20;
 /// Added to the server's own priority, as for builds.
 const NICENESS: i32 = 10;
 const DAY_MINUTES: i64 = 24 * 60;
@@ -80,6 +83,18 @@ pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
     Some((minutes - sign * zone).rem_euclid(DAY_MINUTES))
 }
 
+/// As much as there is room for: a smaller sample is better than no statistics. Not of the builds' budget, where a build would have
+/// to wait until the whole table is read.
+pub(crate) fn take_memory(of: &Arc<Tracker>) -> Result<Held> {
+    let mut bytes = SAMPLE_BYTES;
+    loop {
+        match of.hold(bytes) {
+            Err(_) if bytes > LEAST_MEMORY_BYTES => bytes /= 2,
+            held => return Ok(held?),
+        }
+    }
+}
+
 /// The table that needs it most, once it is done.
 pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken) -> Result<Option<TableRef>> {
     let ratio: f64 = engine
@@ -105,14 +120,26 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     let Some((_, table)) = most else {
         return Ok(None);
     };
+    // No client's, but counted with what they all hold.
+    let memory = take_memory(&Arc::default())?;
     let gathering = Gathering {
         store: engine.store.clone(),
         table: table.clone(),
+        only: None,
         detail: Detail::default(),
+        memory_bytes: memory.bytes(),
         cancel: stop.clone(),
     };
-    let kept = keep_gathered(engine, table.id, gather_aside(gathering)).await;
-    if kept.is_err() && !stop.is_cancelled() {
+    let gathered = async move {
+        let survey = gathering.survey().await?;
+        match gather_on_all_nodes(engine, &gathering, &survey, &|_| {}).await? {
+            Some(found) => Ok(found),
+            None => gather_aside(gathering, survey).await,
+        }
+    };
+    let kept = keep_gathered(engine, table.id, gathered).await;
+    // A table that was changed meanwhile is due as before.
+    if kept.as_ref().is_err_and(|e| e.code != code::table_changed) && !stop.is_cancelled() {
         let failed = |written: &mut Written| written.failed_at = written.rows;
         written::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
     }
@@ -140,7 +167,20 @@ pub(crate) async fn keep_gathered(
     Ok(found)
 }
 
-async fn gather_aside(gathering: Gathering) -> Result<TableStatistics> {
+/// `None`: it is for this node alone to read.
+pub(crate) async fn gather_on_all_nodes(
+    engine: &Engine,
+    gathering: &Gathering,
+    survey: &Survey,
+    seen: &(dyn Fn(u64) + Send + Sync),
+) -> Result<Option<TableStatistics>> {
+    if engine.catalog.is_alone() || !engine.globals.flag("tidb_enable_dist_task") {
+        return Ok(None);
+    }
+    Box::pin(engine.analyses.gather(gathering, survey, seen)).await
+}
+
+async fn gather_aside(gathering: Gathering, survey: Survey) -> Result<TableStatistics> {
     let (say, said) = tokio::sync::oneshot::channel();
     let priority = Priority::lower(NICENESS);
     let work = move || {
@@ -148,7 +188,9 @@ async fn gather_aside(gathering: Gathering) -> Result<TableStatistics> {
         background::enter();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let found = match runtime {
-            Ok(runtime) => runtime.block_on(gathering.run(|_| {})).map_err(Error::from),
+            Ok(runtime) => runtime
+                .block_on(gathering.run(survey, |_| {}))
+                .map_err(Error::from),
             Err(error) => Err(Error::other(ErrorClass::Resource, error.to_string())),
         };
         // Who does not wait any more does not want it.

@@ -285,7 +285,7 @@ fn names(user: &str, host: &str, privileges: &UserPrivileges) -> Arc<UserNames> 
 }
 
 /// The diagnostics of the last statement. Kept are the first ones, counted are all.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Warnings {
     kept: Vec<Warning>,
     /// `max_error_count`

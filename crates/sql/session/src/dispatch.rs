@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::statement::{self, PreparedPlan, evaluate};
 use crate::summary::{Execution, Totals};
 use crate::txn::Characteristics;
-use crate::{admin, analyze, backup, ddl_translate, import, logged, privilege, show, table_locks, variables};
+use crate::{admin, analyze, backup, import, logged, privilege, show, table_locks, variables};
 use ilmenite_error::WarningLevel;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::StopReason;
@@ -329,7 +329,7 @@ impl Session {
                     ctx.check_writable()?;
                     ctx.txn.commit().await?;
                 }
-                Box::pin(ddl_translate::run(ctx, ddl, sink)).await
+                statement::change_or_copy(ctx, ddl, sink).boxed().await
             }
             Statement::Backup(statement) => {
                 ctx.txn.commit().await?;
@@ -396,7 +396,7 @@ impl Session {
                 kind,
                 tables,
                 partitions,
-            } => Box::pin(admin::maintain(ctx, *kind, tables, partitions, sink)).await,
+            } => Box::pin(admin::maintain(ctx, kind, tables, partitions, sink)).await,
             Statement::Statistics { change, tables } => {
                 Box::pin(analyze::change_statistics(ctx, *change, tables)).await
             }

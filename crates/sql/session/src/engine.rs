@@ -11,17 +11,19 @@ use ilmenite_base::{ErrorClass, memory};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
 use ilmenite_ddl::{BuildCost, Ddl, Pace};
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{StopReason, TableCache};
+use ilmenite_executor::{SpillDir, StopReason, TableCache};
 use ilmenite_node::{Node, NodeConfig, cluster_secret, local_id};
 use ilmenite_parser::ParseCache;
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::{CommitOptions, Durability, StoreRef, Timestamp};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::account::{self, Account, Accounts, FailedLogins, FastAuth, Login, mandatory_roles};
+use crate::analyze_task::{Analyses, AnalyzeKind};
 use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
@@ -49,15 +51,30 @@ const LEAST_BUILD_BYTES: u64 = 64 << 20;
 /// At shutdown, how long steps of jobs and subtasks have to stop.
 const HAND_OVER: Duration = Duration::from_secs(2);
 
+/// Something that is set for one node, as people may see it: without secrets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeSetting {
+    pub name: String,
+    pub value: String,
+    /// `flag`, `environment` or `file`; `variable`: a system variable of which each node has its own value.
+    pub source: String,
+    /// In words.
+    pub default: Option<String>,
+}
+
 /// What a node is told at its start.
 pub struct EngineConfig {
     pub store: StoreRef,
     /// For sorting without object storage, and for spilling.
     pub data_dir: PathBuf,
+    /// What statements may have spilled at once, all together.
+    pub spill_quota_bytes: Option<u64>,
     /// What statements may not name, besides `data_dir`: the store's directory, the key of TLS.
     pub own_files: Vec<PathBuf>,
     /// Values of variables that only the start decides, such as `secure_file_priv`.
     pub fixed: Vec<(&'static str, String)>,
+    /// What the process was started with, to be shown.
+    pub given: Vec<NodeSetting>,
     /// `host:port` other nodes and people know this node by.
     pub address: String,
     pub service_scope: String,
@@ -67,12 +84,14 @@ pub struct EngineConfig {
 
 impl EngineConfig {
     pub fn new(store: StoreRef, data_dir: PathBuf) -> Self {
-        let slots = std::thread::available_parallelism().map_or(1, |n| n.get() as u32);
+        let slots = ilmenite_base::processors::count() as u32;
         EngineConfig {
             store,
             data_dir,
+            spill_quota_bytes: None,
             own_files: Vec::new(),
             fixed: Vec::new(),
+            given: Vec::new(),
             address: String::new(),
             service_scope: String::new(),
             slots,
@@ -97,7 +116,9 @@ pub struct Engine {
     pub catalog: Arc<Catalog>,
     pub ddl: Arc<Ddl>,
     pub(crate) node: Node,
+    pub(crate) analyses: Analyses,
     pub(crate) own_files: Vec<PathBuf>,
+    given: Vec<NodeSetting>,
     secret: String,
     pub(crate) globals: Arc<Globals>,
     pub(crate) parses: ParseCache,
@@ -118,7 +139,7 @@ pub struct Engine {
     /// Temporary ones of sessions.
     pub(crate) own_tables: Arc<Mutex<TablesInUse>>,
     /// Where statements spill.
-    pub(crate) spill_dir: PathBuf,
+    pub(crate) spill_dir: Arc<SpillDir>,
     known: Mutex<Known>,
     /// Rises with every change of the accounts: sessions look whether theirs is as it was.
     accounts_generation: AtomicU64,
@@ -151,6 +172,8 @@ impl Engine {
             std::fs::create_dir_all(&spill_dir)
                 .and_then(|()| crate::scratch::remove_left(&spill_dir))
                 .map_err(|e| Error::other(ErrorClass::Permanent, format!("{}: {e}", spill_dir.display())))?;
+            let reserve_bytes = config.store.reserve_at(&spill_dir);
+            let spill_dir = SpillDir::new(spill_dir, config.spill_quota_bytes, reserve_bytes);
             let catalog = CatalogConfig {
                 address: config.address,
                 version: SERVER_VERSION.into(),
@@ -163,7 +186,10 @@ impl Engine {
             };
             let scratch = config.data_dir.join("sort");
             let memory = MemoryBudget::new(globals.number("ilmenite_ddl_memory_budget"));
-            let node = Node::open(NodeConfig::new(catalog, scratch, memory)).await?;
+            let analyze = AnalyzeKind::new(config.store.clone(), memory.clone(), config.slots);
+            let mut node = NodeConfig::new(catalog, scratch, memory);
+            node.more_kinds.push(Arc::new(analyze));
+            let node = Node::open(node).await?;
             let node_number = node.catalog.node_number();
             let secret = cluster_secret(&node.store).await?;
             let engine = Arc::new(Engine {
@@ -171,6 +197,7 @@ impl Engine {
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
                 user_locks: Arc::new(UserLockTable::new(&node.catalog)),
+                analyses: Analyses::new(node.catalog.clone(), node.tasks.clone()),
                 node,
                 secret,
                 globals,
@@ -187,6 +214,7 @@ impl Engine {
                 own_tables: Arc::default(),
                 spill_dir,
                 own_files,
+                given: config.given,
                 known: Mutex::default(),
                 accounts_generation: AtomicU64::new(0),
                 fast_auth: Arc::default(),
@@ -326,6 +354,9 @@ impl Engine {
             {
                 tracing::warn!(error = %e, "temporary tables of sessions that are gone could not be removed; tried again");
             }
+            if let Err(e) = engine.analyses.sweep().await {
+                tracing::warn!(error = %e, "analyses that nobody waits for could not be removed; tried again");
+            }
             if let Err(e) = release_abandoned(&engine).await {
                 tracing::warn!(error = %e, "tables that nobody holds any more could not be unlocked; tried again");
             }
@@ -392,6 +423,17 @@ impl Engine {
     /// What the nodes of this cluster know, and nobody else.
     pub fn secret(&self) -> &str {
         &self.secret
+    }
+
+    /// What is set for this node, and not for the cluster.
+    pub(crate) fn node_settings(&self) -> Vec<NodeSetting> {
+        let own = self.globals.of_node().map(|name| NodeSetting {
+            name: name.to_owned(),
+            value: self.globals.get(name).to_string(),
+            source: "variable".into(),
+            default: None,
+        });
+        self.given.iter().cloned().chain(own).collect()
     }
 
     /// Who is to be told of schema changes.
@@ -483,6 +525,16 @@ impl Drop for Engine {
     }
 }
 
+/// What `SYSTEM` stands for; drivers convert times by it. A name as in TiDB, since MySQL's abbreviations mean several zones each.
+fn system_time_zone() -> String {
+    let zone = jiff::tz::TimeZone::system();
+    match zone.iana_name() {
+        Some("Etc/UTC") => "UTC".to_owned(),
+        Some(name) => name.to_owned(),
+        None => (zone.to_offset_info(jiff::Timestamp::now()).abbreviation()).to_owned(),
+    }
+}
+
 /// Variables whose value this process knows best.
 fn fixed_variables(config: &EngineConfig) -> Vec<(&'static str, String)> {
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
@@ -496,6 +548,7 @@ fn fixed_variables(config: &EngineConfig) -> Vec<(&'static str, String)> {
             format!("Ilmenite {}", env!("CARGO_PKG_VERSION")),
         ),
         ("hostname", hostname),
+        ("system_time_zone", system_time_zone()),
         ("datadir", config.data_dir.display().to_string()),
     ];
     fixed.extend(config.fixed.iter().cloned());

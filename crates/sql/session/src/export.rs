@@ -12,12 +12,12 @@ use ilmenite_base::{memory, rng};
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
 use ilmenite_ddl::DdlError;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
+use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, StatementOutcome};
 use ilmenite_formats::{Column, Compression, Content, Csv, FileFormat};
 use ilmenite_node::directory_of;
 use ilmenite_parser::{BackupOf, DataFormat, Export, ExportOf, Statement, Transfer, parse_single};
 use ilmenite_planner::{Privilege, ResultColumn};
-use ilmenite_sort::ObjectStorage;
+use ilmenite_sort::{Error as SortError, ObjectStorage, StorageErrorKind};
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
@@ -109,24 +109,39 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
         .get_tail(CLAIM, CLAIM_BYTES, |text, _| Ok(text), cancel)
         .await;
     ctx.statement.check()?;
-    let holder = read
-        .ok()
-        .and_then(|text| serde_json::from_slice::<Claim>(&text).ok());
-    let mut whose = String::new();
-    if let Some(holder) = holder {
-        let is_earlier =
-            holder.directory == directory_of(catalog.local_id()) && holder.node != catalog.node_id();
-        if is_earlier && (catalog.is_alone() || !is_live(ctx, &holder.node).await?) {
-            let put = storage.put(CLAIM, own, cancel).await;
-            return put.map_err(|error| export_failed(ctx, error));
+    let refusal = |what: &str| {
+        Error::export_failed(format!(
+            "{what}; if it is at work no more, delete the object '{CLAIM}' and its files"
+        ))
+    };
+    let text = match read {
+        Ok(text) => text,
+        // Its export has ended meanwhile.
+        Err(SortError::Storage {
+            kind: StorageErrorKind::NotFound,
+            ..
+        }) => {
+            let is_own = storage.create(CLAIM, own, cancel).await;
+            return match is_own.map_err(|error| export_failed(ctx, error))? {
+                true => Ok(()),
+                false => Err(refusal("another export has the place")),
+            };
         }
-        whose = format!(
-            ", of connection {} to the server at '{}'",
-            holder.connection, holder.address
-        );
+        Err(error) => return Err(export_failed(ctx, error)),
+    };
+    let holder = serde_json::from_slice::<Claim>(&text).map_err(|error| {
+        Error::export_failed(format!(
+            "what says whose the place is cannot be read ({error}); if no export is at work there, delete the object '{CLAIM}'"
+        ))
+    })?;
+    let is_earlier = holder.directory == directory_of(catalog.local_id()) && holder.node != catalog.node_id();
+    if is_earlier && (catalog.is_alone() || !is_live(ctx, &holder.node).await?) {
+        let put = storage.put(CLAIM, own, cancel).await;
+        return put.map_err(|error| export_failed(ctx, error));
     }
-    Err(Error::export_failed(format!(
-        "another export has the place{whose}; if it is at work no more, delete the object '{CLAIM}' and its files"
+    Err(refusal(&format!(
+        "another export has the place, of connection {} to the server at '{}'",
+        holder.connection, holder.address
     )))
 }
 
@@ -324,7 +339,7 @@ async fn query(
     layout: &Layout,
     storage: &ObjectStorage,
 ) -> Result<Exported> {
-    let written = match write_query(ctx, text, layout, storage, true).await {
+    let written = match write_query(ctx, text, layout, storage, true, None).await {
         Ok(files) => {
             let summed = write_sums(storage, &files, &ctx.statement.cancel).await;
             summed
@@ -346,6 +361,7 @@ pub(crate) async fn write_query(
     layout: &Layout,
     storage: &ObjectStorage,
     names_columns: bool,
+    spill_dir: Option<Arc<SpillDir>>,
 ) -> Result<Vec<ExportedFile>> {
     let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
     let query = match &parsed.statement {
@@ -367,6 +383,7 @@ pub(crate) async fn write_query(
         cancel: &cancel,
         names_columns,
         zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
+        spill_dir,
         files: None,
     };
     let limit = ctx.vars.sql_select_limit.to_string();
@@ -388,6 +405,8 @@ struct FileSink<'a> {
     cancel: &'a CancellationToken,
     names_columns: bool,
     zone: (TimeZone, String),
+    /// Where the files are temporary ones.
+    spill_dir: Option<Arc<SpillDir>>,
     files: Option<Files<'a>>,
 }
 
@@ -416,6 +435,9 @@ impl ResultSink for FileSink<'_> {
     }
 
     async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        if let Some(dir) = &self.spill_dir {
+            dir.check_disk(self.layout.file_bytes)?;
+        }
         let files = self
             .files
             .as_mut()

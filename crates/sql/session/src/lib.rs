@@ -18,6 +18,7 @@
 mod account;
 mod admin;
 mod analyze;
+mod analyze_task;
 mod auto_analyze;
 mod backup;
 mod bindings;
@@ -68,7 +69,7 @@ mod written_keys;
 mod written_rows;
 
 pub use account::{Login, same};
-pub use engine::{Engine, EngineConfig};
+pub use engine::{Engine, EngineConfig, NodeSetting};
 pub use login::Caller;
 pub use open::open;
 pub use prepared::PreparedInfo;

@@ -3,6 +3,7 @@
 //! What is resident is looked at here and not only where memory is taken: most of what grows, grows in small steps, and the one
 //! who takes the last piece is seldom the one who has the others.
 
+use std::cmp::Reverse;
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -38,8 +39,10 @@ const FULL_PERCENT: u64 = 85;
 /// Memory grows no faster: what it could fill in the meantime says when to look again.
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
 const LOOK_MS: std::ops::RangeInclusive<u64> = 5..=200;
-/// Who was told to end has so long before the next is.
+/// Who was told to end has so long before it is looked again who holds the most.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// Who still holds its memory so long after it was told to end is not counted on: the next ends too.
+const LAST_PATIENCE: Duration = Duration::from_secs(2);
 /// Who does nothing, or still sends what it is to do, has so long before its connection ends.
 const IDLE_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -52,8 +55,17 @@ struct Ending {
 }
 
 impl Ending {
+    /// One that was not told again for long is forgotten: memory has sufficed meanwhile.
     fn lasts(&self) -> bool {
-        self.session.memory.used_bytes() > self.held_bytes / 2 && self.told_again.elapsed() < PATIENCE
+        self.session.memory.used_bytes() > self.held_bytes / 2 && self.told_again.elapsed() < IDLE_PATIENCE
+    }
+
+    fn is_overdue(&self) -> bool {
+        let until_killed = match self.session.awaits_command() {
+            true => IDLE_PATIENCE,
+            false => Duration::ZERO,
+        };
+        self.told_again.duration_since(self.since) > until_killed + LAST_PATIENCE
     }
 }
 
@@ -62,14 +74,15 @@ pub(crate) async fn watch(engine: Weak<Engine>, stop: CancellationToken) {
     let Some(limit) = memory::limit() else { return };
     LIMIT.set(limit as i64);
     let full = limit / 100 * FULL_PERCENT;
-    let mut ending: Option<Ending> = None;
+    let mut endings: Vec<Ending> = Vec::new();
     while let (Some(engine), Some(resident)) = (engine.upgrade(), memory::resident_bytes()) {
         RESIDENT.set(resident as i64);
+        endings.retain(Ending::lasts);
         if resident > full
-            && !ending.as_ref().is_some_and(Ending::lasts)
+            && !endings.iter().any(|one| one.told_again.elapsed() < PATIENCE)
             && let Some(resident) = memory::resident_over(full)
         {
-            ending = end_largest(&engine, ending, resident, limit);
+            endings = end_largest(engine.sessions(), &endings, Instant::now(), resident, limit);
         }
         drop(engine);
         let pause = full.saturating_sub(resident) / GROWTH_BYTES_PER_MS;
@@ -84,22 +97,45 @@ pub(crate) async fn watch(engine: Weak<Engine>, stop: CancellationToken) {
     }
 }
 
-/// Ends what the client does that holds the most; if that has long been of no use, since it does nothing, its connection. `None`
-/// where nobody holds much: then it is the store's and the builds', which have bounds of their own.
-fn end_largest(engine: &Engine, before: Option<Ending>, resident: u64, limit: u64) -> Option<Ending> {
-    let holders = engine.sessions().into_iter();
-    let (held_bytes, session) = holders
-        .map(|session| (session.memory.used_bytes(), session))
-        .max_by_key(|(held_bytes, _)| *held_bytes)?;
-    if held_bytes <= SMALL_HOLDER_BYTES {
-        return None;
+/// Ends what the client does that holds the most and, if that is overdue, what the next does, and so on. Nobody's where nobody
+/// holds much: then it is the store's and the builds', which have bounds of their own.
+fn end_largest(
+    mut sessions: Vec<Arc<SessionEntry>>,
+    before: &[Ending],
+    now: Instant,
+    resident: u64,
+    limit: u64,
+) -> Vec<Ending> {
+    sessions.retain(|session| session.memory.used_bytes() > SMALL_HOLDER_BYTES);
+    // What they hold changes meanwhile.
+    sessions.sort_by_cached_key(|session| Reverse(session.memory.used_bytes()));
+    let mut endings = Vec::new();
+    for session in sessions {
+        let before = before.iter().find(|one| Arc::ptr_eq(&one.session, &session));
+        let ending = end(session, before, now, resident, limit);
+        let is_overdue = ending.is_overdue();
+        endings.push(ending);
+        if !is_overdue {
+            break;
+        }
     }
+    endings
+}
+
+/// Ends what the client does; if that has long been of no use, since it does nothing, its connection.
+fn end(
+    session: Arc<SessionEntry>,
+    before: Option<&Ending>,
+    now: Instant,
+    resident: u64,
+    limit: u64,
+) -> Ending {
+    let held_bytes = session.memory.used_bytes();
     // What it is about to send or to have read gets no more memory, either.
     session.memory.stop();
     session.stop_statement(StopReason::Memory);
-    let before = before.filter(|before| Arc::ptr_eq(&before.session, &session));
-    let since = before.as_ref().map_or_else(Instant::now, |before| before.since);
-    let is_idle = session.awaits_command() && since.elapsed() > IDLE_PATIENCE;
+    let since = before.map_or(now, |before| before.since);
+    let is_idle = session.awaits_command() && now.duration_since(since) > IDLE_PATIENCE;
     if is_idle {
         session.kill();
     }
@@ -115,10 +151,46 @@ fn end_largest(engine: &Engine, before: Option<Ending>, resident: u64, limit: u6
             "memory runs out: who holds the most ends"
         );
     }
-    Some(Ending {
+    Ending {
         session,
         held_bytes,
         since,
-        told_again: Instant::now(),
-    })
+        told_again: now,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ilmenite_base::memory::Tracker;
+
+    use super::*;
+
+    /// Against F460 of docs/faults.md.
+    #[test]
+    fn who_does_not_end_is_waited_for_only_so_long() {
+        let (mut sessions, mut held) = (Vec::new(), Vec::new());
+        for (id, more) in [(1, 1), (2, 0), (3, 3), (4, 2)] {
+            let memory = Arc::new(Tracker::new(id));
+            held.push(memory.hold(SMALL_HOLDER_BYTES + more).unwrap());
+            sessions.push(Arc::new(SessionEntry::new("u".into(), "h".into(), memory)));
+        }
+        // Its connection is ended first.
+        sessions[3].set_awaits_command(true);
+        let (began, mut endings) = (Instant::now(), Vec::new());
+        let stopped_at: [(u64, &[u64]); 6] = [
+            (0, &[3]),
+            (1, &[3]),
+            (3, &[3, 4]),
+            (9, &[3, 4]),
+            (11, &[1, 3, 4]),
+            (60, &[1, 3, 4]),
+        ];
+        for (seconds, expected) in stopped_at {
+            let now = began + Duration::from_secs(seconds);
+            endings = end_largest(sessions.clone(), &endings, now, 0, 0);
+            let stopped = sessions.iter().filter(|one| one.memory.quota_bytes() == 0);
+            let stopped: Vec<u64> = stopped.map(|one| one.id).collect();
+            assert_eq!(stopped, expected, "after {seconds} s");
+        }
+    }
 }

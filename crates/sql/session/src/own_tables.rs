@@ -1,9 +1,10 @@
 //! Tables of the session's own: temporary ones, and that which CREATE TABLE … SELECT fills before anybody sees it. Their rows
 //! are in the store and in transactions like all others; their definitions are here and nowhere else.
 //!
-//! `change` is what DDL does to them, `select` CREATE TABLE … SELECT.
+//! `change` is what DDL does to them, `select` CREATE TABLE … SELECT, `preview` EXPLAIN of both.
 
 mod change;
+mod preview;
 mod select;
 
 use std::collections::BTreeSet;
@@ -18,6 +19,16 @@ use parking_lot::Mutex;
 use crate::context::SessionContext;
 use crate::engine::Engine;
 pub(crate) use change::run_own;
+pub(crate) use preview::preview_own;
+pub(crate) use select::{NewTable, as_insert};
+
+/// Whether a session can have such a table: its partitions would be those of the table that it was made like, rows and all.
+fn check_own(info: &TableInfo) -> Result<()> {
+    match info.partition {
+        Some(_) => Err(Error::partitioned_temporary()),
+        None => Ok(()),
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnTables {
@@ -125,10 +136,7 @@ impl OwnTables {
 impl SessionContext {
     /// Gives the session a table without rows. `name`: as statements find it.
     async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
-        // Its partitions would be those of the table that it was made like, rows and all.
-        if info.partition.is_some() {
-            return Err(Error::partitioned_temporary());
-        }
+        check_own(&info)?;
         let catalog = &self.engine.catalog;
         info.id = catalog.new_private_tables(&self.txn.session_id(), 1).await?;
         for index in &mut info.indexes {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
+use ilmenite_executor::SpillDir;
 
 const PREFIX: &str = "statement-";
 
@@ -15,8 +16,8 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    pub(crate) fn new(spill_dir: &Path) -> Result<Scratch> {
-        let parent = spill_dir.canonicalize().map_err(no_room)?;
+    pub(crate) fn new(spill_dir: &SpillDir) -> Result<Scratch> {
+        let parent = spill_dir.path().canonicalize().map_err(no_room)?;
         let directory = tempfile::TempDir::with_prefix_in(PREFIX, parent).map_err(no_room)?;
         let uri = url::Url::from_directory_path(directory.path());
         Ok(Scratch {

@@ -1,7 +1,6 @@
 //! One connection's session: from a statement's text to its results.
 
 use std::borrow::Cow;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,7 +23,7 @@ use crate::tls::TlsClient;
 use crate::variables::check_client_charset;
 use ilmenite_base::memory::Tracker;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, compute_detached};
+use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, SpillDir, compute_detached};
 use ilmenite_expr::{Coercibility, SqlMode};
 use ilmenite_parser::Template;
 use ilmenite_parser::{Statement, Statements};
@@ -334,7 +333,7 @@ impl Session {
     }
 
     /// Where goes what does not fit there.
-    pub fn spill_dir(&self) -> &Path {
+    pub fn spill_dir(&self) -> &Arc<SpillDir> {
         &self.ctx.engine.spill_dir
     }
 
@@ -446,7 +445,7 @@ impl Session {
             && let [parsed] = &kept.statements[..]
             && let Statement::Query(query) = &parsed.statement
         {
-            let text = String::from_utf8_lossy(text.trim_ascii()).into();
+            let text = ilmenite_parser::lossy(text.trim_ascii()).into();
             self.around(
                 (parsed, &text),
                 false,

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::{Arc, Weak};
 
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{NodeInfo, TableId};
+use ilmenite_catalog::{Answer, Answerer, NodeInfo, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StopReason;
 use ilmenite_planner::Privilege;
@@ -21,6 +21,12 @@ use crate::registry::Process;
 const STATEMENTS_BYTES: usize = 2 << 20;
 /// A node that runs has looked at the settings by then, woken or not; and it is less than an answer is waited for.
 const SPREAD: std::time::Duration = std::time::Duration::from_secs(4);
+/// How long other questions wait behind one that has this node write its counts.
+const TELLING: std::time::Duration = std::time::Duration::from_secs(2);
+/// How long answers are waited for. A node gives its own within milliseconds, unless all its processors are busy.
+const ANSWER: std::time::Duration = std::time::Duration::from_secs(10);
+/// The same of a node that seems to have died, where its silence leaves nothing undecided.
+const ANSWER_OVERDUE: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -34,9 +40,10 @@ pub(crate) enum Question {
     /// The open transactions that have used one of these tables.
     UsersOf(Vec<TableId>),
     WrittenKeys,
-    /// The counts of rows that it has not told yet: who asks does that.
-    HandOverWrittenRows,
+    /// It is to store its counts of rows, and says whether it has. They never travel themselves: an answer may get lost.
+    TellWrittenRows,
     SettingsVersion,
+    NodeSettings,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -64,16 +71,22 @@ pub(crate) struct TableUser {
 
 impl Engine {
     /// What this node answers when another one asks.
-    pub(crate) fn answerer(this: Weak<Engine>) -> Arc<dyn Fn(&str) -> String + Send + Sync> {
-        Arc::new(move |question| {
-            let answer = this.upgrade().and_then(|engine| engine.answer(question));
-            answer.unwrap_or_default()
+    pub(crate) fn answerer(this: Weak<Engine>) -> Answerer {
+        Arc::new(move |question: String| -> Answer {
+            let engine = this.upgrade();
+            Box::pin(async move {
+                match engine {
+                    Some(engine) => engine.answer(&question).await.unwrap_or_default(),
+                    None => String::new(),
+                }
+            })
         })
     }
 
     /// `None`, and so an answer that nobody understands, to what this program does not understand.
-    fn answer(&self, question: &str) -> Option<String> {
-        match serde_json::from_str(question).ok()? {
+    async fn answer(self: Arc<Self>, question: &str) -> Option<String> {
+        let question: Question = serde_json::from_str(question).ok()?;
+        match question {
             Question::Kill(kill) => serde_json::to_string(&self.kill(&kill)),
             Question::Processes(user) => serde_json::to_string(&self.processes(user.as_deref())),
             Question::Statements(user) => {
@@ -85,8 +98,14 @@ impl Engine {
             Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
             Question::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
             Question::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
-            Question::HandOverWrittenRows => serde_json::to_string(&self.written_rows.hand_over()),
+            Question::TellWrittenRows => {
+                // A task, which goes on to its end though nobody waits any more.
+                let telling = tokio::spawn(async move { self.tell_written_rows().await });
+                let told = tokio::time::timeout(TELLING, telling).await;
+                serde_json::to_string(&matches!(told, Ok(Ok(Ok(())))))
+            }
             Question::SettingsVersion => serde_json::to_string(&self.settings_version()),
+            Question::NodeSettings => serde_json::to_string(&self.node_settings()),
         }
         .ok()
     }
@@ -133,8 +152,12 @@ impl Engine {
     }
 
     async fn ask(&self, nodes: &[NodeInfo], question: &Question) -> Result<BTreeMap<String, String>> {
+        let if_overdue = match question {
+            Question::Kill(_) | Question::SettingsVersion => ANSWER,
+            _ => ANSWER_OVERDUE,
+        };
         let question = serde_json::to_string(question).map_err(|e| Error::bug(e.to_string()))?;
-        Ok(self.catalog.call(nodes, &question).await?)
+        Ok(self.catalog.call(nodes, &question, ANSWER, if_overdue).await?)
     }
 }
 

@@ -13,9 +13,7 @@ use ilmenite_types::Datum;
 use crate::context::SessionContext;
 use crate::engine::{Engine, EngineConfig};
 use crate::privilege::{Grants, UserPrivileges};
-use crate::{
-    admin, analyze, backup, ddl_translate, import, privilege, show, statement, table_locks, variables,
-};
+use crate::{admin, analyze, backup, import, privilege, show, statement, table_locks, variables};
 use ilmenite_error::Result;
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
@@ -27,16 +25,24 @@ pub(crate) struct Node {
     _directory: tempfile::TempDir,
 }
 
+pub(crate) fn embedded_store(directory: &std::path::Path) -> StoreRef {
+    let options = EmbeddedOptions {
+        sync: false,
+        cache_bytes: 16 << 20,
+        partition: partition_prefix_len,
+        ..Default::default()
+    };
+    Arc::new(EmbeddedStore::open(directory.join("data"), options).unwrap())
+}
+
 impl Node {
     pub(crate) async fn open() -> Node {
         let directory = tempfile::tempdir().unwrap();
-        let options = EmbeddedOptions {
-            sync: false,
-            cache_bytes: 16 << 20,
-            partition: partition_prefix_len,
-            ..Default::default()
-        };
-        let store: StoreRef = Arc::new(EmbeddedStore::open(directory.path().join("data"), options).unwrap());
+        Node::open_on(embedded_store(directory.path()), directory).await
+    }
+
+    /// One of the nodes of that store.
+    pub(crate) async fn open_on(store: StoreRef, directory: tempfile::TempDir) -> Node {
         let temp_dir = std::env::temp_dir().canonicalize().unwrap();
         let config = EngineConfig {
             slots: 2,
@@ -176,13 +182,13 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
             }
             StatementOutcome::default()
         }
-        Statement::Ddl(ddl) => ddl_translate::run(ctx, ddl, &mut captured).await?,
+        Statement::Ddl(ddl) => statement::change_or_copy(ctx, ddl, &mut captured).await?,
         Statement::Admin(statement) => admin::run(ctx, statement, &mut captured).await?,
         Statement::Maintain {
             kind,
             tables,
             partitions,
-        } => admin::maintain(ctx, *kind, tables, partitions, &mut captured).await?,
+        } => admin::maintain(ctx, kind, tables, partitions, &mut captured).await?,
         Statement::Statistics { change, tables } => analyze::change_statistics(ctx, *change, tables).await?,
         Statement::Backup(statement) => backup::run(ctx, statement, &mut captured).await?,
         Statement::Export(export) => crate::export::run(ctx, export, &mut captured).await?,

@@ -36,6 +36,11 @@ impl WrittenRows {
             Some(&key[..])
         });
         self.keys.note(txn.start_ts().millis(), of_rows);
+        for (key, rows) in txn.writes_in_pieces() {
+            if let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) {
+                tables.push((table_id, rows));
+            }
+        }
         tables
     }
 
@@ -48,13 +53,6 @@ impl WrittenRows {
         for (table, rows) in tables {
             *known.entry(*table).or_default() += rows;
         }
-    }
-
-    /// For another node to tell. `None`: this one is telling just now, and has not done so yet.
-    pub(crate) fn hand_over(&self) -> Option<Vec<(TableId, u64)>> {
-        let _not_meanwhile = self.telling.try_lock().ok()?;
-        let counted = self.tables.lock().drain().collect();
-        Some(counted)
     }
 
     /// Adds them to those of all nodes. `table_of`: the table of a partition; of tables that others do not know nothing is kept.

@@ -26,6 +26,9 @@ pub(super) const ROOM_BYTES: usize = 1 << 20;
 /// So many locks of a transaction's statements are remembered, for a later one that is put down to leave them alone.
 const REMEMBERED_LOCKS: usize = 1 << 16;
 
+/// Keys that are put down are counted together while so many of their first bytes are the same, as those of one table's rows are.
+const GROUP_PREFIX_BYTES: usize = 11;
+
 /// What a transaction has of it.
 #[derive(Default)]
 pub(super) struct Large {
@@ -35,6 +38,8 @@ pub(super) struct Large {
     pub stage: Option<Box<dyn Stage>>,
     /// How often the buffer was put down there.
     pub times: usize,
+    /// How many writes were put down, by the first bytes of their keys, with one whole key.
+    groups: BTreeMap<Vec<u8>, (Bytes, u64)>,
     /// The statement that goes on has put down some of it; so often was written before it.
     before_statement: Option<usize>,
     /// It is that of one statement, and ends with it in any case.
@@ -115,6 +120,12 @@ impl Transaction {
     /// Some of its writes may be in the store, and not in the buffer.
     pub fn has_pieces(&self) -> bool {
         self.large.stage.is_some()
+    }
+
+    /// What was put down: one key of each group that begins alike, and the number of the group's writes. For estimates only: it includes
+    /// keys that were written again, were undone or had to stay in the buffer.
+    pub fn writes_in_pieces(&self) -> impl Iterator<Item = (&Bytes, u64)> {
+        self.large.groups.values().map(|(key, writes)| (key, *writes))
     }
 
     /// Has room for a buffer of that size, or an error.
@@ -264,6 +275,16 @@ impl Transaction {
             bytes += write_bytes(&key, write.value.as_ref());
             if let Some(snapshot) = &mut self.snapshot {
                 snapshot.give_way(&key);
+            }
+            let prefix = &key[..key.len().min(GROUP_PREFIX_BYTES)];
+            match self.large.groups.get_mut(prefix) {
+                Some((_, writes)) => *writes += 1,
+                // A copy: the key may be part of a large buffer.
+                None => drop(
+                    self.large
+                        .groups
+                        .insert(prefix.to_vec(), (Bytes::copy_from_slice(&key), 1)),
+                ),
             }
             piece.push(write.into_mutation(key));
             if bytes >= *STAGE_AT {

@@ -31,10 +31,17 @@ fn embedded(dir: &Path) -> ilmenite_store::Result<EmbeddedStore> {
         two_phase: true,
         ..EmbeddedOptions::default()
     };
+    // The background threads of the server before may hold it for a moment.
+    for _ in 0..1000 {
+        match EmbeddedStore::open(dir, options.clone()) {
+            Err(ilmenite_store::Error::Locked { .. }) => std::thread::sleep(Duration::from_millis(10)),
+            opened => return opened,
+        }
+    }
     EmbeddedStore::open(dir, options)
 }
 
-/// A server on a runtime of its own: when that ends, everything of it is gone, connections included.
+/// A server on a runtime of its own: when that ends, everything of it goes, connections included.
 struct Running {
     stop: CancellationToken,
     thread: std::thread::JoinHandle<()>,

@@ -229,6 +229,17 @@ impl Collation {
         }
     }
 
+    /// The first bytes that count as a number, where texts are ordered by their bytes: the text of a lesser one is less.
+    pub fn leading(self, text: &[u8]) -> Option<u64> {
+        let (Order::Bytes | Order::Unknown) = self.0.order else {
+            return None;
+        };
+        let text = self.trimmed(text);
+        let (mut first, len) = ([0; 8], text.len().min(8));
+        first[..len].copy_from_slice(&text[..len]);
+        Some(u64::from_be_bytes(first))
+    }
+
     /// Do two characters count as the same, as LIKE and LOCATE match one by one?
     pub fn chars_equal(self, a: char, b: char) -> bool {
         a == b || (!self.is_bin() && self.char_class(a) == self.char_class(b))

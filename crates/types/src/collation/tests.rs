@@ -168,6 +168,14 @@ proptest! {
     }
 
     #[test]
+    fn leading_numbers_never_contradict_the_order(a in "[ \\x00\\taä]{0,10}", b in "[ \\x00\\taä]{0,10}") {
+        for collation in Collation::all() {
+            let order = collation.leading(a.as_bytes()).cmp(&collation.leading(b.as_bytes()));
+            prop_assert!(order.is_eq() || order == collation.compare(a.as_bytes(), b.as_bytes()), "{}", collation);
+        }
+    }
+
+    #[test]
     fn any_bytes(a in proptest::collection::vec(any::<u8>(), 0..20)) {
         for collation in Collation::all() {
             let mut key = Vec::new();

@@ -37,12 +37,13 @@ impl Decimal {
         signed(magnitude, self.is_negative() != other.is_negative(), keep)
     }
 
-    /// Quotient cut to a chosen scale (at most 30). A division inside a longer expression wants more digits than it would show:
-    /// MySQL computes with at least 9 behind the point.
+    /// Quotient cut to a chosen scale; of more than 30 digits it is rounded to those. A division inside a longer expression wants
+    /// more digits than it would show: MySQL computes with at least 9 behind the point.
     pub fn div_to_scale(&self, other: &Decimal, scale: u8) -> Result<Option<Decimal>> {
         if other.is_zero() {
             return Ok(None);
         }
+        let rounds = scale > MAX_SCALE;
         let scale = u32::from(scale.min(MAX_SCALE));
         // self / other = (a / 10^s) / (b / 10^t) = a * 10^(t - s) / b; times 10^scale to get the unscaled result.
         let shift = i64::from(scale) + i64::from(other.scale) - i64::from(self.scale);
@@ -56,12 +57,18 @@ impl Decimal {
                 .checked_mul(pow10((-shift) as u32).unsigned_abs())
                 .ok_or_else(out_of_range)?;
         }
-        let magnitude = match numerator.checked_mul(factor) {
-            Some(product) => product / divisor,
+        let (quotient, remainder) = match numerator.checked_mul(factor) {
+            Some(product) => {
+                let quotient = product / divisor;
+                (quotient, product - quotient * divisor)
+            }
             None => Wide::product(numerator, factor)
                 .div_rem(divisor)
-                .map(|(quotient, _)| quotient)
                 .ok_or_else(out_of_range)?,
+        };
+        let magnitude = match rounds {
+            true => round_up_half(quotient, remainder, divisor),
+            false => quotient,
         };
         signed(magnitude, self.is_negative() != other.is_negative(), scale).map(Some)
     }

@@ -12,7 +12,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_types::column::Place;
 
 use super::join::{HashStep, Joining, add_keys, gathered, key_table};
-use super::kept::{all_of, keep, unless_too_large};
+use super::kept::{all_of, keep, take_back_warnings, unless_too_large};
 use super::lookup::{LEFTS, LookupStep};
 use super::needed::Needed;
 use super::runtime_filter::RuntimeFilter;
@@ -49,16 +49,22 @@ pub(super) async fn joined(
     if !KEPT_ROWS.contains(&join.left.rows) {
         return Ok(left.then(lookups(needed)));
     }
+    let warned = rt.eval.warnings.mark();
     let kept = all_of(left.clone(), kept_bytes(rt), rt).await;
     let Some((lefts, memory)) = unless_too_large(kept, rt)? else {
+        take_back_warnings(&warned, rt);
         return Ok(left.then(lookups(needed)));
     };
     drop(left);
     let lefts = evened(lefts);
+    let warned = rt.eval.warnings.mark();
     let hashed = by_scan(join, scan, &lefts, &needed, filters, rt).await;
     let step = match unless_too_large(hashed, rt)?.flatten() {
         Some(step) => Step::Join(Box::new(step)),
-        None => lookups(needed),
+        None => {
+            take_back_warnings(&warned, rt);
+            lookups(needed)
+        }
     };
     Ok(Pipeline::of_kept(lefts, Some(memory)).then(step))
 }

@@ -6,6 +6,7 @@ use ilmenite_error::Result;
 use ilmenite_expr::columns::{Batch, GroupedStates, KeyTable};
 use ilmenite_expr::{AggregateCall, Comparer, EvalContext, Expr};
 use ilmenite_planner::Aggregate;
+use ilmenite_types::column::Values;
 use ilmenite_types::{Column, Datum};
 
 use super::scan::all;
@@ -33,7 +34,11 @@ impl Grouping {
 
 /// Groups in the order in which their first rows came.
 pub(super) struct Groups {
+    /// Empty while the keys ascend.
     table: KeyTable,
+    /// The key is one integer, and none has been less than the one before: a row is of the last group, or of a new one.
+    ascends: bool,
+    last: Option<i64>,
     count: usize,
     /// Of some groups after others: their keys, and what is wanted of their first rows.
     pieces: Vec<Vec<Arc<Column>>>,
@@ -51,6 +56,8 @@ impl Groups {
         let ints = keys.iter().all(|key| key.field_type().is_signed_integer());
         Groups {
             table: KeyTable::new(comparers, ints),
+            ascends: ints && keys.len() == 1,
+            last: None,
             count: 0,
             pieces: Vec::new(),
             pieces_bytes: 0,
@@ -62,7 +69,10 @@ impl Groups {
     fn find(&mut self, keys: &[&Column], rows: usize, eval: &EvalContext) -> Result<(Vec<u32>, Vec<u32>)> {
         let groups = match keys {
             [] => vec![0; rows],
-            _ => self.table.add(keys, rows, eval)?,
+            [key, ..] => match self.in_order(key, eval)? {
+                Some(groups) => groups,
+                None => self.table.add(keys, rows, eval)?,
+            },
         };
         let mut first = Vec::new();
         for (row, group) in groups.iter().enumerate() {
@@ -72,6 +82,29 @@ impl Groups {
             }
         }
         Ok((groups, first))
+    }
+
+    /// The group of each row, as long as the keys ascend. Once they do not, those so far are put into the table.
+    fn in_order(&mut self, key: &Column, eval: &EvalContext) -> Result<Option<Vec<u32>>> {
+        if !self.ascends {
+            return Ok(None);
+        }
+        if let Values::Int(values) = &key.values
+            && !key.nulls().contains(&true)
+            && self.last.iter().chain(values).is_sorted()
+        {
+            let (mut count, mut groups) = (self.count as u32, Vec::with_capacity(values.len()));
+            for value in values {
+                count += u32::from(self.last.replace(*value) != Some(*value));
+                groups.push(count - 1);
+            }
+            return Ok(Some(groups));
+        }
+        self.ascends = false;
+        for piece in &self.pieces {
+            self.table.add(&[&*piece[0]], piece[0].len(), eval)?;
+        }
+        Ok(None)
     }
 
     fn keep(&mut self, piece: Vec<Arc<Column>>) {

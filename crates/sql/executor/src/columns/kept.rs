@@ -22,6 +22,14 @@ pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<O
     }
 }
 
+/// Takes back the warnings since `mark`, of what was given up and is done again. Not where there are subqueries: what those gave
+/// is kept, and would not warn again.
+pub(super) fn take_back_warnings(mark: &(usize, u64), rt: &Runtime<'_>) {
+    if rt.subqueries.is_empty() {
+        rt.eval.warnings.back_to(mark);
+    }
+}
+
 /// It gives up beyond `most_bytes`, too.
 pub(super) async fn all_of(
     pipeline: Pipeline,

@@ -4,18 +4,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_expr::columns::Batch;
 use ilmenite_planner::{Join, Slot, TableScan};
-use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
 use ilmenite_types::column::Place;
 
 use super::join::{Joining, Matches, Probe};
 use super::needed::Needed;
 use super::runtime_filter::RuntimeFilter;
-use super::scan::{Reading, TableSource};
+use super::scan::{Reading, TableSource, batch_for};
 use crate::profile::{Operator, operator_of};
 use crate::runtime::MemoryGuard;
 use crate::scan::TableAccess;
@@ -80,7 +81,9 @@ impl LookupStep {
     fn wanted(&self, lefts: &Batch, reading: &Reading) -> Result<Vec<(KeyRange, u32)>> {
         let access = TableAccess::new(&self.source.scan);
         let mut row = vec![Datum::Null; lefts.columns.len().max(self.source.scan.width)];
-        let mut wanted = Vec::with_capacity(lefts.rows);
+        // All keys lie in one piece of memory: thousands of small ones are slow to get, and to give back.
+        let mut keys: Vec<u8> = Vec::new();
+        let mut places = Vec::with_capacity(lefts.rows);
         for left in 0..lefts.rows {
             for slot in &self.outer {
                 row[*slot] = match &lefts.columns[*slot] {
@@ -89,13 +92,25 @@ impl LookupStep {
                 };
             }
             for range in access.ranges(&row, &reading.eval)? {
-                let range = match access.is_point() && range.point {
-                    true => KeyRange::point(access.point_key(range)),
-                    false => KeyRange::new(range.start, range.end),
-                };
-                wanted.push((range, left as u32));
+                let at = keys.len();
+                if access.is_point() && range.point {
+                    // See `KeyRange::point`.
+                    keys.extend_from_slice(&access.point_key(range));
+                    keys.push(0);
+                    places.push((at..keys.len() - 1, at..keys.len(), left as u32));
+                } else {
+                    keys.extend_from_slice(&range.start);
+                    let mid = keys.len();
+                    keys.extend_from_slice(&range.end);
+                    places.push((at..mid, mid..keys.len(), left as u32));
+                }
             }
         }
+        let keys = Bytes::from(keys);
+        let mut wanted: Vec<(KeyRange, u32)> = places
+            .into_iter()
+            .map(|(start, end, left)| (KeyRange::new(keys.slice(start), keys.slice(end)), left))
+            .collect();
         wanted.sort_by(|(a, _), (b, _)| (&a.start, &a.end).cmp(&(&b.start, &b.end)));
         Ok(wanted)
     }
@@ -210,17 +225,19 @@ impl<'s> Rows<'s> {
         let mut left: VecDeque<KeyRange> = numbers.iter().map(|at| ranges[*at as usize].clone()).collect();
         let mut numbers = numbers.into_iter().peekable();
         while !left.is_empty() {
-            let mut stored = KvBatch::new();
+            let mut stored = batch_for(left.len(), READ_BYTES);
             store
                 .read_ranges(&mut left, *ts, &mut stored, READ_BYTES, self.step.first_only)
                 .await?;
             self.statement.turn().await?;
             let mut whose = Vec::with_capacity(stored.len());
             for (key, _) in stored.iter() {
-                while numbers
-                    .next_if(|at| !ranges[*at as usize].contains(key))
-                    .is_some()
-                {}
+                // It lies in one of them: in the first that does not end before it.
+                let ends_before = |at: &u32| {
+                    let end = &ranges[*at as usize].end[..];
+                    !end.is_empty() && end <= key
+                };
+                while numbers.next_if(ends_before).is_some() {}
                 whose.extend(numbers.peek());
             }
             let (batch, named) = self

@@ -81,9 +81,13 @@ impl Executor for Columns<'_> {
             self.state = if self.is_better_by_row(rt) {
                 State::ByRow(build_rows(self.node)?)
             } else {
+                let warned = rt.eval.warnings.mark();
                 match kept::unless_too_large(start(self.node, rt).await, rt)? {
                     Some((stream, first)) => State::Running(stream, first, 0),
-                    None => State::ByRow(build_rows(self.node)?),
+                    None => {
+                        kept::take_back_warnings(&warned, rt);
+                        State::ByRow(build_rows(self.node)?)
+                    }
                 }
             };
         }

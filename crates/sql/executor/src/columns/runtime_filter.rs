@@ -53,11 +53,16 @@ impl RuntimeFilter {
             return Ok(None);
         };
         let passing = |columns: &[&Column], rows: usize| -> Result<Vec<u32>> {
-            let numbers = self.table.find(columns, rows, eval)?.into_iter().zip(0..);
-            Ok(numbers
-                .filter(|(number, _)| *number != NO_KEY)
-                .map(|(_, row)| row)
-                .collect())
+            let mut numbers = self.table.find(columns, rows, eval)?;
+            // The rows take the place of their numbers, without a branch.
+            let mut kept = 0;
+            for row in 0..rows {
+                let passes = numbers[row] != NO_KEY;
+                numbers[kept] = row as u32;
+                kept += usize::from(passes);
+            }
+            numbers.truncate(kept);
+            Ok(numbers)
         };
         let sample = Vec::from_iter((0..batch.rows as u32).step_by(batch.rows.div_ceil(SAMPLE_ROWS).max(1)));
         let sampled = Vec::from_iter(columns.iter().map(|column| column.take(&sample)));

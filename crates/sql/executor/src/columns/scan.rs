@@ -31,6 +31,8 @@ const MORSELS: u64 = 4;
 
 /// Rows behind index entries are read so many bytes at once.
 const FETCH_BYTES: usize = 1 << 20;
+/// What the rows of a range that is looked up are expected to take.
+const RANGE_ROWS_BYTES: usize = 256;
 
 /// What is read of a table.
 pub(super) struct TableSource {
@@ -202,7 +204,7 @@ impl TableSource {
         let mut pieces = Vec::new();
         let mut memory = statement.memory.holder();
         while !ranges.is_empty() {
-            let mut stored = KvBatch::new();
+            let mut stored = batch_for(ranges.len(), FETCH_BYTES);
             reading
                 .store
                 .read_ranges(&mut ranges, reading.ts, &mut stored, FETCH_BYTES, false)
@@ -374,6 +376,12 @@ fn entries_read(reader: &EntryReader, entries: &KvBatch) -> Result<Vec<u32>> {
         })
     });
     result.map(|()| read)
+}
+
+/// For the rows of so many ranges, read up to `bytes`: one that grows from nothing is copied again and again.
+pub(super) fn batch_for(ranges: usize, bytes: usize) -> KvBatch {
+    let bytes = (ranges * RANGE_ROWS_BYTES).min(bytes + bytes / 8);
+    KvBatch::with_capacity(bytes / RANGE_ROWS_BYTES, bytes)
 }
 
 /// The numbers of all rows.

@@ -115,7 +115,7 @@ const MORSELS_AHEAD: usize = 4;
 
 /// Cores beside the one that each statement has.
 static CORES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
-    let cores = std::thread::available_parallelism().map_or(1, |n| n.get());
+    let cores = ilmenite_base::processors::count();
     Arc::new(Semaphore::new(cores - 1))
 });
 

@@ -121,7 +121,7 @@ pub(crate) struct RecordReader<'f> {
     format: &'f Format,
     /// Fields to read of each record.
     fields: usize,
-    /// What is not read is `text` from `at` on, and `pending`. Fields are cut out of `text`.
+    /// What is not read is `text` from `at` on, or `pending`. Fields are cut out of `text`.
     text: Bytes,
     at: usize,
     pending: Vec<u8>,
@@ -148,6 +148,13 @@ impl<'f> RecordReader<'f> {
     }
 
     pub(super) fn feed(&mut self, bytes: &[u8]) {
+        if self.pending.is_empty() {
+            // In the same memory, unless a field of it is still in use: pages that are new cost more than filling them.
+            let mut rest = std::mem::take(&mut self.text);
+            bytes::Buf::advance(&mut rest, std::mem::take(&mut self.at));
+            self.pending = Vec::from(rest);
+            self.pending.shrink_to(4 * bytes.len());
+        }
         self.pending.extend_from_slice(bytes);
     }
 
@@ -178,8 +185,7 @@ impl<'f> RecordReader<'f> {
             return Ok(None);
         }
         if !self.pending.is_empty() {
-            (self.text, self.at) = ([&self.text[self.at..], &self.pending].concat().into(), 0);
-            self.pending.clear();
+            self.text = std::mem::take(&mut self.pending).into();
         }
         let mut text = Text {
             bytes: &self.text,

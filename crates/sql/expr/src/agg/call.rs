@@ -145,7 +145,7 @@ impl AggregateCall {
         }
         if kind.is_of_numbers() {
             args[0] = args[0].clone().into_number();
-            if matches!(kind, AggregateKind::Sum | AggregateKind::Avg) {
+            if kind.bits().is_none() {
                 args[0] = args[0].clone().into_chosen_number();
             }
             // Texts of one number are one number.

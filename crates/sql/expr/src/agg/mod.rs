@@ -3,4 +3,5 @@
 pub(crate) mod call;
 mod concat;
 pub(crate) mod key;
+mod parts;
 pub(crate) mod state;

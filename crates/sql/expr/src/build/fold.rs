@@ -88,12 +88,19 @@ fn is_pure(expr: &Expr) -> bool {
     };
     match &expr.op {
         _ if expr.args.iter().any(says_zone) => false,
+        // Its text would not say which number it is.
+        _ if expr.chooses_own_number() => false,
         Op::Func(def) => def.purity == Purity::Pure,
         // The current date or the session's time zone may come in.
         Op::Cast { target, .. } => {
             let from = types::eval_type(&expr.args[0].ty);
             let to_time = matches!(**target, CastTarget::Time { .. });
-            !(to_time && matches!(from, EvalType::Duration | EvalType::String))
+            let to_year = matches!(**target, CastTarget::Year | CastTarget::FullYear);
+            match from {
+                EvalType::Duration => !to_time && !to_year,
+                EvalType::String => !to_time,
+                _ => true,
+            }
         }
         Op::Extract(Unit::Week) => false,
         Op::DateArith { .. } | Op::Extract(_) | Op::TimestampDiff(_) => expr

@@ -175,9 +175,14 @@ fn number(text: &str) -> Result<Expr> {
     if !parsed.complete {
         return Err(Error::syntax(format!("'{text}'")));
     }
-    // One of more digits than a decimal has is the largest there is.
     let value = parsed.value;
     let ty = types::decimal(i32::from(value.precision()), i32::from(value.scale()));
+    if parsed.overflow {
+        // It is the largest decimal there is, and that is said (1292) where it is computed with.
+        let digits = Bytes::copy_from_slice(text.trim_start_matches('0').trim_end_matches('.').as_bytes());
+        let digits = Expr::constant(Datum::Bytes(digits), types::ascii(flen));
+        return Ok(cast::implicit(digits, ty));
+    }
     Ok(Expr::constant(Datum::Decimal(value), ty))
 }
 

@@ -305,10 +305,15 @@ fn texts(op: CmpOp, collation: Collation, l: &Values<'_>, r: &Values<'_>) -> Opt
         Values::One(one) => {
             let Datum::Bytes(one) = &**one else { return None };
             if matches!(op, CmpOp::Eq | CmpOp::Ne) && collation.has_text_as_key() {
-                // Most differ in their lengths.
+                // Most differ in their first bytes or in their lengths: seen without a call.
                 let (one, equal) = (collation.trimmed(one), op == CmpOp::Eq);
-                let truth = |at: usize| Some((collation.trimmed(texts.get(at)) == one) == equal);
-                return Some(rows.map(truth).collect());
+                let (data, first) = (&texts.data[..], one.first());
+                let truth = |(start, end): &(u32, u32)| {
+                    let text = &data[*start as usize..*end as usize];
+                    let may_be = first.is_none() || text.first() == first;
+                    Some((may_be && collation.trimmed(text) == one) == equal)
+                };
+                return Some(texts.places.iter().map(truth).collect());
             }
             rows.map(|at| Some(op.holds(collation.compare(texts.get(at), one))))
                 .collect()

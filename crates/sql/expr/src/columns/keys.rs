@@ -8,6 +8,7 @@ use ilmenite_error::Result;
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum};
 
+use super::int_keys::{IntKeys, NO_KEY};
 use crate::agg::key::{append_group_key, append_int, append_small_decimal, append_text};
 use crate::context::EvalContext;
 use crate::kernel::compare::Comparer;
@@ -21,11 +22,7 @@ pub struct KeyTable {
 
 enum Keys {
     /// One column of signed integers.
-    Ints {
-        table: HashTable<(i64, u32)>,
-        null: Option<u32>,
-        count: u32,
-    },
+    Ints(IntKeys),
     /// `append_group_key` of each column.
     Bytes {
         table: HashTable<(u64, u32)>,
@@ -34,18 +31,11 @@ enum Keys {
     },
 }
 
-/// What stands for the number of a key that is not there.
-pub const NO_KEY: u32 = u32::MAX;
-
 impl KeyTable {
     /// `ints`: all values there will be are signed integers, of one column.
     pub fn new(comparers: Vec<Comparer>, ints: bool) -> KeyTable {
         let keys = match ints && comparers[..] == [Comparer::Int] {
-            true => Keys::Ints {
-                table: HashTable::new(),
-                null: None,
-                count: 0,
-            },
+            true => Keys::Ints(IntKeys::new()),
             false => Keys::Bytes {
                 table: HashTable::new(),
                 data: Vec::new(),
@@ -62,7 +52,7 @@ impl KeyTable {
     /// How many different ones there are.
     pub fn len(&self) -> usize {
         match &self.keys {
-            Keys::Ints { count, .. } => *count as usize,
+            Keys::Ints(ints) => ints.count(),
             Keys::Bytes { ends, .. } => ends.len(),
         }
     }
@@ -73,7 +63,7 @@ impl KeyTable {
 
     pub fn memory_bytes(&self) -> usize {
         match &self.keys {
-            Keys::Ints { table, .. } => table.capacity() * 18,
+            Keys::Ints(ints) => ints.memory_bytes(),
             Keys::Bytes { table, data, ends } => {
                 table.capacity() * 18 + data.capacity() + ends.capacity() * 8
             }
@@ -84,21 +74,10 @@ impl KeyTable {
     pub fn add(&mut self, columns: &[&Column], rows: usize, ctx: &EvalContext) -> Result<Vec<u32>> {
         let hasher = &self.hasher;
         match &mut self.keys {
-            Keys::Ints { table, null, count } => {
-                let mut number = |value: Option<i64>| {
-                    let Some(value) = value else {
-                        return *null.get_or_insert_with(|| next(count));
-                    };
-                    let hash = hasher.hash_one(value);
-                    let entry = table.entry(
-                        hash,
-                        |(other, _)| *other == value,
-                        |(other, _)| hasher.hash_one(other),
-                    );
-                    entry.or_insert_with(|| (value, next(count))).get().1
-                };
-                Ok((0..rows).map(|at| number(int_at(columns[0], at))).collect())
-            }
+            Keys::Ints(ints) => Ok(match plain_ints(columns[0]) {
+                Some(values) => ints.add(values[..rows].iter().map(|value| Some(*value)), hasher),
+                None => ints.add((0..rows).map(|at| int_at(columns[0], at)), hasher),
+            }),
             Keys::Bytes { table, data, ends } => {
                 let mut numbers = Vec::with_capacity(rows);
                 for at in 0..rows {
@@ -129,14 +108,10 @@ impl KeyTable {
     /// The number of each row's key, or [`NO_KEY`]. NULL equals nothing.
     pub fn find(&self, columns: &[&Column], rows: usize, ctx: &EvalContext) -> Result<Vec<u32>> {
         match &self.keys {
-            Keys::Ints { table, .. } => {
-                let number = |at| {
-                    let value = int_at(columns[0], at)?;
-                    let found = table.find(self.hasher.hash_one(value), |(other, _)| *other == value);
-                    found.map(|(_, number)| *number)
-                };
-                Ok((0..rows).map(|at| number(at).unwrap_or(NO_KEY)).collect())
-            }
+            Keys::Ints(ints) => Ok(match plain_ints(columns[0]) {
+                Some(values) => ints.find(values[..rows].iter().map(|value| Some(*value)), &self.hasher),
+                None => ints.find((0..rows).map(|at| int_at(columns[0], at)), &self.hasher),
+            }),
             Keys::Bytes { table, data, ends } => {
                 let mut key = Vec::new();
                 let mut numbers = Vec::with_capacity(rows);
@@ -158,11 +133,6 @@ impl KeyTable {
     }
 }
 
-fn next(count: &mut u32) -> u32 {
-    *count += 1;
-    *count - 1
-}
-
 fn span(ends: &[usize], number: u32) -> std::ops::Range<usize> {
     let number = number as usize;
     let start = number.checked_sub(1).map_or(0, |before| ends[before]);
@@ -175,11 +145,19 @@ fn hash_of(hasher: &RandomState, key: &[u8]) -> u64 {
     state.finish()
 }
 
+/// The values, if they are signed integers and none is NULL.
+fn plain_ints(column: &Column) -> Option<&[i64]> {
+    match &column.values {
+        Of::Int(values) if column.nulls().is_empty() => Some(values),
+        _ => None,
+    }
+}
+
 /// A signed integer; `None` for NULL, and for one that is too large to equal any.
 #[inline]
 fn int_at(column: &Column, at: usize) -> Option<i64> {
     match &column.values {
-        Of::Int(values) if column.nulls().is_empty() => Some(values[at]),
+        Of::Int(values) => (!column.is_null(at)).then(|| values[at]),
         _ => match column.datum(at) {
             Datum::Int(value) => Some(value),
             Datum::UInt(value) => i64::try_from(value).ok(),

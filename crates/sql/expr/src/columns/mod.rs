@@ -8,6 +8,7 @@ mod aggregate;
 mod arith;
 mod case;
 mod condition;
+mod int_keys;
 mod keys;
 mod text;
 
@@ -22,7 +23,8 @@ use crate::node::{Expr, Op};
 use crate::value;
 
 pub use aggregate::GroupedStates;
-pub use keys::{KeyTable, NO_KEY};
+pub use int_keys::NO_KEY;
+pub use keys::KeyTable;
 
 /// Rows by columns: for each slot its values, or `None` where all are NULL.
 #[derive(Debug, Clone, Default)]
@@ -188,7 +190,9 @@ impl Expr {
                 _ => Values::One(Cow::Owned(Datum::Null)),
             },
             Op::ArithInt(op) => self.arith_columns(*op, None, batch, rows, ctx)?,
-            Op::Arith(op, kind) => self.arith_columns(*op, Some(*kind), batch, rows, ctx)?,
+            Op::Arith(op, kind) if !self.args.iter().any(Expr::chooses_own_number) => {
+                self.arith_columns(*op, Some(*kind), batch, rows, ctx)?
+            }
             Op::Case => self.case_columns(batch, rows, ctx)?,
             Op::Func(def) => match self.parts_of_texts(def.name, batch, rows) {
                 Some(parts) => Values::Each(Arc::new(parts)),

@@ -51,6 +51,7 @@ impl Expr {
     /// The value as a column is given it: a quotient has more digits than it shows.
     pub fn eval_exact(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let operand = |at: usize| self.args[at].eval_ref(row, ctx);
+        let number = |at: usize| self.args[at].eval_for_number(row, ctx);
         match &self.op {
             Op::Const { .. } | Op::Column { .. } | Op::Outer { .. } | Op::Param(_) => {
                 self.eval_ref(row, ctx).map(Cow::into_owned)
@@ -115,12 +116,12 @@ impl Expr {
                 }
                 self.arith(*op, NumberKind::Int, &l, &r, ctx)
             }
-            Op::Arith(op, kind) => self.arith(*op, *kind, &*operand(0)?, &*operand(1)?, ctx),
-            Op::Negate(kind) => arith::negate(self.target(), *kind, &*operand(0)?, ctx),
+            Op::Arith(op, kind) => self.arith(*op, *kind, &*number(0)?, &*number(1)?, ctx),
+            Op::Negate(kind) => arith::negate(self.target(), *kind, &*number(0)?, ctx),
             Op::Bit(op) if self.ty.is_string() => bytes::bit(*op, &*operand(0)?, &*operand(1)?, ctx),
-            Op::Bit(op) => arith::bit(*op, &*operand(0)?, &*operand(1)?, ctx),
+            Op::Bit(op) => arith::bit(*op, &*number(0)?, &*number(1)?, ctx),
             Op::BitNot if self.ty.is_string() => Ok(bytes::bit_not(&*operand(0)?)),
-            Op::BitNot => arith::bit_not(&*operand(0)?, ctx),
+            Op::BitNot => arith::bit_not(&*number(0)?, ctx),
             Op::Collate => self.args[0].eval(row, ctx),
             Op::Row => Err(Error::operand_columns(1)),
             Op::Subquery {
@@ -173,8 +174,8 @@ impl Expr {
     fn converted(&self, target: &cast::CastTarget, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let x = &self.args[0];
         let from = match target {
-            cast::CastTarget::Double if x.chooses_own_number() => {
-                return Ok(x.chosen_number(row, ctx)?.map_or(Datum::Null, Datum::Double));
+            cast::CastTarget::Double | cast::CastTarget::Float | cast::CastTarget::Decimal { .. } => {
+                x.eval_for_number(row, ctx)?
             }
             cast::CastTarget::Time { .. } => x.as_moment(x.eval_ref(row, ctx)?),
             _ => x.eval_ref(row, ctx)?,
@@ -218,7 +219,11 @@ impl Expr {
     }
 
     fn date_arith(&self, unit: Unit, subtract: bool, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
-        let (date, amount) = (self.named(0, row, ctx)?, self.named(1, row, ctx)?);
+        let date = self.named(0, row, ctx)?;
+        let amount = match unit.is_composite() {
+            true => self.named(1, row, ctx)?,
+            false => self.args[1].eval_for_number(row, ctx)?,
+        };
         time_arith::date_arith(&date, &amount, (unit, subtract), &self.ty, ctx)
     }
 

@@ -38,10 +38,11 @@ impl<'a> Args<'a> {
     }
 
     /// As `datum`, where a number is wanted.
-    fn number(&self, at: usize) -> Result<Cow<'a, Datum>> {
-        match self.expr.args[at].hex_number() {
+    pub(super) fn number(&self, at: usize) -> Result<Cow<'a, Datum>> {
+        let arg = &self.expr.args[at];
+        match arg.hex_number() {
             Some(number) => Ok(Cow::Owned(Datum::UInt(number))),
-            None => Ok(self.expr.args[at].as_moment(self.datum(at)?)),
+            None => Ok(arg.as_moment(arg.eval_for_number(self.row, self.ctx)?)),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use ilmenite_base::clock::since_epoch;
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Datum, Decimal, Time, TimeKind};
+use ilmenite_types::{Datum, Decimal, Time, TimeKind, time_zone};
 use jiff::tz::TimeZone;
 
 use super::args::{arg, int};
@@ -13,7 +13,7 @@ use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::types::{self, EvalType};
-use crate::value::{self, zone_named};
+use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_statement("NOW", 0, 1, t_now, now),
@@ -157,7 +157,7 @@ fn from_unixtime(a: &Args<'_>) -> Result<Datum> {
 fn convert_tz(a: &Args<'_>) -> Result<Datum> {
     let t = arg!(a.time(0)).with_kind(TimeKind::DateTime);
     let (from, to) = (arg!(a.string(1)), arg!(a.string(2)));
-    let (Some(from), Some(to)) = (zone_named(&from), zone_named(&to)) else {
+    let (Some(from), Some(to)) = (time_zone(&from), time_zone(&to)) else {
         return Ok(Datum::Null);
     };
     if t.has_zero_in_date() {

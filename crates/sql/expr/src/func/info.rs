@@ -12,6 +12,7 @@ use crate::context::{LockWait, UserLocks};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
+use crate::typing::cast;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_statement("VERSION", 0, 0, t_system, version),
@@ -37,7 +38,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     waiting("RELEASE_ALL_LOCKS", 0, 0, t_uint, release_all_locks),
     waiting("IS_FREE_LOCK", 1, 1, t_bool, is_free_lock),
     waiting("IS_USED_LOCK", 1, 1, t_uint, is_used_lock),
-    pure("ANY_VALUE", 1, 1, t_same, any_value),
+    pure("ANY_VALUE", 1, 1, t_any_value, any_value),
     pure(
         "VALIDATE_PASSWORD_STRENGTH",
         1,
@@ -47,7 +48,8 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     ),
 ];
 
-fn t_same(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_any_value(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    args[0] = cast::members_to_text(args[0].clone());
     Ok((types::without_key_flags(&args[0].ty), args[0].coercibility))
 }
 

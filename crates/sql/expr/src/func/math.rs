@@ -52,7 +52,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 ];
 
 fn numeric(args: &mut [Expr], at: usize) -> Result<NumberKind> {
-    args[at] = numeric_operand(args[at].clone())?;
+    args[at] = numeric_operand(args[at].clone())?.into_chosen_number();
     Ok(number_kind(&args[at].ty))
 }
 
@@ -466,7 +466,7 @@ fn least(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn bit_count(a: &Args<'_>) -> Result<Datum> {
-    if a.is_binary(0) {
+    if a.is_binary(0) && a.ty(0).tp != TypeCode::Bit {
         return int(arg!(a.text(0)).iter().map(|b| i64::from(b.count_ones())).sum());
     }
     int(i64::from(arg!(a.bits(0)).count_ones()))

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ilmenite_error::Result;
-use ilmenite_types::{Collation, Datum};
+use ilmenite_types::{Collation, Datum, TypeCode};
 
 use super::args::{arg, int, text};
 use super::define::{MANY, pure, t_first, t_int, t_sum};
@@ -436,10 +436,6 @@ fn char(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn field(a: &Args<'_>) -> Result<Datum> {
-    let wanted = a.datum(0)?;
-    if *wanted == Datum::Null {
-        return int(0);
-    }
     let kind = |at: usize| types::eval_type(a.ty(at));
     let all = |k: types::EvalType| (0..a.len()).all(|at| kind(at) == k);
     let comparer = if all(types::EvalType::String) {
@@ -450,8 +446,16 @@ fn field(a: &Args<'_>) -> Result<Datum> {
     } else {
         Comparer::Real
     };
+    let operand = |at: usize| match comparer {
+        Comparer::Bytes(_) => a.datum(at),
+        _ => a.number(at),
+    };
+    let wanted = operand(0)?;
+    if *wanted == Datum::Null {
+        return int(0);
+    }
     for at in 1..a.len() {
-        let candidate = a.datum(at)?;
+        let candidate = operand(at)?;
         if *candidate != Datum::Null && comparer.order(&wanted, &candidate, a.ctx)?.is_eq() {
             return int(at as i64);
         }
@@ -471,9 +475,15 @@ fn find_in_set(a: &Args<'_>) -> Result<Datum> {
         (trimmed, text.len() - trimmed)
     };
     let (end, blanks) = parts(&wanted);
-    let at = list.split(|b| *b == b',').position(|member| {
+    let mut members = list.split(|b| *b == b',').enumerate();
+    let found = members.find(|(_, member)| {
         let of_member = parts(member);
         of_member.1 == blanks && collation.compare(&member[..of_member.0], &wanted[..end]).is_eq()
+    });
+    // Of a SET it is the place in the type, not in the value.
+    let at = found.and_then(|(at, member)| match &a.ty(1).elems {
+        Some(all) if a.ty(1).tp == TypeCode::Set => all.iter().position(|name| name.as_bytes() == member),
+        _ => Some(at),
     });
     int(at.map_or(0, |at| at as i64 + 1))
 }

@@ -209,7 +209,13 @@ pub(crate) fn divide(
     let (ls, rs) = (i32::from(l.scale()), i32::from(r.scale()));
     let (lg, rg) = (group(ls), group(rs));
     let more = (i32::from(increment) - (lg - ls) - (rg - rs)).max(0);
-    l.div_to_scale(r, group(lg + rg + more).min(types::MAX_DECIMAL_SCALE) as u8)
+    let scale = group(lg + rg + more);
+    let scale = match ls + i32::from(increment) < types::MAX_DECIMAL_SCALE {
+        true => scale.min(types::MAX_DECIMAL_SCALE),
+        // All digits that a decimal has are shown: none would be left to round by later.
+        false => scale,
+    };
+    l.div_to_scale(r, scale as u8)
 }
 
 fn real(to: Target<'_>, op: ArithOp, l: f64, r: f64, ctx: &EvalContext) -> Result<Datum> {

@@ -60,7 +60,7 @@ pub fn convert_for_column(
         TypeCode::Bit => to.bits(&value),
         TypeCode::Json => to.json(value, from),
         TypeCode::Null => Ok(Datum::Null),
-        _ => to.text(&value, from),
+        _ => to.text(value, from),
     }
 }
 
@@ -187,7 +187,7 @@ impl Target<'_> {
                 let d = self.number_of_text(b, "integer")?;
                 value::to_i64(&Datum::Decimal(d), self.ctx)?
             }
-            Datum::Time(t) => i64::from(t.year()),
+            Datum::Time(_) | Datum::Duration(_) => cast::year_of(value, self.ctx)?,
             other => value::to_i64(&self.whole(other), self.ctx)?,
         };
         let as_text = matches!(value, Datum::Bytes(text) if cast::is_short_year(text));
@@ -487,8 +487,11 @@ impl Target<'_> {
         Ok(text.into())
     }
 
-    fn text(&self, value: &Datum, from: &FieldType) -> Result<Datum> {
-        let mut text = self.text_of(value, from)?;
+    fn text(&self, value: Datum, from: &FieldType) -> Result<Datum> {
+        let mut text = match value {
+            Datum::Bytes(text) => text,
+            other => self.text_of(&other, from)?,
+        };
         let binary = self.ty.collation.is_binary();
         text = match binary {
             true => value::in_own_bytes(text, from),

@@ -187,7 +187,7 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
         },
         CastTarget::Year => {
             let number = match x {
-                Datum::Time(t) => i64::from(t.year()),
+                Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
                 other => value::to_i64(other, ctx)?,
             };
             match year(number, matches!(x, Datum::Bytes(_))) {
@@ -200,7 +200,7 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
         }
         CastTarget::FullYear => {
             let number = match x {
-                Datum::Time(t) => i64::from(t.year()),
+                Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
                 // All of its number counts: '1e1' is 2010.
                 Datum::Bytes(_) => value::to_f64(x, ctx)?.round() as i64,
                 // Cut, as when it is stored; a decimal is rounded. What is beyond the last year stays so.
@@ -222,6 +222,11 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
 
 fn show(x: &Datum) -> String {
     value::shown(&value::to_text(x))
+}
+
+/// The year of a date, or of a TIME, which counts from the beginning of today.
+pub(crate) fn year_of(time: &Datum, ctx: &EvalContext) -> Result<i64> {
+    Ok(value::to_time(time, ctx)?.map_or(0, |time| i64::from(time.year())))
 }
 
 /// '0000' and what is no number are the year zero; '0', '00' and whatever else is 0 are 2000.

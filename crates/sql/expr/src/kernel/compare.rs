@@ -166,6 +166,19 @@ impl Comparer {
             _ => self.order(l, r, ctx),
         }
     }
+
+    /// A number for the value, if there is one that costs next to nothing: of two values that have one, that with the lesser is
+    /// first by `sort_order`. Equal ones say nothing.
+    pub fn leading(&self, value: &Datum) -> Option<u64> {
+        let of_int = |n: i64| (n as u64) ^ (1 << 63);
+        match (self, value) {
+            (_, Datum::Null) => Some(0),
+            (Comparer::Int, Datum::Int(n)) => Some(of_int(*n)),
+            (Comparer::Int, Datum::UInt(n)) => Some(i64::try_from(*n).map_or(u64::MAX, of_int)),
+            (Comparer::Bytes(collation), Datum::Bytes(text)) => collation.leading(text),
+            _ => None,
+        }
+    }
 }
 
 pub(crate) fn is_number(value: &Datum) -> bool {

@@ -200,6 +200,50 @@ fn groups_give_what_states_give_in_whatever_parts() {
 }
 
 #[test]
+fn integers_keep_their_numbers_however_close_together_they_lie() {
+    let ctx = context();
+    // Rising, falling, one far off, those between, and one that no list reaches.
+    let steps = [
+        0..50,
+        40..300,
+        -70..10,
+        -90..-60,
+        90_000..90_001,
+        300..4000,
+        -99..0,
+    ];
+    for (from, sign) in [(0, 1i64), (i64::MAX - 99, -1), (i64::MIN + 99, 1)] {
+        let mut table = KeyTable::new(vec![Comparer::Int], true);
+        let mut known: std::collections::BTreeMap<Option<i64>, u32> = Default::default();
+        let of_step =
+            |step: &std::ops::Range<i64>| Vec::from_iter(step.clone().map(|n| Some(from + sign * n)));
+        let mut batches: Vec<Vec<Option<i64>>> = steps.iter().map(of_step).collect();
+        batches.insert(2, vec![None, Some(from), None]);
+        batches.push(vec![Some(i64::MIN), Some(i64::MAX), Some(from)]);
+        let column = |keys: &[Option<i64>]| {
+            Column::of_datums(
+                keys.iter()
+                    .map(|key| key.map_or(Datum::Null, Datum::Int))
+                    .collect(),
+            )
+        };
+        let all = batches.concat();
+        for keys in &batches {
+            let mut expected = Vec::new();
+            for key in keys {
+                let next = known.len() as u32;
+                expected.push(*known.entry(*key).or_insert(next));
+            }
+            assert_eq!(table.add(&[&column(keys)], keys.len(), &ctx).unwrap(), expected);
+            assert_eq!(table.len(), known.len());
+            let number = |key: &Option<i64>| key.and(known.get(key).copied()).unwrap_or(u32::MAX);
+            let expected: Vec<u32> = all.iter().map(number).collect();
+            assert_eq!(table.find(&[&column(&all)], all.len(), &ctx).unwrap(), expected);
+        }
+    }
+}
+
+#[test]
 fn equal_values_have_one_key_of_whatever_kind_they_are() {
     let ctx = context();
     let column = |datums: Vec<Datum>| Column::of_datums(datums);

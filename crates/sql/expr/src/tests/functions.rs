@@ -1,5 +1,5 @@
 use super::*;
-use crate::value::zone_named;
+use ilmenite_types::time_zone;
 
 #[test]
 fn a_sleep_ends_when_the_statement_does() {
@@ -13,7 +13,7 @@ fn a_sleep_ends_when_the_statement_does() {
 
 #[test]
 fn the_session_time_zone_decides() {
-    let zone = zone_named("+02:00").expect("a zone");
+    let zone = time_zone("+02:00").expect("a zone");
     let ctx = EvalContext::new(StatementFacts {
         time_zone: zone,
         ..facts()
@@ -22,8 +22,8 @@ fn the_session_time_zone_decides() {
     assert_eq!(run("FROM_UNIXTIME(0)", &ctx), "1970-01-01 02:00:00");
     assert_eq!(run("UNIX_TIMESTAMP('1970-01-01 02:00:00')", &ctx), "0");
     assert_eq!(run("UTC_TIMESTAMP()", &ctx), "2024-03-15 10:20:30");
-    assert!(zone_named("+14:01").is_none());
-    assert!(zone_named("Europe/Berlin").is_some());
+    assert!(time_zone("+14:01").is_none());
+    assert!(time_zone("Europe/Berlin").is_some());
 }
 
 #[test]

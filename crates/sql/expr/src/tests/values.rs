@@ -20,7 +20,7 @@ use ilmenite_types::{DateFlags, Time, TimeKind};
 use jiff::tz::TimeZone;
 
 use super::*;
-use crate::value::zone_named;
+use ilmenite_types::time_zone;
 
 /// What the lines of a section are evaluated under.
 #[derive(Default)]
@@ -73,7 +73,7 @@ impl Section {
             "known wrong" => self.known_wrong = true,
             "writes" => self.writes = true,
             "sql_mode" => self.options.sql_mode = SqlMode::parse(value).expect(value),
-            "time_zone" => self.zone = Some(zone_named(value).expect(value)),
+            "time_zone" => self.zone = Some(time_zone(value).expect(value)),
             "collation" => self.options.collation = Collation::by_name(value).expect(value),
             "div_precision_increment" => {
                 self.options.div_precision_increment = value.parse().expect(value);

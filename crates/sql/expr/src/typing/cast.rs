@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Collation, Datum, FieldType, TimeKind, TypeCode};
+use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo};
 
 use crate::kernel::cast::{CastTarget, checked_fsp};
@@ -320,9 +320,23 @@ impl Expr {
         }
     }
 
+    /// Whether it is a literal of more digits than a decimal has: its argument is their text.
+    fn is_beyond_decimals(&self) -> bool {
+        let is_beyond = |digits: &Expr| match digits.const_value() {
+            Some(Datum::Bytes(text)) => Decimal::parse_prefix(text).overflow,
+            _ => false,
+        };
+        matches!(self.op, Op::Cast { implicit: true, .. })
+            && self.ty.tp == TypeCode::NewDecimal
+            && self.args.first().is_some_and(is_beyond)
+    }
+
     /// The expression as the value of a column of type `target`: a hexadecimal literal is a number for a numeric column. For BIT a
-    /// time is its text, unless it is copied from a column.
-    pub fn into_assignment(self, target: &FieldType) -> Expr {
+    /// time is its text, unless it is copied from a column. A literal that no decimal holds comes whole to a text or a DOUBLE.
+    pub fn into_assignment(mut self, target: &FieldType) -> Expr {
+        if self.is_beyond_decimals() && (target.is_string() || target.tp == TypeCode::Double) {
+            return self.args.swap_remove(0);
+        }
         let is_time = self.ty.is_time() || self.ty.tp == TypeCode::Duration;
         let is_copied = matches!(
             self.op,

@@ -30,6 +30,8 @@ pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
 
 /// IFNULL and COALESCE.
 pub(crate) fn coalesce(args: Vec<Expr>, name: &str) -> Result<Expr> {
+    // Unlike IF they give members as texts, also where only one has a type.
+    let args: Vec<Expr> = args.into_iter().map(cast::members_to_text).collect();
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, name)?;
     let args = args.into_iter().map(|a| cast::coerced(a, &ty)).collect();

@@ -40,6 +40,10 @@ pub(crate) fn addend(x: Expr) -> Expr {
 
 /// `date + INTERVAL amount unit`.
 pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -> Expr {
+    let amount = match unit.is_composite() {
+        true => amount,
+        false => amount.hex_as_number(),
+    };
     let fsp_of_unit = match unit {
         Unit::Second => match types::eval_type(&amount.ty) {
             EvalType::Decimal => fsp_of_decimal(&amount),

@@ -4,7 +4,6 @@ pub(crate) mod json;
 mod number;
 mod text;
 mod time;
-mod zone;
 
 pub(crate) use number::{bits_of_bytes, double_prefix, to_bits, to_i64, truth};
 pub use number::{exact_number, to_decimal, to_f64, to_i128};
@@ -15,4 +14,3 @@ pub(crate) use time::{
     moment_of_text, number_of_moment, reading_flags, time_of_constant, to_time_of, today,
 };
 pub use time::{to_duration, to_time};
-pub(crate) use zone::zone_named;

@@ -42,7 +42,7 @@ pub enum Ddl {
         if_exists: bool,
     },
     Truncate(TableName),
-    /// RECOVER TABLE, FLASHBACK TABLE.
+    /// RECOVER TABLE, FLASHBACK TABLE, FLASHBACK DATABASE.
     Recover(Recover),
     RenameTables(Vec<(TableName, TableName)>),
     AlterTable {
@@ -68,11 +68,19 @@ pub enum Ddl {
 pub enum Recover {
     Table {
         table: TableName,
+        /// FLASHBACK TABLE … BY JOB: as that job found it. Otherwise the last one of the name.
+        job: Option<i64>,
         /// FLASHBACK TABLE … TO.
         to: Option<String>,
     },
     /// RECOVER TABLE BY JOB.
     OfJob(i64),
+    /// FLASHBACK DATABASE: all that went with it. `job` and `to` are as for a table.
+    Database {
+        name: String,
+        job: Option<i64>,
+        to: Option<String>,
+    },
 }
 
 impl Ddl {

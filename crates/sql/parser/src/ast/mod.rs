@@ -120,23 +120,35 @@ impl From<Ddl> for Statement {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Maintenance {
     Analyze(AnalyzeOptions),
+    /// ANALYZE TABLE … UPDATE HISTOGRAM ON these columns, with so many buckets; `None`: DROP HISTOGRAM.
+    Histogram(Vec<String>, Option<u64>),
     Optimize,
     Check,
     Repair,
     Checksum,
 }
 
-/// How much ANALYZE TABLE keeps of each column, where that is said.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// Of which columns ANALYZE TABLE keeps how much, where that is said.
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct AnalyzeOptions {
+    pub only: Option<AnalyzeOnly>,
     pub buckets: Option<u64>,
     /// Frequent values.
     pub top: Option<u64>,
     /// Rows that both are made of.
     pub samples: Option<u64>,
+    /// Or their share of all.
+    pub sample_rate: Option<f64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AnalyzeOnly {
+    Columns(Vec<String>),
+    /// None of them named: all.
+    Indexes(Vec<String>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -179,13 +179,9 @@ impl NewRow<'_> {
         query: &Query,
         read: &mut SourceColumns,
     ) -> Result<InsertSource> {
-        match query.body.as_ref() {
-            SetExpr::Values(values)
-                if query.order_by.is_none() && query.limit_clause.is_none() && query.with.is_none() =>
-            {
-                self.rows(binder, values)
-            }
-            _ => {
+        match bare_values(query) {
+            Some(values) => self.rows(binder, values),
+            None => {
                 let mut columns = self.columns.iter();
                 columns.try_for_each(|column| refuse_generated(self.table, *column))?;
                 let plan = binder.query_under(query, None)?;
@@ -233,6 +229,18 @@ impl NewRow<'_> {
             .zip(self.columns)
             .map(|(ast, column)| value(binder, level, self.table, *column, ast))
             .collect()
+    }
+}
+
+/// The rows, if the query is nothing else, in however many parentheses.
+fn bare_values(query: &Query) -> Option<&Values> {
+    if query.order_by.is_some() || query.limit_clause.is_some() || query.with.is_some() {
+        return None;
+    }
+    match query.body.as_ref() {
+        SetExpr::Values(values) => Some(values),
+        SetExpr::Query(inner) => bare_values(inner),
+        _ => None,
     }
 }
 

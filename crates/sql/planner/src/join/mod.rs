@@ -1,7 +1,7 @@
 //! FROM and WHERE as a plan: outer joins made inner where that is the same, and conditions pushed to where they can be decided.
 //!
 //! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
-//! together (`subquery`: those that subqueries read as well; `nested`: and those within them), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
+//! together (`subquery`: those that subqueries read as well; `nested`: and those within them), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows; `sieve`: which of several semi and anti joins is first); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
 //! `demand` subqueries that are finished only for the values asked for, `exists` those that are no joins and lead all the same, `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
 //! leaves out what no row depends on.
 
@@ -17,6 +17,7 @@ mod method;
 mod nested;
 mod order;
 mod semi;
+mod sieve;
 mod sorted;
 mod source;
 mod subquery;
@@ -396,7 +397,9 @@ impl Binder<'_> {
                     outer.node.rows = outer.node.rows.min(enough as f64);
                 }
                 let keeps_order = outer.ordered && !order.is_empty();
-                let node = self.outer_join(level, kind, (outer.node, left_set), right, on, keeps_order)?;
+                let mut node =
+                    self.outer_join(level, kind, (outer.node, left_set), right, on, keeps_order)?;
+                sieve::sink(&mut node);
                 Ok(Joined {
                     node: self.kept(node, above)?,
                     ordered: outer.ordered,

@@ -12,7 +12,7 @@ use crate::binder::{Binder, Clause};
 use crate::condition::{same_expr, walk};
 use crate::query::ordinal;
 use crate::text::expr_text;
-use crate::{Aggregate, Node, NodeKind};
+use crate::{Aggregate, Node};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op, SqlMode, WindowCall};
 use ilmenite_types::FieldFlags;
@@ -178,7 +178,7 @@ impl Binder<'_> {
             firsts,
         };
         let width = key_count + call_count + aggregate.firsts.len();
-        let groups = Node::new(rows, NodeKind::Aggregate(Box::new(aggregate)));
+        let groups = self.aggregated(level, aggregate, rows)?;
         match is_read_in_order {
             true => Ok((by_levels(groups, width, keys), width)),
             false => Ok((groups, width)),

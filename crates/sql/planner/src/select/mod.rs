@@ -2,7 +2,7 @@
 //!
 //! `clauses` binds them (`items` the select list, `nulls` what of it is never NULL); `narrow` leaves out what is not needed;
 //! `read` reads FROM and WHERE in whatever order helps what comes after;
-//! `group` puts the grouping over that, `rollup` says how WITH ROLLUP is done, `windows` puts window functions over both (`dependence`: what may be selected besides the keys), and `shape` the select list, DISTINCT, ORDER BY and LIMIT;
+//! `group` puts the grouping over that (`partial`: and some of it below joins), `rollup` says how WITH ROLLUP is done, `windows` puts window functions over both (`dependence`: what may be selected besides the keys), and `shape` the select list, DISTINCT, ORDER BY and LIMIT;
 //! `keyed` is a correlated subquery as a query of its own.
 
 mod clauses;
@@ -12,6 +12,7 @@ mod items;
 mod keyed;
 mod narrow;
 mod nulls;
+mod partial;
 mod read;
 mod rollup;
 mod shape;
@@ -26,12 +27,11 @@ use crate::from::split_name;
 use crate::ops::filter;
 use crate::query::Tail;
 
-use crate::{Privilege, QueryPlan};
+use crate::QueryPlan;
 use clauses::Clauses;
 use dependence::Dependence;
 use ilmenite_error::{Error, Result};
 
-use items::Item;
 use nulls::mark_never_null;
 
 impl Binder<'_> {
@@ -136,33 +136,6 @@ impl Binder<'_> {
             }
         }
         Ok(())
-    }
-
-    /// TABLE t
-    pub(crate) fn whole_table(
-        &mut self,
-        database: Option<&str>,
-        name: &str,
-        parent: Option<usize>,
-    ) -> Result<QueryPlan> {
-        let level = self.open_block(parent);
-        let database = match database {
-            Some(database) => database.into(),
-            None => self.default_database()?,
-        };
-        let readable = self.env.extent(Privilege::Select, &database, name)?;
-        let (tree, visible) = self.named_table(level, (&database, name), name.to_owned(), &[], readable)?;
-        let conditions = std::mem::take(&mut self.blocks[level].view_conditions);
-        self.check_all_read(level, self.blocks[level].sources.len() - 1)?;
-        let mut items: Vec<Item> = visible
-            .iter()
-            .map(|v| self.column_item(level, v.source, v.column))
-            .collect();
-        mark_never_null(&self.blocks[level], &mut items, None);
-        let joined = self.plan_from(level, tree, conditions, &[], None)?;
-        let columns = items.into_iter().map(|item| item.column).collect();
-        self.close_block()?;
-        Ok(QueryPlan::of(joined.node, columns))
     }
 }
 

@@ -210,6 +210,7 @@ async fn rights_are_asked_for() {
     node.stop().await;
 }
 
+/// Against F463 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_cancels_the_job_and_a_client_that_left_does_not() {
     let node = Node::open().await;

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, Generated, Name, SchemaState};
-use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{Charset, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
 use ilmenite_error::{Error, Result};
@@ -199,6 +199,13 @@ pub(super) fn default_of(
     if field_type.is_blob() || field_type.tp == TypeCode::Json {
         return Err(Error::blob_cant_have_default(column));
     }
+    let is_number = field_type.is_integer()
+        || matches!(
+            field_type.tp,
+            TypeCode::NewDecimal | TypeCode::Float | TypeCode::Double | TypeCode::Year
+        );
+    let has_characters = matches!(field_type.tp, TypeCode::Enum | TypeCode::Set)
+        || field_type.is_string() && !field_type.is_binary_string();
     let bytes = match (&bytes, field_type.tp) {
         // A number for a BIT is its value; a string, its bytes.
         (Literal::Number(digits), TypeCode::Bit) => {
@@ -209,7 +216,7 @@ pub(super) fn default_of(
         (Literal::Number(digits), TypeCode::Year) if digits.bytes().all(|digit| digit == b'0') => {
             b"0000".to_vec()
         }
-        (Literal::Binary(bytes), _) if field_type.is_integer() => {
+        (Literal::Binary(bytes), _) if is_number => {
             if bytes.len() > 8 {
                 return Err(invalid());
             }
@@ -217,8 +224,16 @@ pub(super) fn default_of(
             number.to_string().into_bytes()
         }
         (Literal::Number(digits), _) => digits.clone().into_bytes(),
-        (Literal::Text(text), _) => text.clone().into_bytes(),
-        (Literal::Binary(bytes), _) => bytes.clone(),
+        (Literal::Introduced(bytes, charset), _)
+            if has_characters && !charset.default_collation().is_binary() =>
+        {
+            charset.decode(bytes).into_owned()
+        }
+        // Bytes are taken for the column's own.
+        (Literal::Introduced(bytes, _) | Literal::Binary(bytes), _) if has_characters => {
+            field_type.charset().decode(bytes).into_owned()
+        }
+        (Literal::Text(bytes) | Literal::Introduced(bytes, _) | Literal::Binary(bytes), _) => bytes.clone(),
     };
     let datum = match Datum::parse_text(&bytes, field_type, ctx.dates).map_err(|_| invalid())? {
         Datum::Time(time) if field_type.tp == TypeCode::Timestamp => Datum::Time(
@@ -291,7 +306,10 @@ pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<
 
 enum Literal {
     Number(String),
-    Text(String),
+    Text(Vec<u8>),
+    /// Bytes, and the character set that they are said to be of.
+    Introduced(Vec<u8>, &'static Charset),
+    /// Hexadecimal digits or bits: a number to a column of numbers.
     Binary(Vec<u8>),
 }
 
@@ -302,12 +320,15 @@ fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
         sql::Expr::Value(value) => match &value.value {
             Value::Null => return Some(None),
             Value::Number(digits, _) => Literal::Number(digits.clone()),
-            Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => Literal::Text(text.clone()),
+            Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => {
+                Literal::Text(text.clone().into_bytes())
+            }
             Value::Boolean(on) => Literal::Number(if *on { "1" } else { "0" }.into()),
             Value::HexStringLiteral(digits) => Literal::Binary(hex::decode(digits).ok()?),
             Value::SingleQuotedByteStringLiteral(bits) => {
                 let number = u64::from_str_radix(bits, 2).ok()?;
-                Literal::Binary(number.to_be_bytes().to_vec())
+                let unwritten = 8usize.saturating_sub(bits.len().div_ceil(8));
+                Literal::Binary(number.to_be_bytes()[unwritten..].to_vec())
             }
             _ => return None,
         },
@@ -322,7 +343,13 @@ fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
             }
         }
         sql::Expr::TypedString(typed) => return literal(&sql::Expr::Value(typed.value.clone())),
-        sql::Expr::Prefixed { value, .. } => return literal(value),
+        // Behind an introducer digits spell a string; one whose bytes are no text comes so, too.
+        sql::Expr::Prefixed { prefix, value } => match literal(value)? {
+            Some(Literal::Text(bytes) | Literal::Binary(bytes)) => {
+                Literal::Introduced(bytes, Charset::by_name(prefix.value.trim_start_matches('_'))?)
+            }
+            other => return Some(other),
+        },
         sql::Expr::Collate { expr, .. } => return literal(expr),
         _ => return None,
     };

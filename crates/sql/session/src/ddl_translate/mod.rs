@@ -31,6 +31,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
 pub(crate) use partition::check_partitions_named;
 pub(crate) use preview::{PreviewRow, in_the_way, preview, what_it_takes};
+pub(crate) use rights::check_rights;
 pub(crate) use run::{job_settings, run, submit_and_wait, table_with, translated, wait_for_end};
 
 use alter::{alter_table, drop_index};
@@ -106,6 +107,30 @@ impl TranslateContext<'_> {
     }
 }
 
+fn recover(what: &Recover, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
+    Ok(match what {
+        Recover::OfJob(job) => DdlStatement::RecoverTable {
+            table: None,
+            job: Some(*job),
+            to: None,
+        },
+        Recover::Table { table, job, to } => {
+            let table = ctx.target(table)?;
+            let to = to.as_ref().map(|to| Target::new(&table.schema.original, to));
+            DdlStatement::RecoverTable {
+                table: Some(table),
+                job: *job,
+                to,
+            }
+        }
+        Recover::Database { name, job, to } => DdlStatement::RecoverDatabase {
+            name: Name::new(name),
+            job: *job,
+            to: Name::new(to.as_ref().unwrap_or(name)),
+        },
+    })
+}
+
 /// What `ddl` is to do. Clauses that are understood and change nothing leave a warning.
 pub(crate) fn translate(
     ddl: &Ddl,
@@ -159,20 +184,7 @@ pub(crate) fn translate(
         Ddl::Truncate(table) => DdlStatement::TruncateTable {
             table: ctx.target(table)?,
         },
-        Ddl::Recover(Recover::OfJob(job)) => DdlStatement::RecoverTable {
-            table: None,
-            job: Some(*job),
-            to: None,
-        },
-        Ddl::Recover(Recover::Table { table, to }) => {
-            let table = ctx.target(table)?;
-            let to = to.as_ref().map(|to| Target::new(&table.schema.original, to));
-            DdlStatement::RecoverTable {
-                table: Some(table),
-                job: None,
-                to,
-            }
-        }
+        Ddl::Recover(what) => recover(what, ctx)?,
         Ddl::RenameTables(renames) => DdlStatement::RenameTables {
             renames: renames
                 .iter()

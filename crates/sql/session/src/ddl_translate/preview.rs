@@ -6,7 +6,7 @@ use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_ddl::{
     AlterAction as Action, BuildEstimate, DdlStatement, JobRequest, Preview, RowsKnown, Work,
 };
-use ilmenite_error::{Error, Result, WarningLevel};
+use ilmenite_error::{Result, WarningLevel};
 use ilmenite_parser::Ddl;
 use ilmenite_planner::Privilege;
 use serde::Serialize;
@@ -16,6 +16,7 @@ use super::rights::check_rights;
 use super::run::{job_settings, translated};
 use super::view::create_view;
 use crate::context::SessionContext;
+use crate::own_tables::preview_own;
 use crate::statement::changed_plans;
 use crate::steering::Question;
 
@@ -53,15 +54,15 @@ impl PreviewRow {
 /// Errors: whatever the change itself would be refused for.
 pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
     check_rights(ctx, ddl)?;
+    let (mut rows, of_others) = Box::pin(preview_own(ctx, ddl)).await?;
+    if let Some(ddl) = of_others {
+        rows.extend(of_job(ctx, &ddl).await?);
+    }
+    Ok(rows)
+}
+
+async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
     let mut statement = match ddl {
-        _ if is_of_temporary_table(ctx, ddl)? => {
-            return Err(Error::not_supported_yet(
-                "EXPLAIN of a change to a temporary table",
-            ));
-        }
-        Ddl::CreateTable(create) if create.select.is_some() => {
-            return Err(Error::not_supported_yet("EXPLAIN of CREATE TABLE … SELECT"));
-        }
         Ddl::CreateView(create) => create_view(ctx, create).await?,
         _ => translated(ctx, ddl)?,
     };
@@ -93,27 +94,6 @@ pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<P
     rows.extend(of_indexes(ctx, &request.statement).await?);
     rows.extend(in_the_way(ctx, preview.tables).await?);
     Ok(rows)
-}
-
-/// Those are no jobs.
-fn is_of_temporary_table(ctx: &SessionContext, ddl: &Ddl) -> Result<bool> {
-    let tables = match ddl {
-        Ddl::CreateTable(create) => return Ok(create.temporary),
-        Ddl::DropTables { tables, .. } => tables.iter().collect(),
-        Ddl::RenameTables(renames) => renames.iter().map(|(from, _)| from).collect(),
-        Ddl::AlterTable { table, .. }
-        | Ddl::CreateIndex { table, .. }
-        | Ddl::DropIndex { table, .. }
-        | Ddl::Truncate(table) => vec![table],
-        _ => Vec::new(),
-    };
-    for table in tables {
-        let database = ctx.database_of(table)?;
-        if ctx.own_tables.find(database, &table.name).is_some() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {

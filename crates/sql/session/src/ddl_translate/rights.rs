@@ -16,7 +16,7 @@ const TO_EXCHANGE: [Privilege; 4] = [
 
 /// A temporary table needs no rights. That holds only where `run_own` takes the name for it: everywhere else the name is that of
 /// the table behind it.
-pub(super) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
+pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
     let unless_own = |privilege: Privilege, table: &TableName| match is_own(ctx, table)? {
         true => Ok(()),
         false => on_table(ctx, privilege, table),
@@ -56,10 +56,17 @@ pub(super) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
         Ddl::Truncate(table) => unless_own(Privilege::Drop, table),
         Ddl::Recover(Recover::OfJob(_)) => ctx.check(Privilege::Super, "", ""),
         // It comes back with its rows, perhaps under a name that gives others a right to them.
-        Ddl::Recover(Recover::Table { table, to }) => {
+        Ddl::Recover(Recover::Table { table, to, .. }) => {
             let mut target = table.clone();
             target.name = to.clone().unwrap_or(target.name);
             check_rename(ctx, table, &target)
+        }
+        Ddl::Recover(Recover::Database { name, to, .. }) => {
+            let to = to.as_ref().unwrap_or(name);
+            on_database(ctx, Privilege::Alter, name)?;
+            on_database(ctx, Privilege::Drop, name)?;
+            on_database(ctx, Privilege::Create, to)?;
+            on_database(ctx, Privilege::Insert, to)
         }
         Ddl::RenameTables(renames) => renames
             .iter()

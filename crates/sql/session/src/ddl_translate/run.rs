@@ -5,7 +5,8 @@ use std::sync::Arc;
 use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
 use ilmenite_ddl::schema::build_table;
 use ilmenite_ddl::{AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, Verify};
-use ilmenite_types::{Collation, DateFlags, Datum};
+use ilmenite_types::{Collation, DateFlags, Datum, offset_seconds};
+use jiff::tz::TimeZone;
 
 use super::create::create_table;
 use super::progress::{beside, follow, report};
@@ -209,7 +210,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         by_administrator: ctx.is_administrator(),
         foreign_key_checks: ctx.vars.foreign_key_checks,
         time_zone: match &*ctx.variable("time_zone", Scope::Session)? {
-            "SYSTEM" => ctx.vars.time_zone.iana_name().unwrap_or("UTC").to_owned(),
+            "SYSTEM" => name_of_system_zone(&ctx.vars.time_zone),
             named => named.to_owned(),
         },
         postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
@@ -219,6 +220,24 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
     })
+}
+
+/// A name that means `zone` on every node. There is none if it changes its clocks, and `TZ` is a rule or /etc/localtime no link:
+/// then each node goes by its own, `SYSTEM`.
+fn name_of_system_zone(zone: &TimeZone) -> String {
+    if let Some(name) = zone.iana_name() {
+        return name.to_owned();
+    }
+    let epoch = jiff::Timestamp::UNIX_EPOCH;
+    let east = zone.to_offset(epoch).seconds();
+    let (sign, minutes) = (if east < 0 { '-' } else { '+' }, east.abs() / 60);
+    let offset = format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60);
+    let is_fixed = zone.following(epoch).next().is_none();
+    if is_fixed && offset_seconds(&offset) == Some(east) {
+        offset
+    } else {
+        "SYSTEM".to_owned()
+    }
 }
 
 /// KILL ends the job and waits for its rollback; a client that is gone, or a server that stops, ends only the wait, unless

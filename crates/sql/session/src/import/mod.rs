@@ -153,6 +153,7 @@ pub(crate) async fn job_of(
             OnDuplicate::Capture => ilmenite_ddl::OnDuplicate::Capture,
         },
         load_into: None,
+        creates: None,
         found: Default::default(),
     };
     if let Some(name) = job.conflicts_name() {

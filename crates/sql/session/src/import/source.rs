@@ -37,7 +37,8 @@ pub(super) async fn fetch(
                 compression: None,
                 file_bytes: FILE_BYTES.min(max_file_bytes()),
             };
-            write_query(ctx, text, &layout, &storage, false).await?;
+            let spill_dir = Some(ctx.engine.spill_dir.clone());
+            write_query(ctx, text, &layout, &storage, false, spill_dir).await?;
             // Without autocommit the query has begun a transaction, which the job would wait for.
             ctx.txn.commit().await?;
             scratch
@@ -77,9 +78,7 @@ pub(crate) async fn receive(
         let piece = ctx.statement.cancel.run_until_cancelled(sink.read_file()).await;
         let piece = piece.ok_or_else(|| ctx.statement.stop_error())??;
         ctx.statement.progress.read(piece.len());
-        if !ctx.engine.store.has_room() {
-            return Err(no_room(std::io::ErrorKind::StorageFull.into()));
-        }
+        ctx.engine.spill_dir.check_disk(piece.len() as u64)?;
         if piece.is_empty() {
             return file.flush().map(|()| scratch).map_err(no_room);
         }

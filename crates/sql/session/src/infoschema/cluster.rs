@@ -1,47 +1,102 @@
-//! The nodes of the cluster: CLUSTER_INFO.
+//! The nodes of the cluster: CLUSTER_INFO, CLUSTER_CONFIG.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, maybe_uint, timestamp, yes_no};
+use super::define::{Definition, Source, maybe_text, maybe_uint, timestamp, yes_no};
 use crate::context::SessionContext;
+use crate::steering::Question;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[Definition {
-    schema: "information_schema",
-    name: "CLUSTER_INFO",
-    // The first eight are TiDB's.
-    columns: "
-        TYPE varchar(64)
-        INSTANCE varchar(64)
-        STATUS_ADDRESS varchar(64)
-        VERSION varchar(64)
-        GIT_HASH varchar(64)
-        START_TIME timestamp
-        UPTIME varchar(32)
-        SERVER_ID bigint unsigned
-        NODE varchar(64)
-        SERVICE_SCOPE varchar(64)
-        SLOTS int unsigned
-        SCHEMA_VERSION bigint
-        LEASE_END timestamp
-        IS_OWNER varchar(3)
-        STATEMENT_P99_SECONDS double
-        PROCESSOR_PERCENT bigint unsigned
-        MEMORY_BYTES bigint unsigned
-        MEMORY_LIMIT_BYTES bigint unsigned
-        BUILD_BYTES bigint unsigned
-        BUILD_BUDGET_BYTES bigint unsigned
-        CACHE_BYTES bigint unsigned
-        CACHE_LIMIT_BYTES bigint unsigned
-        DISK_FREE_BYTES bigint unsigned
-        STORE_SECONDS double
-        OBJECT_RETRIES bigint unsigned",
-    source: Source::Store(nodes),
-}];
+pub(super) const TABLES: &[Definition] = &[
+    Definition {
+        schema: "information_schema",
+        name: "CLUSTER_INFO",
+        // The first eight are TiDB's.
+        columns: "
+            TYPE varchar(64)
+            INSTANCE varchar(64)
+            STATUS_ADDRESS varchar(64)
+            VERSION varchar(64)
+            GIT_HASH varchar(64)
+            START_TIME timestamp
+            UPTIME varchar(32)
+            SERVER_ID bigint unsigned
+            NODE varchar(64)
+            SERVICE_SCOPE varchar(64)
+            SLOTS int unsigned
+            SCHEMA_VERSION bigint
+            LEASE_END timestamp
+            IS_OWNER varchar(3)
+            STATEMENT_P99_SECONDS double
+            PROCESSOR_PERCENT bigint unsigned
+            MEMORY_BYTES bigint unsigned
+            MEMORY_LIMIT_BYTES bigint unsigned
+            BUILD_BYTES bigint unsigned
+            BUILD_BUDGET_BYTES bigint unsigned
+            CACHE_BYTES bigint unsigned
+            CACHE_LIMIT_BYTES bigint unsigned
+            DISK_FREE_BYTES bigint unsigned
+            STORE_SECONDS double
+            OBJECT_RETRIES bigint unsigned",
+        source: Source::Store(nodes),
+    },
+    Definition {
+        schema: "information_schema",
+        name: "CLUSTER_CONFIG",
+        // The first four are TiDB's.
+        columns: "
+            TYPE varchar(64)
+            INSTANCE varchar(64)
+            KEY varchar(256)
+            VALUE text
+            SOURCE varchar(16)
+            DEFAULT_VALUE text
+            DIFFERS_BY_NODE varchar(3)",
+        source: Source::Store(config),
+    },
+];
+
+/// What is set for each node. One that does not answer has a row that says so.
+fn config<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        ctx.check(Privilege::Process, "", "")?;
+        let own = ctx.engine.node_settings();
+        let nodes = ctx.ask_all(own, Question::NodeSettings).await?;
+        let mut rows = Vec::new();
+        for (address, settings) in &nodes {
+            let node = [Datum::text("tidb"), Datum::text(address)];
+            let Some(settings) = settings else {
+                let mut row = node.to_vec();
+                row.extend([Datum::Null, Datum::text("this node did not answer")]);
+                row.extend([Datum::Null, Datum::Null, Datum::Null]);
+                rows.push(row);
+                continue;
+            };
+            for setting in settings {
+                let is_common = nodes.iter().filter_map(|(_, all)| all.as_ref()).all(|all| {
+                    all.iter()
+                        .any(|other| other.name == setting.name && other.value == setting.value)
+                });
+                let mut row = node.to_vec();
+                row.extend([
+                    Datum::text(&setting.name),
+                    Datum::text(&setting.value),
+                    Datum::text(&setting.source),
+                    maybe_text(setting.default.as_ref()),
+                    yes_no(!is_common),
+                ]);
+                rows.push(row);
+            }
+        }
+        Ok(rows)
+    }
+    .boxed()
+}
 
 fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
@@ -80,7 +135,11 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
                 Datum::text(node.service_scope),
                 Datum::UInt(node.slots.into()),
                 Datum::Int(node.schema_version),
-                timestamp(ctx, node.lease_end.millis()),
+                match node.lease_end {
+                    // A node that has its store to itself needs no lease.
+                    Timestamp::MAX => Datum::Null,
+                    end => timestamp(ctx, end.millis()),
+                },
                 yes_no(is_owner),
                 seconds(Some(node.pace.p99_micros).filter(|micros| *micros > 0)),
                 maybe_uint(health.busy_percent.map(u64::from)),

@@ -2,8 +2,10 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use ilmenite_ddl::{BlockerRow, BuildCost, JobRow};
+use ilmenite_codec::key::decode_table_id;
+use ilmenite_ddl::{BlockerRow, BuildCost, ConflictRow, JobRow};
 use ilmenite_store::Timestamp;
+use ilmenite_table::row_text;
 use ilmenite_types::{Datum, Time, TimeKind};
 
 use super::define::{Definition, Source, maybe_text};
@@ -13,7 +15,7 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::Privilege;
 
-/// How far back the tables look.
+/// How far back the tables look, unless one job is asked for.
 const HISTORY_JOBS: usize = 1000;
 
 pub(super) const TABLES: &[Definition] = &[
@@ -57,7 +59,9 @@ pub(super) const TABLES: &[Definition] = &[
             PRICE double
             EST_PRICE double
             BOTTLENECK varchar(16)
-            VERIFIED text",
+            VERIFIED text
+            UNDONE_BY bigint
+            OFFERS varchar(16)",
         source: Source::Store(jobs),
     },
     Definition {
@@ -123,7 +127,9 @@ pub(super) const TABLES: &[Definition] = &[
             TABLE_NAME varchar(64)
             INDEX_NAME varchar(64)
             ENTRY text
-            HANDLES text",
+            HANDLES text
+            FIRST_ROW text
+            SECOND_ROW text",
         source: Source::Store(conflicts),
     },
 ];
@@ -202,6 +208,8 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
     row.extend([
         maybe_text(job.bottleneck),
         maybe_text(verified.reduce(|all, one| all + "; " + &one)),
+        job.undone_by.map_or(Datum::Null, Datum::Int),
+        maybe_text(job.offers),
     ]);
     row
 }
@@ -223,10 +231,22 @@ fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
     ]
 }
 
+/// The one job that a query asks for.
+fn only_job(filter: &VirtualFilter) -> Option<i64> {
+    let (_, ids) = filter.equals.iter().find(|(column, _)| column == "job_id")?;
+    match &ids[..] {
+        [Datum::Int(id)] => Some(*id),
+        _ => None,
+    }
+}
+
 fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
         let blockers = ctx.engine.ddl.blockers().await?;
-        let jobs = ctx.engine.ddl.jobs(HISTORY_JOBS).await?;
+        let jobs = match only_job(filter) {
+            Some(id) => ctx.engine.ddl.rows_of(id).await?,
+            None => ctx.engine.ddl.jobs(HISTORY_JOBS).await?,
+        };
         let admitted = |job: &JobRow| {
             filter.admits("DB_NAME", &job.db_name)
                 && filter.admits("TABLE_NAME", &job.table_name)
@@ -311,10 +331,9 @@ fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, 
 fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
         ctx.check(Privilege::Process, "", "")?;
-        let ids = filter.equals.iter().find(|(column, _)| column == "job_id");
-        let jobs = match ids.map(|(_, ids)| &ids[..]) {
-            Some([Datum::Int(id)]) => Vec::from_iter(ctx.engine.ddl.samples_of(*id).await?),
-            _ => ctx.engine.ddl.samples(HISTORY_JOBS).await?,
+        let jobs = match only_job(filter) {
+            Some(id) => Vec::from_iter(ctx.engine.ddl.samples_of(id).await?),
+            None => ctx.engine.ddl.samples(HISTORY_JOBS).await?,
         };
         let mut rows = Vec::new();
         for job in jobs {
@@ -368,30 +387,56 @@ fn blockers<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, 
     .boxed()
 }
 
-fn conflicts<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
-        let rows = ctx
-            .engine
-            .ddl
-            .conflicts(HISTORY_JOBS)
-            .await?
-            .into_iter()
+        let conflicts = match only_job(filter) {
+            Some(id) => ctx.engine.ddl.conflicts_of(id).await?,
+            None => ctx.engine.ddl.conflicts(HISTORY_JOBS).await?,
+        };
+        let mut rows = Vec::new();
+        for conflict in conflicts {
             // A conflict shows values of rows.
-            .filter(|row| {
-                let grants = &ctx.privileges.grants;
-                grants.has(Privilege::Select, &row.db_name, &row.table_name)
-            })
-            .map(|row| {
-                vec![
-                    Datum::Int(row.job_id),
-                    Datum::text(row.db_name),
-                    Datum::text(row.table_name),
-                    Datum::text(row.index_name),
-                    Datum::text(row.entry),
-                    Datum::text(row.handles),
-                ]
-            });
-        Ok(rows.collect())
+            let grants = &ctx.privileges.grants;
+            if !grants.has(Privilege::Select, &conflict.db_name, &conflict.table_name) {
+                continue;
+            }
+            ctx.statement.check()?;
+            let first = row_of(ctx, &conflict, 0).await?;
+            let second = row_of(ctx, &conflict, 1).await?;
+            rows.push(vec![
+                Datum::Int(conflict.job_id),
+                Datum::text(conflict.db_name),
+                Datum::text(conflict.table_name),
+                Datum::text(conflict.index_name),
+                Datum::text(conflict.entry),
+                Datum::text(conflict.handles),
+                maybe_text(first),
+                maybe_text(second),
+            ]);
+        }
+        Ok(rows)
     }
     .boxed()
+}
+
+/// One of a conflict's rows as it is now, if it is there and the user may select it. So no copy outlasts a row in the history.
+async fn row_of(ctx: &SessionContext, conflict: &ConflictRow, nth: usize) -> Result<Option<String>> {
+    let (store, view, id) = (&ctx.engine.store, ctx.engine.catalog.view(), conflict.table_id);
+    let (Some(key), Some(schema), Some(table)) =
+        (conflict.keys.get(nth), view.schema_of(id), view.table_by_id(id))
+    else {
+        return Ok(None);
+    };
+    // The table may have another name by now, and its partition may be another table.
+    let grants = &ctx.privileges.grants;
+    let is_its = table.physical_ids().any(|own| Some(own) == decode_table_id(key));
+    let may_select = grants.has(Privilege::Select, &schema.name.original, &table.name.original);
+    if !is_its || !may_select || view.check_usable(table).is_err() {
+        return Ok(None);
+    }
+    let ts = store.timestamp().await?;
+    match store.get(key, ts).await? {
+        Some(row) => Ok(Some(row_text(table, key, &row, &ctx.vars.time_zone)?)),
+        None => Ok(None),
+    }
 }

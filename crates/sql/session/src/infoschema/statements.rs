@@ -213,7 +213,10 @@ fn usage_rows(
 ) -> Vec<Row> {
     let mut rows = Vec::new();
     let view = ctx.engine.catalog.view();
-    for table in view.all_tables() {
+    for table in view
+        .all_tables()
+        .filter(|table| table.state == SchemaState::Public)
+    {
         let Some(schema) = view.schema_of(table.id) else {
             continue;
         };

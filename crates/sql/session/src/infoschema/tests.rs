@@ -34,6 +34,7 @@ fn every_table_is_found_by_its_name() {
         "information_schema.USER_PRIVILEGES",
         "information_schema.INNODB_METRICS",
         "information_schema.CLUSTER_INFO",
+        "information_schema.CLUSTER_CONFIG",
         "information_schema.DDL_JOBS",
         "information_schema.DDL_SUBTASKS",
         "information_schema.DDL_BLOCKERS",

@@ -9,7 +9,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_expr::SqlMode;
-use ilmenite_parser::{FEATURES, Support};
+use ilmenite_parser::{Support, all_features};
 
 const VARIABLE: &str = "
     VARIABLE_NAME varchar(64) not null
@@ -101,7 +101,7 @@ fn features() -> Vec<Row> {
             example,
         ]
     };
-    let written = FEATURES.iter().map(|feature| {
+    let written = all_features().map(|feature| {
         row(
             feature.name,
             feature.kind.as_str(),

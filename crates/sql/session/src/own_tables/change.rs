@@ -27,7 +27,9 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
         Ddl::CreateTable(create) => match &create.select {
             Some(query) => Some(create_with_rows(ctx, create, query).await?),
             None if create.temporary => {
-                create_temporary(ctx, create).await?;
+                if let Some((database, info)) = temporary_table(ctx, create)? {
+                    ctx.add_own(&database, &create.table.name, info).await?;
+                }
                 done
             }
             None => match create.like.as_ref().map(|like| own(ctx, like)).transpose()? {
@@ -61,7 +63,7 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
 }
 
 /// The session's own table of that name, and its database.
-fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(String, TableInfo)>> {
+pub(super) fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(String, TableInfo)>> {
     if ctx.own_tables.tables.is_empty() {
         return Ok(None);
     }
@@ -92,11 +94,15 @@ pub(super) fn is_there(ctx: &mut SessionContext, exists: bool, create: &CreateTa
     Ok(true)
 }
 
-async fn create_temporary(ctx: &mut SessionContext, create: &CreateTable) -> Result<()> {
+/// What CREATE TEMPORARY TABLE makes, and its database. `None`: it is there already, and may be.
+pub(super) fn temporary_table(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+) -> Result<Option<(String, TableInfo)>> {
     let database = ctx.database_of(&create.table)?.to_owned();
     let exists = ctx.own_tables.find(&database, &create.table.name).is_some();
     if is_there(ctx, exists, create)? {
-        return Ok(());
+        return Ok(None);
     }
     if ctx.engine.catalog.view().schema(&database).is_none() {
         return Err(Error::unknown_database(database));
@@ -118,23 +124,30 @@ async fn create_temporary(ctx: &mut SessionContext, create: &CreateTable) -> Res
         }
         _ => return Err(Error::bug("CREATE TABLE is something else")),
     };
-    ctx.add_own(&database, &create.table.name, info).await?;
-    Ok(())
+    Ok(Some((database, info)))
 }
 
-/// DROP TABLE means the session's own table where there is one, with TEMPORARY no other.
-async fn drop_tables(
+/// What a DROP TABLE is about.
+pub(super) struct ToDrop {
+    /// Databases and names of the session's own.
+    pub(super) owned: Vec<(String, String)>,
+    /// The statement for the rest.
+    pub(super) others: Option<Ddl>,
+}
+
+/// DROP TABLE means the session's own table where there is one, with TEMPORARY no other. `None`: it is only about others.
+pub(super) fn to_drop(
     ctx: &mut SessionContext,
     tables: &[TableName],
     if_exists: bool,
     temporary: bool,
-) -> Result<Option<StatementOutcome>> {
+) -> Result<Option<ToDrop>> {
     let mut others = Vec::new();
     let mut owned = Vec::new();
     for table in tables {
         let database = ctx.database_of(table)?.to_owned();
         match ctx.own_tables.find(&database, &table.name) {
-            Some(_) => owned.push((database, table)),
+            Some(_) => owned.push((database, table.name.clone())),
             None => others.push(table.clone()),
         }
     }
@@ -151,17 +164,30 @@ async fn drop_tables(
             return Err(missing);
         }
         ctx.warnings.note(&missing);
-    } else if !others.is_empty() {
-        let others = Ddl::DropTables {
-            global: false,
-            tables: others,
-            if_exists,
-            temporary,
-        };
+    }
+    let others = (!temporary && !others.is_empty()).then_some(Ddl::DropTables {
+        global: false,
+        tables: others,
+        if_exists,
+        temporary,
+    });
+    Ok(Some(ToDrop { owned, others }))
+}
+
+async fn drop_tables(
+    ctx: &mut SessionContext,
+    tables: &[TableName],
+    if_exists: bool,
+    temporary: bool,
+) -> Result<Option<StatementOutcome>> {
+    let Some(ToDrop { owned, others }) = to_drop(ctx, tables, if_exists, temporary)? else {
+        return Ok(None);
+    };
+    if let Some(others) = others {
         Box::pin(run(ctx, &others, &mut Discard)).await?;
     }
-    for (database, table) in owned {
-        ctx.drop_own(&database, &table.name).await;
+    for (database, name) in owned {
+        ctx.drop_own(&database, &name).await;
     }
     Ok(Some(StatementOutcome::default()))
 }
@@ -183,14 +209,23 @@ fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
     }
 }
 
-/// The table is made anew as it is to be, and its rows go over.
-async fn alter(
+/// A table as ALTER TABLE leaves it.
+pub(super) struct Altered {
+    new: TableInfo,
+    moved: String,
+    renamed: String,
+    /// The columns whose values go over, and what gives each.
+    kept: Vec<(String, String)>,
+}
+
+/// Changes nothing.
+pub(super) fn altered(
     ctx: &mut SessionContext,
     ddl: &Ddl,
     database: &str,
     name: &str,
     old: TableInfo,
-) -> Result<StatementOutcome> {
+) -> Result<Altered> {
     let actions = own_actions(translated(ctx, ddl)?)?;
     let mut new = old.clone();
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
@@ -246,8 +281,26 @@ async fn alter(
         };
         Some((identifier(&column.name.original), value))
     });
-    let (to, from): (Vec<String>, Vec<String>) = kept.unzip();
-    ctx.add_own(database, BEING_FILLED, new).await?;
+    let kept = kept.collect();
+    Ok(Altered {
+        new,
+        moved,
+        renamed,
+        kept,
+    })
+}
+
+/// The table is made anew as it is to be, and its rows go over.
+async fn alter(
+    ctx: &mut SessionContext,
+    ddl: &Ddl,
+    database: &str,
+    name: &str,
+    old: TableInfo,
+) -> Result<StatementOutcome> {
+    let table = altered(ctx, ddl, database, name, old)?;
+    let (to, from): (Vec<String>, Vec<String>) = table.kept.into_iter().unzip();
+    ctx.add_own(database, BEING_FILLED, table.new).await?;
     let from = format!(
         "SELECT {} FROM {}.{}",
         from.join(","),
@@ -268,6 +321,6 @@ async fn alter(
         ctx.drop_own(database, BEING_FILLED).await;
         return Err(error);
     }
-    take_place(ctx, database, name, (&moved, &renamed)).await;
+    take_place(ctx, database, name, (&table.moved, &table.renamed)).await;
     Ok(StatementOutcome::default())
 }

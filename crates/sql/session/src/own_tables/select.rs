@@ -1,26 +1,37 @@
 //! CREATE TABLE … SELECT. The table is the session's own until its rows are there; then it becomes visible with all of them, or,
-//! where anything fails, nothing was.
+//! where anything fails, nothing was. Before that it may have been tried as an import: `statement::copy`.
 
-use ilmenite_catalog::{Name, TableInfo};
+use std::sync::Arc;
+
+use ilmenite_catalog::{Name, TableInfo, TableRef};
 use ilmenite_ddl::schema::copy_table;
 use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{CreateTable, LexMode, OnDuplicate, Statement as Parsed, parse_single};
+use ilmenite_parser::{CreateTable, Ddl, LexMode, OnDuplicate, Statement as Parsed, parse_single};
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{Query, Statement};
 
-use super::change::{BEING_FILLED, is_there, take_place};
+use super::change::{BEING_FILLED, is_there, own, take_place};
 use crate::context::SessionContext;
 use crate::ddl_translate::{submit_and_wait, table_with};
 use crate::quote::identifier;
 use crate::statement::{Discard, column_definitions, describe_for_view, run_query_or_dml};
 
-pub(super) async fn create_with_rows(
+/// A table that is to be made, and where its rows come from.
+pub(super) struct ToFill {
+    database: String,
+    pub(super) info: TableInfo,
+    columns: Vec<String>,
+    query: Box<Query>,
+}
+
+/// Changes nothing. `None`: it is there already, and may be.
+pub(super) async fn to_fill(
     ctx: &mut SessionContext,
     create: &CreateTable,
     text: &str,
-) -> Result<StatementOutcome> {
+) -> Result<Option<ToFill>> {
     let database = ctx.database_of(&create.table)?.to_owned();
     let name = &create.table.name;
     let view = ctx.engine.catalog.view();
@@ -29,7 +40,7 @@ pub(super) async fn create_with_rows(
         false => view.table(&database, name).is_some(),
     };
     if is_there(ctx, exists, create)? {
-        return Ok(StatementOutcome::default());
+        return Ok(None);
     }
     if view.schema(&database).is_none() {
         return Err(Error::unknown_database(database));
@@ -48,9 +59,56 @@ pub(super) async fn create_with_rows(
     let (planned, tables) = describe_for_view(ctx, statement).await?;
     let selected = column_definitions(&planned, &tables)?;
     let columns: Vec<String> = selected.iter().map(|c| identifier(&c.name.original)).collect();
-    let info = table_with(ctx, create, selected)?;
-    ctx.add_own(&database, BEING_FILLED, info).await?;
-    let filled = fill(ctx, &database, &columns, query, create.on_duplicate).await;
+    Ok(Some(ToFill {
+        database,
+        info: table_with(ctx, create, selected)?,
+        columns,
+        query: query.clone(),
+    }))
+}
+
+/// A table that is to be one of the schema, and has no id yet.
+pub(crate) struct NewTable {
+    pub database: String,
+    pub info: TableRef,
+    /// What would fill it, if it were there.
+    pub insert: Box<Statement>,
+}
+
+/// Changes nothing but the warnings. `None`: it makes no table of the schema by a query, or the session has its own of that name.
+pub(crate) async fn as_insert(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Option<NewTable>> {
+    let Ddl::CreateTable(create) = ddl else {
+        return Ok(None);
+    };
+    let Some(text) = &create.select else {
+        return Ok(None);
+    };
+    if create.temporary || own(ctx, &create.table)?.is_some() {
+        return Ok(None);
+    }
+    let Some(new) = to_fill(ctx, create, text).await? else {
+        return Ok(None);
+    };
+    let table = (new.database.as_str(), new.info.name.original.as_str());
+    let insert = insert_of(table, &new.columns, &new.query, create.on_duplicate)?;
+    Ok(Some(NewTable {
+        database: new.database,
+        info: Arc::new(new.info),
+        insert,
+    }))
+}
+
+pub(super) async fn create_with_rows(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    text: &str,
+) -> Result<StatementOutcome> {
+    let Some(new) = to_fill(ctx, create, text).await? else {
+        return Ok(StatementOutcome::default());
+    };
+    let (database, name) = (new.database, &create.table.name);
+    ctx.add_own(&database, BEING_FILLED, new.info).await?;
+    let filled = fill(ctx, &database, &new.columns, &new.query, create.on_duplicate).await;
     let published = match filled {
         Ok(outcome) if create.temporary => {
             take_place(ctx, &database, name, (&database, name)).await;
@@ -76,9 +134,7 @@ pub(super) async fn create_like(
     like: &TableInfo,
 ) -> Result<StatementOutcome> {
     let database = ctx.database_of(&create.table)?.to_owned();
-    let view = ctx.engine.catalog.view();
-    if !is_there(ctx, view.table(&database, &create.table.name).is_some(), create)? {
-        let info = copy_table(like, &Name::new(&create.table.name))?;
+    if let Some(info) = table_like(ctx, create, like)? {
         ctx.add_own(&database, BEING_FILLED, info).await?;
         if let Err(error) = publish(ctx, &database).await {
             ctx.drop_own(&database, BEING_FILLED).await;
@@ -86,6 +142,20 @@ pub(super) async fn create_like(
         }
     }
     Ok(StatementOutcome::default())
+}
+
+/// What `create_like` makes. `None`: it is there already, and may be.
+pub(super) fn table_like(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    like: &TableInfo,
+) -> Result<Option<TableInfo>> {
+    let (view, name) = (ctx.engine.catalog.view(), &create.table.name);
+    let exists = view.table(ctx.database_of(&create.table)?, name).is_some();
+    match is_there(ctx, exists, create)? {
+        true => Ok(None),
+        false => Ok(Some(copy_table(like, &Name::new(name))?)),
+    }
 }
 
 /// The table that was filled becomes one of the schema.
@@ -125,6 +195,16 @@ async fn fill(
     query: &Query,
     on_duplicate: Option<OnDuplicate>,
 ) -> Result<StatementOutcome> {
+    let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate)?;
+    Box::pin(run_query_or_dml(ctx, &insert, &[], &mut Discard)).await
+}
+
+fn insert_of(
+    (database, table): (&str, &str),
+    columns: &[String],
+    query: &Query,
+    on_duplicate: Option<OnDuplicate>,
+) -> Result<Box<Statement>> {
     let insert = match on_duplicate {
         Some(OnDuplicate::Ignore) => "INSERT IGNORE",
         Some(OnDuplicate::Replace) => "REPLACE",
@@ -133,7 +213,7 @@ async fn fill(
     let text = format!(
         "{insert} INTO {}.{} ({}) SELECT 1",
         identifier(database),
-        identifier(BEING_FILLED),
+        identifier(table),
         columns.join(",")
     );
     let parsed = parse_single(text.as_bytes(), LexMode::default())?;
@@ -143,7 +223,7 @@ async fn fill(
     if let Statement::Insert(insert) = &mut *statement {
         insert.source = Some(Box::new(query.clone()));
     }
-    Box::pin(run_query_or_dml(ctx, &statement, &[], &mut Discard)).await
+    Ok(statement)
 }
 
 /// The same, for a query of ours.

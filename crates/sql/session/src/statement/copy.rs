@@ -1,4 +1,5 @@
-//! INSERT … SELECT that copies many rows of a table into an empty one is tried as an import, as LOAD DATA is (`load`).
+//! INSERT … SELECT that puts many rows of other tables into an empty one is tried as an import, as LOAD DATA is (`load`). So is the one
+//! that CREATE TABLE … SELECT stands for: then the import creates the table, too.
 //!
 //! The rows become a dump, and that is loaded. Where the import is given up the statement begins anew, in a transaction: so its query has to be
 //! one of which nobody can tell how often it was run, and its values such that their literals mean to their columns what they do themselves.
@@ -13,25 +14,25 @@ use futures::FutureExt;
 use ilmenite_base::off_the_runtime;
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, SubqueryRows, send};
-use ilmenite_expr::{EvalContext, Expr, Op};
+use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, SpillDir, StatementOutcome, SubqueryRows, send};
+use ilmenite_expr::EvalContext;
 use ilmenite_formats::{Column, Content, FileFormat, FileWriter};
-use ilmenite_parser::{DataFormat, LexMode, LoadData, Statement, parse_single};
+use ilmenite_parser::{DataFormat, Ddl, LexMode, LoadData, Statement, parse_single};
 use ilmenite_planner::{
     InsertPlan, InsertSource, Node, NodeKind, PlanMode, Planned, PlannedKind, QueryPlan, ResultColumn,
 };
-use ilmenite_store::StoreRef;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast::Statement as Ast;
+use sqlparser::ast::{SetExpr, Statement as Ast};
 
 use super::eval_context::{begin_run, eval_context};
-use super::load::{Files, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import};
+use super::load::{Files, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import};
 use super::plan::{access, plan};
 use super::run::{run_planned, until_stopped};
 use super::run_query_or_dml;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
-use crate::ddl_translate::job_settings;
+use crate::ddl_translate::{self, check_rights, job_settings};
+use crate::own_tables::{NewTable, as_insert};
 use crate::quote::identifier;
 use crate::scratch::{Scratch, no_room};
 use crate::summary::DigestedPlan;
@@ -44,15 +45,16 @@ const PIECE_BYTES: usize = 1 << 20;
 /// No value is expected to be longer, whatever its column would take.
 const USUAL_BYTES: u32 = 64;
 
-/// Is it an INSERT … SELECT of one table, and a transaction by itself? Only the plans of such are looked at to see whether they can be imports.
+/// Is it an INSERT … SELECT that may read tables, and a transaction by itself? Only the plans of such are looked at to see whether they can be imports.
 pub(super) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) -> bool {
     let Ast::Insert(insert) = statement else {
         return false;
     };
-    let select = insert.source.as_ref().and_then(|query| query.body.as_select());
-    select.is_some_and(|select| matches!(&select.from[..], [one] if one.joins.is_empty()))
-        && params.is_empty()
-        && ctx.txn.next_is_plain(&ctx.vars)
+    let reads = insert.source.as_ref().is_some_and(|query| match &*query.body {
+        SetExpr::Select(select) => !select.from.is_empty(),
+        other => matches!(other, SetExpr::Query(_)),
+    });
+    reads && params.is_empty() && ctx.txn.next_is_plain(&ctx.vars)
 }
 
 /// [`run_query_or_dml`] of a statement that a client has sent.
@@ -62,26 +64,81 @@ pub(crate) async fn run_or_copy(
     params: &[Datum],
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    if may_copy(ctx, statement, params) {
-        // On the heap: few statements get so far.
-        let done = try_copy(ctx, statement, sink).boxed().await;
-        ctx.txn.statement_done();
-        if let Some(outcome) = done? {
-            return Ok(outcome);
-        }
-        ctx.statement.progress.read_anew();
+    // On the heap: few statements get so far.
+    if may_copy(ctx, statement, params)
+        && let Some(outcome) = try_copy(ctx, statement, None, sink).boxed().await?
+    {
+        return Ok(outcome);
     }
     run_query_or_dml(ctx, statement, params, sink).await
 }
 
-/// Runs it as its plan allows. `None`: an import was given up, and nothing was done.
+/// The same for a schema change. The transaction before it has been committed.
+pub(crate) async fn change_or_copy(
+    ctx: &mut SessionContext,
+    ddl: &Ddl,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    if matches!(ddl, Ddl::CreateTable(create) if create.select.is_some()) {
+        check_rights(ctx, ddl)?;
+        let warnings = ctx.warnings.clone();
+        if let Some(new) = as_insert(ctx, ddl).boxed().await?
+            && may_copy(ctx, &new.insert, &[])
+            && let Some(outcome) = try_copy(ctx, &new.insert, Some(&new), sink).boxed().await?
+        {
+            return Ok(outcome);
+        }
+        // The table is defined anew: those that the query reads may be others by now.
+        ctx.warnings = warnings;
+    }
+    ddl_translate::run(ctx, ddl, sink).boxed().await
+}
+
+/// Is it a CREATE TABLE … SELECT that would be tried as an import?
+pub(super) async fn creates_by_import(ctx: &mut SessionContext, ddl: &Ddl) -> Result<bool> {
+    let warnings = ctx.warnings.clone();
+    let new = as_insert(ctx, ddl).await;
+    ctx.warnings = warnings;
+    let Some(new) = new?.filter(|new| may_copy(ctx, &new.insert, &[])) else {
+        return Ok(false);
+    };
+    let (tables, eval) = (tables_with(ctx, &new).await?, eval_context(ctx, true, &[]));
+    let read_ts = ctx.engine.store.timestamp().await?;
+    let planned = plan(ctx, &new.insert, &tables, &eval, read_ts, PlanMode::default()).await?;
+    let is_tried = Copying::of(ctx, &planned).await?.is_some();
+    Ok(is_tried)
+}
+
+async fn tables_with(ctx: &SessionContext, new: &NewTable) -> Result<StatementTables> {
+    let mut tables = StatementTables::to_describe(ctx, &new.insert).await?;
+    tables.put_new(&new.database, new.info.clone());
+    Ok(tables)
+}
+
+/// Runs it as its plan allows; into a `new` table, as an import or not at all. `None`: nothing was done.
 async fn try_copy(
     ctx: &mut SessionContext,
     statement: &Ast,
+    new: Option<&NewTable>,
+    sink: &mut dyn ResultSink,
+) -> Result<Option<StatementOutcome>> {
+    let done = plan_and_copy(ctx, statement, new, sink).await;
+    ctx.txn.statement_done();
+    ctx.statement.progress.read_anew();
+    done
+}
+
+async fn plan_and_copy(
+    ctx: &mut SessionContext,
+    statement: &Ast,
+    new: Option<&NewTable>,
     sink: &mut dyn ResultSink,
 ) -> Result<Option<StatementOutcome>> {
     ctx.txn.set_statement(ctx.statement.text.clone());
-    let tables = StatementTables::of(ctx, statement).await?;
+    let tables = match new {
+        Some(new) => tables_with(ctx, new).await?,
+        None => StatementTables::of(ctx, statement).await?,
+    };
     ctx.check_writable()?;
     let work = ctx
         .txn
@@ -90,8 +147,12 @@ async fn try_copy(
     let eval = eval_context(ctx, true, &[]);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);
-    let _shown = ctx.statement.show_plan(&plan, &[]);
     let copying = Copying::of(ctx, &plan.planned).await?;
+    if new.is_some() && copying.is_none() {
+        // A statement shows one plan only.
+        return Ok(None);
+    }
+    let _shown = ctx.statement.show_plan(&plan, &[]);
     let result = match copying {
         Some(copying) => copying.run(ctx, &eval, work).await,
         None => run_planned(ctx, &plan.planned, &eval, work, sink).await.map(Some),
@@ -130,33 +191,30 @@ fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
         && query.lock.is_none()
         && query.calc_limit.is_none()
         && query.columns.len() == insert.columns.len()
-        && only_copies(&query.root, insert.table.info.id)
+        && only_reads(&query.root, insert.table.info.id)
         && pairs.all(|(from, to)| is_kept(&from.field_type, &insert.table.info.columns[*to].field_type));
     is_plain.then_some((&**insert, &**query))
 }
 
-/// Are its rows columns of one table, which is not `target`, and is nothing changed by reading them?
-fn only_copies(node: &Node, target: TableId) -> bool {
-    let are_calm = |conditions: &[Expr]| !conditions.iter().any(|one| one.is_volatile() || one.has_effect());
-    match &node.kind {
-        NodeKind::Table(scan) => {
-            scan.table.id != target && are_calm(&scan.filter) && are_calm(&scan.index_filter)
+/// Are its rows made of those of tables that are not `target`, the same each time, and is nothing changed by making them?
+fn only_reads(node: &Node, target: TableId) -> bool {
+    let is_calm = !node
+        .exprs()
+        .iter()
+        .any(|expr| expr.is_volatile() || expr.has_effect());
+    is_calm
+        && match &node.kind {
+            NodeKind::Table(scan) => scan.table.id != target,
+            NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } => only_reads(input, target),
+            NodeKind::Join(join) => only_reads(&join.left, target) && only_reads(&join.right, target),
+            _ => false,
         }
-        NodeKind::Filter { input, conditions } => are_calm(conditions) && only_copies(input, target),
-        NodeKind::Project { input, exprs } => {
-            exprs.iter().all(|expr| matches!(expr.op, Op::Column { .. })) && only_copies(input, target)
-        }
-        _ => false,
-    }
 }
 
 /// Does a column of type `to` make the same of a value of `from` and of its literal? Not of all: JSON forgets what was a time, an ENUM
 /// its number, and a zero its sign.
 fn is_kept(from: &FieldType, to: &FieldType) -> bool {
     use TypeCode::{Date, DateTime, Duration, Int24, Long, LongLong, NewDecimal, Short, Timestamp, Tiny};
-    let is_text = |ty: &FieldType| {
-        ty.is_blob() || matches!(ty.tp, TypeCode::Varchar | TypeCode::VarString | TypeCode::String)
-    };
     match from.tp {
         Tiny | Short | Int24 | Long | LongLong => matches!(to.tp, Tiny | Short | Int24 | Long | LongLong),
         NewDecimal => to.tp == NewDecimal,
@@ -168,6 +226,28 @@ fn is_kept(from: &FieldType, to: &FieldType) -> bool {
             is_text(from) && is_text(to) && set == to.charset().name && matches!(set, "utf8mb4" | "binary")
         }
     }
+}
+
+/// Is the value such as [`is_kept`] takes those of its type to be? A column's are. An expression may hand on what it was given, be it a member
+/// of an ENUM or a time with more digits than its literal would show.
+fn is_of_type(value: &Datum, ty: &FieldType) -> bool {
+    let has_no_more = |micros: u32, shown: u8| {
+        let digits = u32::from(shown).min(ty.decimal.clamp(0, 6) as u32);
+        micros.is_multiple_of(10_u32.pow(6 - digits))
+    };
+    let is_number = ty.is_integer() || ty.tp == TypeCode::NewDecimal;
+    match value {
+        Datum::Null => true,
+        Datum::Int(_) | Datum::UInt(_) | Datum::Decimal(_) => is_number,
+        Datum::Bytes(_) => is_text(ty),
+        Datum::Time(time) => ty.is_time() && has_no_more(time.microsecond(), time.fsp()),
+        Datum::Duration(time) => ty.tp == TypeCode::Duration && has_no_more(time.microsecond(), time.fsp()),
+        _ => false,
+    }
+}
+
+fn is_text(ty: &FieldType) -> bool {
+    ty.is_blob() || matches!(ty.tp, TypeCode::Varchar | TypeCode::VarString | TypeCode::String)
 }
 
 impl<'p> Copying<'p> {
@@ -238,12 +318,20 @@ impl<'p> Copying<'p> {
         let files = Files {
             uri: format!("{}*", dump.scratch.uri),
             format: DataFormat::Sql,
-            source: "INSERT … SELECT".to_owned(),
+            source: match is_new(&self.table) {
+                true => "CREATE TABLE … SELECT".to_owned(),
+                false => "INSERT … SELECT".to_owned(),
+            },
         };
         let outcome = try_import(ctx, &self.load, &self.table, files).await?;
+        // Those of a table's definition.
+        let warnings = ctx.warnings.count();
         Ok(outcome.map(|outcome| StatementOutcome {
             last_insert_id: dump.last_id.unwrap_or(outcome.last_insert_id),
-            info: format!("Records: {}  Duplicates: 0  Warnings: 0", outcome.affected),
+            info: format!(
+                "Records: {}  Duplicates: 0  Warnings: {warnings}",
+                outcome.affected
+            ),
             ..outcome
         }))
     }
@@ -257,7 +345,7 @@ impl<'p> Copying<'p> {
         };
         let mut dump = Dump {
             scratch: Scratch::new(&ctx.engine.spill_dir)?,
-            store: ctx.engine.store.clone(),
+            spill_dir: ctx.engine.spill_dir.clone(),
             content: Content {
                 table: "rows".into(),
                 names_columns: false,
@@ -291,7 +379,7 @@ impl<'p> Copying<'p> {
 /// Rows in files, each of which is pieces that are whole dumps.
 struct Dump {
     scratch: Scratch,
-    store: StoreRef,
+    spill_dir: Arc<SpillDir>,
     content: Content,
     file_bytes: u64,
     piece: Option<FileWriter>,
@@ -304,6 +392,10 @@ struct Dump {
 
 impl Dump {
     fn push(&mut self, row: &[Datum]) -> Result<()> {
+        let mut values = row.iter().zip(&self.content.columns);
+        if !values.all(|(value, column)| is_of_type(value, &column.field_type)) {
+            return Err(Error::export_failed("a value is not what its literal would be"));
+        }
         self.last_id = self.id_at.and_then(|at| match &row[at] {
             Datum::Int(id) => u64::try_from(*id).ok(),
             Datum::UInt(id) => Some(*id),
@@ -326,10 +418,8 @@ impl Dump {
         let Some(piece) = self.piece.take() else {
             return Ok(());
         };
-        if !self.store.has_room() {
-            return Err(no_room(std::io::ErrorKind::StorageFull.into()));
-        }
         let text = piece.finish().map_err(Error::export_failed)?;
+        self.spill_dir.check_disk(text.len() as u64)?;
         let name = format!("{:010}.sql", self.bytes / self.file_bytes);
         let path = self.scratch.path().join(name);
         self.bytes += text.len() as u64;

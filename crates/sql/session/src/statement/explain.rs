@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use serde::Serialize;
 use sqlparser::ast::Statement;
 
-use super::copy::{Copying, may_copy};
+use super::copy::{Copying, creates_by_import, may_copy};
 use super::discard::Discard;
 use super::eval_context::eval_context;
 use super::plan::{is_dml, plan};
@@ -17,8 +18,11 @@ use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, preview};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Measured, Profile, ResultSink, Row, StatementOutcome};
-use ilmenite_parser::{Explain, ExplainFormat, ExplainTarget};
+use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
 use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
+
+/// Said of what `copy` takes up.
+const TRIED: &str = "tried as an import";
 
 /// EXPLAIN of a query, of DML or of a schema change.
 pub(crate) async fn explain(
@@ -35,7 +39,7 @@ pub(crate) async fn explain(
         ExplainTarget::Query(statement) => {
             explain_inner(ctx, statement, params, explain.format, explain.analyze).await
         }
-        ExplainTarget::Ddl(ddl) if !explain.analyze => preview(ctx, ddl)
+        ExplainTarget::Ddl(ddl) if !explain.analyze => of_change(ctx, ddl)
             .await
             .and_then(|rows| changes_shown(rows, explain.format)),
         ExplainTarget::Connection(id) if !explain.analyze => {
@@ -46,6 +50,16 @@ pub(crate) async fn explain(
     ctx.txn.statement_done();
     let (columns, rows) = result?;
     send(columns, rows, sink).await
+}
+
+async fn of_change(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
+    let mut rows = preview(ctx, ddl).await?;
+    if creates_by_import(ctx, ddl).boxed().await?
+        && let Some(row) = rows.first_mut()
+    {
+        (row.how, row.info) = ("import", format!("{TRIED}: {}", row.info));
+    }
+    Ok(rows)
 }
 
 pub(super) async fn send(
@@ -118,7 +132,7 @@ async fn explain_inner(
     check_views_shown(ctx, &tables)?;
     let mut rows = ilmenite_planner::explain(&planned, &eval);
     if may_copy(ctx, statement, params) && Box::pin(Copying::of(ctx, &planned)).await?.is_some() {
-        rows[0].info = "tried as an import".into();
+        rows[0].info = TRIED.into();
     }
     let mut profile = None;
     if analyze {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::eval_context::eval_context;
 use super::load::{gives_numbers, plan, tables_of};
 use super::records::{Piece, Records};
+use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::engine::Engine;
 use crate::privilege::UserPrivileges;
@@ -95,6 +96,16 @@ impl Reading {
     }
 }
 
+/// The table that rows are made for.
+async fn target_of(ctx: &SessionContext, import: &ImportInto, load: &LoadData) -> Result<StatementTables> {
+    let Some(created) = import.creates.as_deref() else {
+        return tables_of(ctx, load, false).await;
+    };
+    let mut tables = StatementTables::default();
+    tables.put_new(&import.table.schema.original, Arc::new(created.clone()));
+    Ok(tables)
+}
+
 /// Looks at the statement: what is wrong with it needs no job to be found.
 /// Divides the files into parts of about `part_bytes`, where they can be.
 pub(crate) async fn prepare_import(
@@ -104,7 +115,7 @@ pub(crate) async fn prepare_import(
     part_bytes: Option<u64>,
 ) -> Result<()> {
     let (load, cancel) = (&reading.load, &ctx.statement.cancel);
-    let (tables, eval) = (tables_of(ctx, load, false).await?, eval_context(ctx, true, &[]));
+    let (tables, eval) = (target_of(ctx, import, load).await?, eval_context(ctx, true, &[]));
     let (plan, _) = plan(ctx, load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let format = Format::for_plan(load, &plan)?;
     // Lines that are left out might reach into the second part.
@@ -248,7 +259,7 @@ async fn make(
     let mut records = Records::open(format, text, &ctx.vars.time_zone)?;
     let mut piece = records.next().await?;
     heed(ctx, &mut load, &records)?;
-    let (tables, eval) = (tables_of(ctx, &load, false).await?, eval_context(ctx, true, &[]));
+    let (tables, eval) = (target_of(ctx, import, &load).await?, eval_context(ctx, true, &[]));
     let (plan, _) = plan(ctx, &load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;

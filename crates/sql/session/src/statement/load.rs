@@ -216,6 +216,11 @@ pub(super) fn least_bytes(ctx: &SessionContext) -> Result<u64> {
         .map_err(|_| Error::bug(format!("'{text}' is no number of bytes")))
 }
 
+/// Is it yet to be created? Until then it has no id.
+pub(super) fn is_new(table: &TableInfo) -> bool {
+    table.id == 0
+}
+
 /// `None`: the statement could be one, if its file is large.
 pub(super) async fn why_no_import(
     ctx: &SessionContext,
@@ -235,7 +240,7 @@ pub(super) async fn why_no_import(
         && ctx.vars.insert_id.is_none()
         && !table.columns.iter().any(is_own);
     // Another table takes its place: parents would be locked, and what could be undone lost.
-    let is_replaceable = ctx.engine.catalog.view().table_by_id(table.id).is_some()
+    let is_replaceable = (is_new(table) || ctx.engine.catalog.view().table_by_id(table.id).is_some())
         && !table.ends_with_transaction
         && table.kept_indexes.is_empty()
         && (!ctx.vars.foreign_key_checks
@@ -248,6 +253,11 @@ pub(super) async fn why_no_import(
         ),
         (ctx.table_locks.hold(), "the session has locked tables"),
         (
+            table.columns.iter().any(|column| column.field_type.is_time())
+                && job_settings(ctx)?.time_zone == "SYSTEM",
+            "the table has times, and the system's time zone no name",
+        ),
+        (
             !is_plain,
             "it has SET, variables, PARTITION, insert_id or a default that is an expression",
         ),
@@ -258,6 +268,9 @@ pub(super) async fn why_no_import(
     ];
     if let Some((_, reason)) = reasons.into_iter().find(|(holds, _)| *holds) {
         return Ok(Some(reason));
+    }
+    if is_new(table) {
+        return Ok(None);
     }
     let (store, ts) = (&ctx.engine.store, ctx.engine.store.timestamp().await?);
     for id in table.physical_ids() {
@@ -345,18 +358,21 @@ async fn as_import(
     let name = TableName::new(load.table.database.insert(database).clone(), &load.table.name);
     let mut import = ImportInto::new(load.clone(), ImportSource::Uri, Some(files.format));
     import.part_bytes = numbers_rows(&load, table).then_some(u64::MAX);
+    let of_changes = job_settings(ctx)?;
     let settings = JobSettings {
         lock_wait_seconds: Some(LOCK_WAIT_SECONDS),
         // What is set for schema changes is not meant for this statement.
         max_write_speed_bytes: 0,
         postpones: false,
-        announces: false,
+        // But a table that comes to be is told of, whichever way.
+        announces: of_changes.announces && is_new(table),
         window: String::new(),
         manual_recovery: false,
-        ..job_settings(ctx)?
+        ..of_changes
     };
     let mut job = job_of(ctx, &import, name, files.uri, files.source).await?;
     job.load_into = Some((table.id, table.update_ts));
+    job.creates = is_new(table).then(|| Box::new(table.clone()));
     match job.files.iter().any(|file| file.packing().1.is_some()) {
         true => Err(Error::import_precheck_failed(
             "by its name the file would be unpacked",

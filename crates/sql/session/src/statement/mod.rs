@@ -2,7 +2,7 @@
 //!
 //! `tables` finds and pins what a statement names, and waits for it (`lock_wait`); `eval_context` is what its expressions
 //! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain`, `recommend` and `evaluate` are
-//! the statements around it; `import` makes rows for IMPORT INTO, of `records`; `copy` makes an import of INSERT … SELECT. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
+//! the statements around it; `import` makes rows for IMPORT INTO, of `records`; `copy` makes an import of INSERT … SELECT and of CREATE TABLE … SELECT. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
 //! columns a table made of a query has.
 
 mod binding;
@@ -41,7 +41,7 @@ use run::run_planned;
 use tables::StatementTables;
 
 pub(crate) use binding::binding;
-pub(crate) use copy::run_or_copy;
+pub(crate) use copy::{change_or_copy, run_or_copy};
 pub(crate) use definitions::column_definitions;
 pub(crate) use discard::Discard;
 pub(crate) use evaluate::{evaluate, evaluate_variable};

@@ -303,6 +303,28 @@ impl StatementTables {
         });
     }
 
+    /// Its name stands for a table that is yet to be created, whatever else has it.
+    pub(super) fn put_new(&mut self, database: &str, info: TableRef) {
+        let new = NamedTable {
+            database: database.to_owned(),
+            name: info.name.original.clone(),
+            access: Access {
+                writes: true,
+                in_view: false,
+                tied: false,
+            },
+            found: TableUse {
+                database: database.into(),
+                info,
+                rows: 0.0,
+                partition_rows: None,
+                statistics: None,
+                view: None,
+            },
+        };
+        self.tables.insert(0, new);
+    }
+
     /// The table of that name: 1049 or 1146 when there is none.
     pub(super) fn find(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse> {
         self.tables

@@ -154,6 +154,7 @@ async fn new_rows_behind_all_others_are_reckoned_with() {
 }
 
 /// F257: whatever it does.
+/// Against F460 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn analyze_that_is_killed_leaves_what_was_known() {
     let node = Node::open().await;
@@ -227,6 +228,46 @@ async fn counts_of_written_rows_are_stored_on_request() {
         assert_eq!(s.warnings.count(), warnings, "{flush}");
         let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
         assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), id);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_count_also_where_their_transaction_is_put_down_in_pieces() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(
+        s,
+        "CREATE TABLE t (id INT PRIMARY KEY, k INT, v LONGBLOB, KEY (k))",
+    )
+    .await;
+    ok(s, "BEGIN").await;
+    for id in 0..80 {
+        ok(
+            s,
+            &format!("INSERT INTO t VALUES ({id}, {id}, REPEAT('x', 1 << 20))"),
+        )
+        .await;
+    }
+    ok(s, "COMMIT").await;
+    ok(s, "FLUSH STATS_DELTA t").await;
+    let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
+    assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), 80);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_asked_stores_its_counts_once_whatever_becomes_of_its_answer() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    ok(s, "INSERT INTO t VALUES (1), (2), (3)").await;
+    let answerer = crate::engine::Engine::answerer(std::sync::Arc::downgrade(&node.engine));
+    let question = serde_json::to_string(&crate::steering::Question::TellWrittenRows).unwrap();
+    for _ in 0..2 {
+        while answerer(question.clone()).await == "false" {}
+        let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
+        assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), 3);
     }
     node.stop().await;
 }

@@ -232,15 +232,15 @@ async fn a_server_takes_over_the_place_that_it_had_before_it_died() {
     let claim =
         |directory: &str, node: &str| serde_json::json!({ "directory": directory, "node": node }).to_string();
     let leave = |claim: String| std::fs::write(dir.path().join("EXPORTING"), claim).unwrap();
-    for others in [
-        claim("elsewhere", "gone"),
-        claim(here, catalog.node_id()),
-        "0a1b".to_owned(),
+    for (others, said) in [
+        (claim("elsewhere", "gone"), "another export has"),
+        (claim(here, catalog.node_id()), "another export has"),
+        ("0a1b".to_owned(), "cannot be read"),
     ] {
         leave(others);
         let error = run(s, &export).await.map(drop).unwrap_err();
         assert!(
-            error.message.contains("delete the object 'EXPORTING'"),
+            error.message.contains(said) && error.message.contains("delete the object 'EXPORTING'"),
             "{error:?}"
         );
         assert_eq!(names(dir.path()), ["EXPORTING"]);

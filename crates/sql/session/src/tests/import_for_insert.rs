@@ -1,6 +1,10 @@
-//! INSERT … SELECT that is tried as an import.
+//! INSERT … SELECT and CREATE TABLE … SELECT that are tried as an import.
 
-use super::{ok, rows};
+use ilmenite_catalog::SchemaState;
+use ilmenite_executor::StopReason;
+use jiff::tz::{Offset, TimeZone};
+
+use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
@@ -106,6 +110,28 @@ async fn values_errors_and_warnings_are_those_of_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn times_stay_what_they_are_where_the_zone_of_the_system_has_no_name() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET ilmenite_load_import_min_bytes = 1, time_zone = 'SYSTEM'").await;
+    s.vars
+        .pretend_system_zone(TimeZone::posix("AAA-9BBB,M3.5.0,M10.5.0").unwrap());
+    source(s, "TIMESTAMP NULL", &["'2020-01-01 09:00:00'"]).await;
+    ok(s, "CREATE TABLE t SELECT id, v FROM s").await;
+    let instants = "SELECT UNIX_TIMESTAMP(v) FROM t WHERE v IS NOT NULL";
+    assert_eq!(rows(s, instants).await, ["1577836800"]);
+    ok(s, "CREATE TABLE timeless SELECT id FROM s").await;
+    assert_eq!(finished(s).await, 1);
+    // One that never changes its clocks is told to jobs as an offset.
+    s.vars
+        .pretend_system_zone(TimeZone::fixed(Offset::from_seconds(-12_600).unwrap()));
+    ok(s, "TRUNCATE t").await;
+    ok(s, "IMPORT INTO t FROM (SELECT id, v FROM s)").await;
+    assert_eq!(rows(s, instants).await, ["1577836800"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_and_effects_are_those_of_a_transaction() {
     let node = Node::open().await;
     let s = &mut node.session();
@@ -132,6 +158,65 @@ async fn ids_and_effects_are_those_of_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn joins_and_expressions_are_those_of_a_transaction() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    source(s, "INT", &["3", "0", "5"]).await;
+    ok(
+        s,
+        "CREATE TABLE o (k INT PRIMARY KEY, name VARCHAR(9), at DATETIME(3))",
+    )
+    .await;
+    ok(
+        s,
+        "INSERT INTO o VALUES (3, 'three', '2020-02-29 23:59:59.999'), (5, '', NULL)",
+    )
+    .await;
+    ok(s, "SET timestamp = 1600000000.75").await;
+    for (to, query, imported) in [
+        ("TEXT", "SELECT id, name FROM s JOIN o ON k = v", true),
+        (
+            "TEXT",
+            "SELECT id, CONCAT(name, '\\\\', v) FROM s LEFT JOIN o ON k = v",
+            true,
+        ),
+        ("INT", "(SELECT id * 10 + k, v > k FROM s, o)", true),
+        ("DECIMAL(9,4)", "SELECT id, v / 7 FROM s", true),
+        ("DATETIME(3)", "SELECT k, at + INTERVAL 1 YEAR FROM o", true),
+        ("DATETIME", "SELECT id, NOW() FROM s", true),
+        ("BIGINT", "SELECT id, LAST_INSERT_ID() + v FROM s", true),
+        // Something is remarked.
+        ("DECIMAL(9,2)", "SELECT id, v / 7 FROM s", false),
+        ("INT", "SELECT id, 7 DIV v FROM s", false),
+        ("INT", "SELECT id, k FROM s, o", false),
+        // Not by their literals.
+        ("INT", "SELECT id, v / 2e0 FROM s", false),
+        ("DATETIME", "SELECT id, NOW(2) FROM s", false),
+        // It would show that they were run twice, or read the table itself.
+        ("INT", "SELECT id, @n := @n + 1 FROM s", false),
+        ("INT", "SELECT id, LAST_INSERT_ID(id) FROM s", false),
+        (
+            "INT",
+            "SELECT id, k FROM s JOIN o ON k = v + FLOOR(RAND())",
+            false,
+        ),
+        ("INT", "SELECT s.id, t.v FROM s LEFT JOIN t ON t.id = s.v", false),
+    ] {
+        let (columns, insert) = (
+            format!("id INT PRIMARY KEY, v {to}"),
+            format!("INSERT INTO t (id, v) {query}"),
+        );
+        assert_eq!(is_imported(s, &columns, &insert).await, imported, "{to}: {query}");
+    }
+    let create =
+        "CREATE TABLE t AS (SELECT id, v * 1.5 AS v, UPPER(name) AS name FROM s LEFT JOIN o ON k = v)";
+    let before = finished(s).await;
+    assert_eq!(made(s, 0, create).await, made(s, 1, create).await);
+    assert_eq!(finished(s).await, before + 1);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_neither_commits_nor_loses_what_others_write() {
     let node = Node::open().await;
     let (s, writer) = (&mut node.session(), &mut node.session());
@@ -154,5 +239,113 @@ async fn it_neither_commits_nor_loses_what_others_write() {
     ok(writer, "COMMIT").await;
     assert_eq!(rows(s, "SELECT id FROM t ORDER BY id").await, ["1", "8", "9"]);
     assert!(rows(s, &explain).await[0].ends_with("N/A"));
+    node.stop().await;
+}
+
+/// All that a client can tell of a CREATE TABLE … SELECT.
+async fn made(s: &mut SessionContext, least_bytes: u64, create: &str) -> Vec<String> {
+    ok(s, &format!("SET ilmenite_load_import_min_bytes = {least_bytes}")).await;
+    ok(s, "DROP TABLE IF EXISTS t").await;
+    ok(s, "DO LAST_INSERT_ID(77)").await;
+    let mut seen = Vec::new();
+    for statement in [
+        create,
+        "SELECT LAST_INSERT_ID()",
+        "SHOW TABLES",
+        "SHOW CREATE TABLE t",
+        "ADMIN CHECK TABLE t",
+        // No number is given out twice.
+        "INSERT INTO t (id, v) VALUES (100, 4)",
+        "SELECT * FROM t USE INDEX ()",
+    ] {
+        let answer = run(s, statement)
+            .await
+            .map(|answer| (answer.text(), answer.outcome));
+        let answer = answer.map_err(|error| error.message);
+        seen.push(format!("{answer:?} {:?}", s.warnings.kept()));
+    }
+    assert!(!has_hidden_table(s), "{create}");
+    seen
+}
+
+fn has_hidden_table(s: &SessionContext) -> bool {
+    let view = s.engine.catalog.view();
+    view.all_tables().any(|table| table.state != SchemaState::Public)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_of_a_query_is_that_of_a_transaction() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    source(s, "INT", &["3", "3", "300"]).await;
+    ok(s, "SET sql_mode = ''").await;
+    for (head, imported) in [
+        ("TABLE t", true),
+        ("TABLE IF NOT EXISTS t (PRIMARY KEY (id), KEY (v))", true),
+        (
+            "TABLE t (n INT AUTO_INCREMENT PRIMARY KEY) AUTO_INCREMENT = 50",
+            true,
+        ),
+        (
+            "TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, v INT, w INT AS (v + 1) STORED)",
+            true,
+        ),
+        // It is warned of.
+        ("TABLE t ENGINE = MyISAM", true),
+        // Given up by the job, and before there is one.
+        ("TABLE t (UNIQUE KEY (v))", false),
+        ("TABLE t (v TINYINT) ENGINE = MyISAM", false),
+        ("TABLE t (v INT, CHECK (v < 5))", false),
+        ("TABLE t (UNIQUE KEY (v)) IGNORE", false),
+        ("TEMPORARY TABLE t", false),
+        ("TABLE IF NOT EXISTS s", false),
+    ] {
+        let create = format!("CREATE {head} AS SELECT id, v FROM s");
+        let before = finished(s).await;
+        let by_transaction = made(s, 0, &create).await;
+        assert_eq!(made(s, 1, &create).await, by_transaction, "{create}");
+        assert_eq!(finished(s).await > before, imported, "{create}");
+    }
+    let jobs = ok(s, "SHOW IMPORT JOBS").await;
+    assert!(jobs.column("Status").contains(&"failed".to_owned()));
+    assert_eq!(jobs.column("Data_Source")[0], "CREATE TABLE … SELECT");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_is_imported_is_there_whole_or_not_at_all() {
+    const CREATE: &str = "CREATE TABLE t SELECT id, v FROM s";
+    let node = Node::open().await;
+    let (s, other) = (&mut node.session(), &mut node.session());
+    source(s, "INT", &["1"]).await;
+    let explain = format!("EXPLAIN {CREATE}");
+    assert_eq!(ok(s, &explain).await.column("how"), ["copied"]);
+    ok(s, "SET ilmenite_load_import_min_bytes = 1").await;
+    assert_eq!(ok(s, &explain).await.column("how"), ["import"]);
+    assert_eq!(fails(s, "SELECT * FROM t").await, 1146);
+    let statement = s.statement.clone();
+    let kill = async {
+        while !has_hidden_table(other) {
+            tokio::task::yield_now().await;
+        }
+        statement.stop(StopReason::Killed);
+        let counted = run(other, "SELECT COUNT(*) FROM t").await;
+        assert!(counted.map_or_else(|error| error.code == 1146, |found| found.text() == [["2"]]));
+        std::future::pending::<()>().await;
+    };
+    let created = tokio::select! {
+        created = run(s, CREATE) => created,
+        () = kill => unreachable!(),
+    };
+    let reader = &mut node.session();
+    match created {
+        // The job was faster.
+        Ok(_) => assert_eq!(rows(reader, "SELECT COUNT(*) FROM t").await, ["2"]),
+        Err(error) => {
+            assert_eq!(error.code, 1317);
+            assert_eq!(rows(reader, "SHOW TABLES").await, ["s"]);
+        }
+    }
+    assert!(!has_hidden_table(reader));
     node.stop().await;
 }

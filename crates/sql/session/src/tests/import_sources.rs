@@ -209,7 +209,10 @@ async fn rows_of_a_dump_a_query_and_the_client() {
         fails(s, "IMPORT INTO t FROM (SELECT 1) WITH detached").await,
         8166
     );
-    assert_eq!(std::fs::read_dir(&node.engine.spill_dir).unwrap().count(), 0);
+    assert_eq!(
+        std::fs::read_dir(node.engine.spill_dir.path()).unwrap().count(),
+        0
+    );
     node.stop().await;
 }
 

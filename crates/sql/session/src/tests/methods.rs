@@ -280,3 +280,164 @@ async fn hints_forbid_methods_and_count_in_update_and_delete() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_are_grouped_before_a_join_give_the_same_groups() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    for sql in [
+        "CREATE TABLE sales (id INT PRIMARY KEY, k INT, n INT, price DECIMAL(9, 2), day DATE, w CHAR(1) COLLATE utf8mb4_0900_ai_ci)",
+        "INSERT INTO sales SELECT n, NULLIF(n % 21, 3), IF(n % 21 = 5, NULL, n), NULLIF(n % 97, 1) / 7, \
+         '2020-01-01' + INTERVAL n DAY, ELT(n % 4 + 1, 'a', 'A', 'b') FROM numbers WHERE n < 3000",
+        // Some keys twice, and some not at all.
+        "CREATE TABLE kinds (id INT PRIMARY KEY, k INT, w CHAR(1) COLLATE utf8mb4_0900_ai_ci)",
+        "INSERT INTO kinds SELECT n, n % 18, ELT(n % 2 + 1, 'a', 'b') FROM numbers WHERE n < 20",
+        "ANALYZE TABLE sales, kinds",
+    ] {
+        ok(s, sql).await;
+    }
+    let all =
+        "COUNT(*), COUNT(n), SUM(n), AVG(n), AVG(price), SUM(price * (1 - price)), MIN(day), MAX(price)";
+    let by_k = "JOIN kinds a ON a.k = s.k";
+    for (calls, rest, is_partial) in [
+        (all, by_k, true),
+        (all, "JOIN kinds a ON a.k = s.k + 100", true),
+        (all, "JOIN kinds a ON a.id = s.k GROUP BY a.id", true),
+        (
+            all,
+            "LEFT JOIN kinds a ON a.k = s.k AND a.id > s.k GROUP BY a.w, s.w",
+            true,
+        ),
+        (
+            all,
+            "JOIN kinds a ON a.k = s.k JOIN kinds b ON b.id = a.k GROUP BY b.w",
+            true,
+        ),
+        (
+            "a.w, AVG(n) * 3",
+            "JOIN kinds a ON a.id = s.k GROUP BY a.id HAVING COUNT(n) > 0",
+            true,
+        ),
+        ("COUNT(*)", "JOIN kinds a ON a.w = s.w AND ASCII(s.w) > 90", false),
+        ("COUNT(*)", "JOIN kinds a ON a.k = s.n", false),
+        ("COUNT(DISTINCT n)", by_k, false),
+        ("SUM(n + 1)", by_k, false),
+        ("SUM(n * 1e0)", by_k, false),
+        ("SUM(n), SUM(a.id)", by_k, false),
+    ] {
+        let query = format!("SELECT STRAIGHT_JOIN {calls} FROM sales s {rest}");
+        ok(s, "SET optimizer_switch = 'partial_aggregation=off'").await;
+        let mut expected = rows(s, &query).await;
+        expected.sort();
+        for (join, min_rows) in [
+            ("hash", 0),
+            ("hash", 1_000_000),
+            ("index", 0),
+            ("index", 1_000_000),
+        ] {
+            ok(s, &format!("SET optimizer_switch = 'default,{join}_join=off'")).await;
+            ok(s, &format!("SET ilmenite_vectorized_min_rows = {min_rows}")).await;
+            let shown = plan(s, &query).await.unwrap();
+            assert_eq!(shown.matches("Agg ").count() == 2, is_partial, "{shown}");
+            let mut found = rows(s, &query).await;
+            found.sort();
+            assert_eq!(found, expected, "{shown}");
+        }
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_subquery_that_leaves_fewer_rows_is_asked_first() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    let some = "EXISTS (SELECT * FROM pair q WHERE q.x = p.x AND q.y <> p.y)";
+    let none = "NOT EXISTS (SELECT * FROM pair r WHERE r.x = p.x AND r.z <> p.z + 1 AND r.y > p.y)";
+    for (first, second) in [(some, none), (none, some)] {
+        let query = format!("SELECT x, y FROM pair p WHERE {first} AND {second} ORDER BY x, y");
+        ok(s, "SET optimizer_switch = 'semijoin=off'").await;
+        let expected = rows(s, &query).await;
+        ok(s, "SET optimizer_switch = 'semijoin=on,hash_join=off'").await;
+        let shown = plan(s, &query).await.unwrap();
+        assert!(
+            shown.find("table:r").unwrap() < shown.find("table:q").unwrap(),
+            "{shown}"
+        );
+        assert_eq!(rows(s, &query).await, expected, "{shown}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_are_the_same_where_their_keys_ascend_or_cease_to() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    numbers(s).await;
+    for key in [
+        "n DIV 7",
+        "n",
+        "n % 9000 DIV 7",
+        "NULLIF(n DIV 7, 1300)",
+        "NULLIF(n DIV 7, 0)",
+        "-n DIV 7",
+    ] {
+        let query = format!("SELECT {key}, COUNT(*), SUM(n), MIN(n) FROM numbers GROUP BY 1");
+        ok(s, "SET ilmenite_vectorized_min_rows = 1000000000").await;
+        let expected = rows(s, &query).await;
+        ok(s, "SET ilmenite_vectorized_min_rows = 0").await;
+        assert_eq!(rows(s, &query).await, expected, "{key}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_are_read_again_warn_once() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    ok(
+        s,
+        "SET ilmenite_vectorized_min_rows = 0, tidb_mem_quota_query = 2097152",
+    )
+    .await;
+    let joined = "SELECT /*+ INL_JOIN(p) */ MAX(CONCAT(t.name, t.a, t.b, t.c, p.y)) FROM t \
+                  LEFT JOIN pair p ON p.x = t.id";
+    // These groups do not fit in columns.
+    let groups = "GROUP BY CONCAT(REPEAT(t.name, 60), '-', t.id) HAVING COUNT(*) > 1";
+    for condition in [
+        "1 / (t.id - 1) IS NULL OR t.b >= 0",
+        "t.b + 1 >= (SELECT 1 / MIN(x) IS NULL FROM pair)",
+    ] {
+        for query in [
+            format!("{joined} WHERE {condition}"),
+            format!("SELECT COUNT(*) FROM t WHERE {condition} {groups}"),
+        ] {
+            rows(s, &query).await;
+            assert_eq!(s.warnings.count(), 1, "{query}");
+        }
+    }
+    node.stop().await;
+}
+
+/// What was computed of the groups stands behind the tables' slots, and has to come back from the files.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_are_grouped_first_go_through_a_join_that_spills() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    for sql in [
+        "CREATE TABLE wide (k INT, pad VARCHAR(1000))",
+        "INSERT INTO wide SELECT n, LPAD(n, 1000, 'x') FROM numbers WHERE n BETWEEN 2 AND 4000",
+        "ANALYZE TABLE wide",
+    ] {
+        ok(s, sql).await;
+    }
+    let query = "SELECT RIGHT(w.pad, 3) r, COUNT(*), SUM(t.id), AVG(t.c) FROM t \
+                 LEFT JOIN wide w ON w.k = t.a GROUP BY r ORDER BY r";
+    ok(s, "SET optimizer_switch = 'partial_aggregation=off'").await;
+    let expected = rows(s, query).await;
+    ok(s, "SET optimizer_switch = 'default'").await;
+    ok(s, "SET tidb_mem_quota_query = 2097152").await;
+    let shown = plan(s, query).await.unwrap();
+    assert_eq!(shown.matches("Agg ").count(), 2, "{shown}");
+    assert_eq!(rows(s, query).await, expected);
+    node.stop().await;
+}

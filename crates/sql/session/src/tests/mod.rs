@@ -1,6 +1,7 @@
 //! Statements over a real node.
 
 mod alter;
+mod analyses;
 mod backup;
 mod cardinalities;
 mod defaults;

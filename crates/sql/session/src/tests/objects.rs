@@ -58,6 +58,9 @@ async fn a_view_is_used_with_the_rights_that_it_says() {
     let all: &[Privilege] = &[Select, Insert, Update];
     let u = &mut session_of(&node, "u", &[("own", all), ("theirs", &[Select])]);
     assert_eq!(fails(u, "SELECT a FROM t").await, 1142);
+    for table in ["t", "missing", "nowhere.missing"] {
+        assert_eq!(fails(u, &format!("CHECKSUM TABLE {table}")).await, 1142);
+    }
     assert_eq!(rows(u, "SELECT a FROM own WHERE id = 2").await, ["20"]);
     // The one who asks may not read the table.
     assert_eq!(fails(u, "SELECT a FROM theirs").await, 1356);

@@ -89,6 +89,7 @@ async fn every_change_is_explained_and_none_is_made() {
     let before = rows(a, "SHOW CREATE TABLE t").await;
     for (change, first) in [
         ("CREATE TABLE u (id INT)", "create table|instant|"),
+        ("CREATE TABLE u SELECT * FROM t", "create table|copied|"),
         ("CREATE VIEW u AS SELECT 1", "create view|instant|"),
         ("CREATE DATABASE u", "create schema|instant|"),
         ("DROP TABLE t", "drop table|instant|"),
@@ -106,7 +107,31 @@ async fn every_change_is_explained_and_none_is_made() {
     }
     assert_eq!(fails(a, "EXPLAIN DROP TABLE u").await, 1051);
     assert_eq!(fails(a, "EXPLAIN CREATE TABLE t (id INT)").await, 1050);
-    assert_eq!(fails(a, "EXPLAIN CREATE TEMPORARY TABLE u (id INT)").await, 1235);
+    assert_eq!(fails(a, "EXPLAIN CREATE TABLE t SELECT 1 AS n").await, 1050);
+    assert_eq!(fails(a, "EXPLAIN CREATE TABLE u SELECT c FROM t").await, 1054);
+    assert_eq!(fails(a, "EXPLAIN DROP TEMPORARY TABLE t").await, 1051);
+    ok(a, "CREATE TEMPORARY TABLE own SELECT 1 AS n").await;
+    for (change, expected) in [
+        (
+            "CREATE TEMPORARY TABLE u (id INT)",
+            &["create temporary table|instant|"][..],
+        ),
+        ("CREATE TABLE u LIKE own", &["create table|instant|"][..]),
+        (
+            "ALTER TABLE own ADD m INT",
+            &["alter temporary table|copied|"][..],
+        ),
+        ("TRUNCATE TABLE own", &["truncate temporary table|instant|"][..]),
+        ("DROP TABLE own, t", &["drop temporary table|", "drop table|"][..]),
+    ] {
+        let planned = rows(a, &format!("EXPLAIN {change}")).await;
+        for (at, start) in expected.iter().enumerate() {
+            assert!(planned[at].starts_with(*start), "{change}: {planned:?}");
+        }
+    }
+    assert_eq!(fails(a, "EXPLAIN ALTER TABLE own ADD n INT").await, 1060);
+    assert_eq!(fails(a, "SELECT * FROM u").await, 1146);
+    assert_eq!(rows(a, "SELECT * FROM own").await, ["1"]);
     assert_eq!(rows(a, "SHOW TABLES").await, ["t"]);
     assert_eq!(rows(a, "SHOW CREATE TABLE t").await, before);
     assert_eq!(rows(a, "SELECT COUNT(*) FROM t").await, ["10"]);
@@ -190,6 +215,8 @@ async fn an_index_becomes_visible_when_that_is_said() {
         "{job:?}"
     );
     let job = job[0].split('|').next().unwrap();
+    let offered = "SELECT JOB_ID FROM information_schema.ddl_jobs WHERE OFFERS = 'complete'";
+    assert_eq!(rows(a, offered).await, [job]);
     assert_eq!(fails(a, "SELECT * FROM t USE INDEX (u_k)").await, 1176);
     // Writers keep to it, as to a public one, and other changes of the table wait.
     assert_eq!(fails(a, "INSERT INTO t VALUES (3, 2)").await, 1062);

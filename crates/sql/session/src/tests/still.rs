@@ -226,6 +226,7 @@ async fn a_copy_has_nothing_of_a_foreign_key_on_its_way_and_its_views_mean_the_s
     node.stop().await;
 }
 
+/// Against F465 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_cover_cascades_are_shared_by_table_and_follow_renames() {
     let node = Node::open().await;

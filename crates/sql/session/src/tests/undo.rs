@@ -86,7 +86,15 @@ async fn a_unique_index_forbids_nothing_once_dropped_and_is_built_anew() {
     );
     assert_eq!(indexes(a).await, "i_k");
     ok(a, "DELETE FROM t WHERE id = 4").await;
+    let undone_by =
+        format!("SELECT IFNULL(UNDONE_BY, 0) FROM information_schema.ddl_jobs WHERE JOB_ID = {job}");
+    assert_eq!(rows(a, &undone_by).await, ["0"], "that one was rolled back");
+    let offers = format!("SELECT OFFERS FROM information_schema.ddl_jobs WHERE JOB_ID = {job}");
+    assert_eq!(rows(a, &offers).await, ["undo"]);
     assert_eq!(undo_of(a, &job).await, "successful");
+    assert_eq!(rows(a, &offers).await, ["NULL"]);
+    let last = last_job(a).await;
+    assert_eq!(rows(a, &undone_by).await, [last]);
     assert_eq!(fails(a, "INSERT INTO t VALUES (4, 40, 'a')").await, 1062);
     ok(a, "ADMIN CHECK TABLE t").await;
     node.stop().await;
@@ -218,6 +226,49 @@ async fn a_new_index_of_the_same_name_is_dropped_with_the_undo_or_in_its_way() {
         rows(a, "SELECT k FROM t USE INDEX (i_k) WHERE k > 15 ORDER BY k").await,
         ["20", "30"]
     );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_database_comes_back_with_the_tables_that_went_with_it() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for sql in [
+        "CREATE DATABASE d COLLATE utf8mb4_general_ci",
+        "CREATE TABLE d.t (id INT PRIMARY KEY AUTO_INCREMENT, k INT, KEY (k))",
+        "CREATE TABLE d.u (a INT)",
+        "CREATE TABLE d.earlier (a INT)",
+        "INSERT INTO d.t (k) VALUES (7)",
+        "INSERT INTO d.u VALUES (8)",
+        "DROP TABLE d.earlier",
+        "DROP DATABASE d",
+    ] {
+        ok(a, sql).await;
+    }
+    let first = last_job(a).await;
+    let refused = undo(a).await;
+    assert!(refused.contains("FLASHBACK DATABASE"), "{refused}");
+    ok(a, "CREATE DATABASE d").await;
+    ok(a, "CREATE TABLE d.later (a INT)").await;
+    assert_eq!(fails(a, "FLASHBACK DATABASE d").await, 1007);
+    ok(a, "DROP DATABASE d").await;
+    // Rights are asked of the name: the job's number alone finds nothing.
+    let other = format!("FLASHBACK DATABASE other BY JOB {first}");
+    assert_eq!(fails(a, &other).await, 8292);
+    ok(a, "FLASHBACK SCHEMA d").await;
+    assert!(format!("{:?}", a.warnings.kept()).contains("global temporary tables"));
+    assert_eq!(rows(a, "SHOW TABLES FROM d").await, ["later"]);
+
+    ok(a, &format!("FLASHBACK DATABASE d BY JOB {first} TO e")).await;
+    assert_eq!(rows(a, "SHOW TABLES FROM e").await, ["t", "u"]);
+    let collation = "SELECT DEFAULT_COLLATION_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'e'";
+    assert_eq!(rows(a, collation).await, ["utf8mb4_general_ci"]);
+    ok(a, "INSERT INTO e.t (k) VALUES (9)").await;
+    ok(a, "INSERT INTO e.u VALUES (10)").await;
+    assert_eq!(rows(a, "SELECT k FROM e.t ORDER BY id").await, ["7", "9"]);
+    assert_eq!(rows(a, "SELECT a FROM e.u ORDER BY a").await, ["8", "10"]);
+    ok(a, "ADMIN CHECK TABLE e.t, e.u").await;
+    assert_eq!(fails(a, "FLASHBACK DATABASE d TO again").await, 8292);
     node.stop().await;
 }
 

@@ -277,6 +277,13 @@ impl Globals {
         }
     }
 
+    /// The names of those whose values may be others on other nodes. None of them holds a secret.
+    pub(crate) fn of_node(&self) -> impl Iterator<Item = &'static str> {
+        let all = VARIABLES.iter().zip(&self.base);
+        all.filter(|(def, base)| def.instance || &base[..] != def.default)
+            .map(|(def, _)| def.name)
+    }
+
     pub(crate) fn flag(&self, name: &str) -> bool {
         &*self.get(name) == "ON"
     }
@@ -401,6 +408,12 @@ impl SessionVars {
         if let Some(at) = position(name) {
             self.set(at, value);
         }
+    }
+
+    /// As if `SYSTEM` stood for `zone`: a process has one such zone, and many tests.
+    #[cfg(test)]
+    pub(crate) fn pretend_system_zone(&mut self, zone: jiff::tz::TimeZone) {
+        self.typed.time_zone = zone;
     }
 
     /// What SET x = DEFAULT sets: the global value of now.

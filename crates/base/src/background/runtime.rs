@@ -1,4 +1,5 @@
-//! Threads that work in the time that statements leave: a runtime of their own, for subtasks and for all they start.
+//! Threads that work in the time that statements leave: a runtime of their own, for subtasks and for all they start, or for the
+//! connections that carry their rows.
 //!
 //! On the runtime of the connections a subtask's reads, its files and what it compresses would be in the way of statements,
 //! however low the priority of its own thread; and threads that a runtime keeps would inherit that priority.
@@ -6,27 +7,29 @@
 use std::future::Future;
 use std::io;
 
-use ilmenite_base::background::{self, Priority};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
+
+use super::Priority;
 
 /// Added to the server's own, which then gets about ten times as much of a busy processor.
 const NICENESS: i32 = 10;
 
-pub(crate) struct Background {
+/// A runtime of background threads. What still runs there is cut off when it is dropped.
+pub struct Background {
     /// Always there, until it is dropped.
     runtime: Option<Runtime>,
 }
 
 impl Background {
-    /// For `subtasks` at once, which keep the processor busy between their waits.
-    pub(crate) fn new(subtasks: u32) -> io::Result<Self> {
+    /// With so many threads of that name for its tasks.
+    pub fn new(name: &str, threads: usize) -> io::Result<Self> {
         let priority = Priority::lower(NICENESS);
         let runtime = Builder::new_multi_thread()
-            .worker_threads(subtasks.max(1) as usize)
-            .thread_name("subtask")
+            .worker_threads(threads.max(1))
+            .thread_name(name)
             .on_thread_start(move || {
-                background::enter();
+                super::enter();
                 priority.take();
             })
             .enable_all()
@@ -36,18 +39,20 @@ impl Background {
         })
     }
 
-    /// Runs `body` on a thread of its own: the workers are for what it starts.
-    pub(crate) fn start<T: Send + 'static>(
-        &self,
-        body: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
-        let handle = match &self.runtime {
+    /// For tasks that are to run there.
+    pub fn handle(&self) -> Handle {
+        match &self.runtime {
             Some(runtime) => runtime.handle().clone(),
-            None => tokio::runtime::Handle::current(),
-        };
+            None => Handle::current(),
+        }
+    }
+
+    /// Runs `body` on a thread of its own: the workers are for what it starts.
+    pub fn start<T: Send + 'static>(&self, body: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+        let handle = self.handle();
         let of_body = handle.clone();
         handle.spawn_blocking(move || {
-            background::has_waited();
+            super::has_waited();
             of_body.block_on(body)
         })
     }
@@ -73,7 +78,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn subtasks_and_what_they_start_yield_to_statements_and_nothing_else_does() {
         let usual = niceness();
-        let background = Background::new(2).unwrap();
+        let background = Background::new("subtask", 2).unwrap();
         for _ in 0..3 {
             let inside = background.start(async {
                 let spawned = tokio::spawn(async { niceness() }).await.unwrap();

@@ -1,0 +1,122 @@
+//! One thread of this process, as Linux schedules it: `sched(7)`.
+
+use std::io;
+use std::time::Duration;
+
+use rustix::process::Pid;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Thread(Pid);
+
+impl Thread {
+    pub(super) fn current() -> Thread {
+        Thread(rustix::thread::gettid())
+    }
+
+    /// Into the idle class, or back into the usual one. Its niceness stays.
+    ///
+    /// Errors: the way back takes `CAP_SYS_NICE`, or an `RLIMIT_NICE` that allows its niceness.
+    #[expect(
+        unsafe_code,
+        reason = "no crate of ours wraps the call; it reads one number that outlives it"
+    )]
+    pub(super) fn set_idle_class(self, is_idle: bool) -> io::Result<()> {
+        let policy = if is_idle {
+            libc::SCHED_IDLE
+        } else {
+            libc::SCHED_OTHER
+        };
+        let (id, priority): (_, libc::c_int) = (self.0.as_raw_pid(), 0);
+        // Not by the C library's function: musl's does nothing.
+        match unsafe { libc::syscall(libc::SYS_sched_setscheduler, id, policy, &raw const priority) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
+    pub(super) fn run_on(self, processors: &CpuSet) -> io::Result<()> {
+        Ok(sched_setaffinity(Some(self.0), processors)?)
+    }
+
+    /// For how long it has had a processor so far. `None`: it has ended.
+    #[expect(
+        unsafe_code,
+        reason = "no crate of ours wraps another thread's clock; the call fills in what outlives it"
+    )]
+    pub(super) fn processor_time(self) -> Option<Duration> {
+        // How the kernel numbers threads' clocks: pthread_getcpuclockid(3) gives the same.
+        let clock = (!self.0.as_raw_pid() << 3) | 6;
+        let mut time = std::mem::MaybeUninit::uninit();
+        let time =
+            unsafe { (libc::clock_gettime(clock, time.as_mut_ptr()) == 0).then(|| time.assume_init()) }?;
+        Some(Duration::new(
+            time.tv_sec.try_into().ok()?,
+            time.tv_nsec.try_into().ok()?,
+        ))
+    }
+
+    /// It has a processor, or waits for one.
+    pub(super) fn is_runnable(self) -> bool {
+        self.field(3).is_some_and(|state| state == "R")
+    }
+
+    pub(super) fn is_of_usual_class(self) -> bool {
+        self.field(41)
+            .is_some_and(|policy| policy.parse() == Ok(libc::SCHED_OTHER))
+    }
+
+    /// By its number in `proc_pid_stat(5)`. The second, the name, may have any character.
+    fn field(self, number: usize) -> Option<String> {
+        let stat = std::fs::read_to_string(format!("/proc/self/task/{}/stat", self.0.as_raw_pid())).ok()?;
+        stat.rsplit_once(") ")?
+            .1
+            .split(' ')
+            .nth(number - 3)
+            .map(str::to_owned)
+    }
+}
+
+/// Those that the process may use: as its first thread has them, which `taskset` sets. Without the first of several, if asked so.
+pub(super) fn processors(but_one: bool) -> io::Result<CpuSet> {
+    let mut set = sched_getaffinity(Some(rustix::process::getpid()))?;
+    if but_one
+        && set.count() > 1
+        && let Some(first) = (0..CpuSet::MAX_CPU).find(|&at| set.is_set(at))
+    {
+        set.unset(first);
+    }
+    Ok(set)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_waits_is_told_from_one_that_works() {
+        let own = Thread::current();
+        assert!(own.is_runnable());
+        let (tell, told) = std::sync::mpsc::channel();
+        let (_end, ends) = std::sync::mpsc::channel::<()>();
+        std::thread::spawn(move || {
+            tell.send(Thread::current()).unwrap();
+            ends.recv().unwrap_err();
+        });
+        let other = told.recv().unwrap();
+        let sleeps = (0..10_000).any(|_| {
+            std::thread::sleep(Duration::from_millis(1));
+            !other.is_runnable()
+        });
+        assert!(sleeps);
+        let before = own.processor_time().unwrap();
+        while own.processor_time().unwrap() < before + Duration::from_millis(20) {}
+        assert!(other.processor_time().unwrap() < Duration::from_millis(20));
+    }
+
+    #[test]
+    fn one_processor_is_left_unless_it_is_the_only_one() {
+        let (all, fewer) = (processors(false).unwrap(), processors(true).unwrap());
+        assert_eq!(fewer.count(), (all.count() - 1).max(1));
+    }
+}

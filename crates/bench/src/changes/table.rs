@@ -1,0 +1,84 @@
+//! The table whose schema is changed, and the clients that work on it meanwhile.
+
+use std::time::{Duration, Instant};
+
+use ilmenite_base::processors::Busy;
+
+use crate::peers::{DATABASE, Ilmenite, Peer, mysql};
+use crate::process::{self, say};
+use crate::run::SETTLE;
+use crate::under_load::{Clients, Phase};
+use crate::workload::Index;
+use crate::{data, report};
+
+const THREADS: u32 = 16;
+/// Of each try while the rate of clients is looked for.
+const TRY: Duration = Duration::from_secs(2);
+
+/// A table of sysbench's shape on the server.
+pub(super) struct Table<'a> {
+    pub(super) server: &'a Ilmenite,
+    pub(super) name: String,
+    pub(super) rows: u64,
+}
+
+impl<'a> Table<'a> {
+    pub(super) async fn load(server: &'a Ilmenite, rows: u64) -> Result<Table<'a>, String> {
+        let (name, began) = (format!("t{rows}"), Instant::now());
+        let mut conn = server.address()?.connect(Some(DATABASE)).await?;
+        mysql::run(&mut conn, &data::create_table(&name)).await?;
+        mysql::load(&mut conn, &name, rows).await?;
+        let table = Table { server, name, rows };
+        // Or it would be gathered by itself, beside what is measured.
+        table.run(&format!("ANALYZE TABLE {}", table.name)).await?;
+        table.settle().await;
+        let seconds = began.elapsed().as_secs();
+        say(&format!("{} rows loaded in {seconds} s", report::thousands(rows)));
+        Ok(table)
+    }
+
+    pub(super) async fn run(&self, sql: &str) -> Result<(), String> {
+        self.server.address()?.run(Some(DATABASE), sql).await
+    }
+
+    pub(super) async fn drop_indexes(&self, index: Index) -> Result<(), String> {
+        self.run(&index.drop_mysql(&self.name)).await
+    }
+
+    pub(super) async fn settle(&self) {
+        if !process::settle(&self.server.pids(), SETTLE).await {
+            say("the servers are still busy; going on");
+        }
+    }
+
+    /// sysbench's read-write transactions on all nodes, so many a second; `None`: as many as there can be.
+    pub(super) async fn clients(&self, rate: Option<f64>) -> Result<Clients, String> {
+        Clients::start(&self.server.addresses(), &self.name, self.rows, THREADS, rate).await
+    }
+
+    pub(super) async fn work_for(&self, time: Duration, rate: Option<f64>) -> Result<Phase, String> {
+        let clients = self.clients(rate).await?;
+        tokio::time::sleep(time).await;
+        clients.stop().await
+    }
+
+    /// Transactions a second with which the processors are busy half of the time, the clients' own work included.
+    pub(super) async fn rate_of_half(&self) -> Result<f64, String> {
+        let mut rate = self.work_for(TRY, None).await?.transactions_per_s / 2.0;
+        let mut share = 0.0;
+        for _ in 0..6 {
+            let mut busy = Busy::from_now();
+            self.work_for(TRY, Some(rate)).await?;
+            share = busy.share().ok_or("this system does not tell how busy it is")?;
+            if (0.47..0.53).contains(&share) {
+                break;
+            }
+            rate *= 0.5 / share;
+        }
+        let percent = share * 100.0;
+        say(&format!(
+            "{rate:.0} transactions a second keep the machine {percent:.0} % busy"
+        ));
+        Ok(rate)
+    }
+}

@@ -1,0 +1,32 @@
+//! From format 2 to 3: the locks of tables, which had a row each, are one list. A job that has locked its table relies on that
+//! when it goes on.
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use ilmenite_codec::key::meta::hash_prefix;
+use ilmenite_store::rows::{self, Stored};
+use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, run_txn};
+
+use crate::TableLock;
+use crate::error::Result;
+use crate::meta::Meta;
+
+pub(super) fn gather(store: &StoreRef) -> BoxFuture<'_, Result<()>> {
+    async move { run_txn(store, CommitOptions::default(), |txn| gather_in(txn).boxed()).await }.boxed()
+}
+
+async fn gather_in(txn: &mut Transaction) -> Result<()> {
+    let (store, ts) = (txn.store().clone(), txn.start_ts());
+    let range = KeyRange::prefix(&hash_prefix(b"IlmeniteLocks"));
+    let old: Vec<Stored<TableLock>> = rows::scan_at(&store, range, ts, ScanOptions::default()).await?;
+    if old.is_empty() {
+        return Ok(());
+    }
+    let mut locks = Meta::new(txn).read().locks().await?;
+    for row in old {
+        // Of two nodes that do this at once, one finds nothing left the second time.
+        txn.delete(row.key, Check::Unchanged)?;
+        locks.insert(row.value.table_id, row.value);
+    }
+    Meta::new(txn).set_locks(&locks).await
+}

@@ -1,0 +1,152 @@
+//! Many jobs, many tables, many viewers.
+
+use std::time::{Duration, Instant};
+
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+use crate::read_until;
+use crate::support::http::Visitor;
+use crate::support::{Server, error, rows, run, value, within};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_is_found_by_its_number_is_as_the_list_has_it() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
+    run(&mut conn, "INSERT INTO t VALUES (1, 7), (2, 7)").await;
+    let twice = "ALTER TABLE t ADD UNIQUE u_twice (a), ADD INDEX i (a, id)";
+    assert_eq!(error(&mut conn, twice).await.code, 1062);
+    let id = value(&mut conn, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs").await;
+    let by_number = format!("SELECT JOB_TYPE, STATE FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
+    let listed = format!("SELECT JOB_TYPE, STATE FROM information_schema.ddl_jobs WHERE JOB_ID + 0 = {id}");
+    let with_its_parts = rows(&mut conn, &listed).await;
+    assert_eq!(with_its_parts.len(), 3);
+    assert_eq!(rows(&mut conn, &by_number).await, with_its_parts);
+    let none = "SELECT * FROM information_schema.ddl_jobs WHERE JOB_ID = -1";
+    assert!(rows(&mut conn, none).await.is_empty());
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let page = root.get(&format!("/jobs/{id}")).await.body;
+    assert!(page.contains("Values that do not fit"), "{page}");
+    assert!(page.contains("id=1, a=7") && page.contains("id=2, a=7"), "{page}");
+}
+
+/// As the script of an open page asks.
+async fn follow(server: &Server, visitor: &Visitor, path: &str) -> TcpStream {
+    let (to, cookie) = (server.status_address(), &visitor.cookie);
+    let get =
+        format!("GET {path} HTTP/1.1\r\nHost: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream\r\n\r\n");
+    let mut page = TcpStream::connect(to).await.expect("it listens");
+    page.write_all(get.as_bytes()).await.expect("it reads");
+    page
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn viewers_of_one_page_share_its_drawing_and_neither_tokens_nor_rights() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
+    run(&mut conn, "ALTER TABLE t ADD INDEX i_seen (a)").await;
+    run(&mut conn, "CREATE USER ann IDENTIFIED BY 'a'").await;
+    let id = value(&mut conn, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs").await;
+    let (to, path) = (server.status_address(), format!("/jobs/{id}"));
+    let roots = [
+        Visitor::login(to, "root", "").await,
+        Visitor::login(to, "root", "").await,
+    ];
+    let ann = Visitor::login(to, "ann", "a").await;
+    let mut pages = Vec::new();
+    for nth in 0..200 {
+        pages.push(follow(&server, &roots[nth % 2], &path).await);
+    }
+    let mut hers = follow(&server, &ann, &path).await;
+    // Each drawn by itself, they would take fifty seconds at least.
+    within(45, "all pages", async {
+        for (nth, page) in pages.iter_mut().enumerate() {
+            let mut seen = Vec::new();
+            read_until(page, &mut seen, &roots[nth % 2].token).await;
+            assert!(!String::from_utf8_lossy(&seen).contains(&roots[1 - nth % 2].token));
+        }
+        let mut seen = Vec::new();
+        read_until(&mut hers, &mut seen, "There is no such job").await;
+        assert!(!String::from_utf8_lossy(&seen).contains("i_seen"));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_page_loses_what_is_revoked_and_ends_when_its_account_is_locked() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE TABLE mine (a INT)",
+        "CREATE USER ann IDENTIFIED BY 'a'",
+        "GRANT SELECT ON test.mine TO ann",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let ann = Visitor::login(server.status_address(), "ann", "a").await;
+    let mut page = follow(&server, &ann, "/?search=mine").await;
+    within(90, "the pages", async {
+        let mut seen = Vec::new();
+        read_until(&mut page, &mut seen, "test.mine").await;
+        // Each change of a table has the page drawn sooner.
+        run(&mut conn, "REVOKE SELECT ON test.mine FROM ann").await;
+        run(&mut conn, "ALTER TABLE mine ADD b INT").await;
+        read_until(&mut page, &mut seen, "No job is like that").await;
+        run(&mut conn, "ALTER USER ann ACCOUNT LOCK").await;
+        run(&mut conn, "ALTER TABLE mine ADD c INT").await;
+        // The chunk of no length.
+        read_until(&mut page, &mut seen, "\r\n0\r\n\r\n").await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn viewers_of_different_pages_take_turns_with_rests_between_them() {
+    let server = Server::start().await;
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let began = Instant::now();
+    let mut pages = Vec::new();
+    for nth in 0..6 {
+        pages.push(follow(&server, &root, &format!("/?search={nth}")).await);
+    }
+    for page in &mut pages {
+        let mut seen = Vec::new();
+        within(90, "its turn", read_until(page, &mut seen, "data:")).await;
+    }
+    // Two at a time, and half a second at least before the next two.
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_many_tables_those_that_are_shown_have_their_indexes_and_the_others_are_found() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    // Together more columns of indexes than an answer has rows.
+    let columns: Vec<String> = (0..16).map(|n| format!("c{n}")).collect();
+    let (defined, all) = (columns.join(" INT, "), columns.join(", "));
+    for n in 100..230 {
+        run(
+            &mut conn,
+            &format!("CREATE TABLE t{n} ({defined} INT, KEY k{n} ({all}))"),
+        )
+        .await;
+    }
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    let page = root.get("/tables?database=test").await.body;
+    assert!(page.len() < 100_000, "{} bytes", page.len());
+    assert!(
+        page.contains("There are more tables") && !page.contains("more indexes than"),
+        "{page}"
+    );
+    for n in 100..230 {
+        assert_eq!(
+            page.contains(&format!(">t{n}<")),
+            page.contains(&format!(">k{n} ")),
+            "t{n}"
+        );
+    }
+    let found = root.get("/tables?database=test&search=T229").await.body;
+    assert!(found.contains(">k229 ") && !found.contains(">t100<"), "{found}");
+}

@@ -1,0 +1,94 @@
+//! What a job costs does not depend on how many there were before it, and none is taken for another.
+
+use std::sync::Arc;
+
+use ilmenite_ddl::{AlterAction, DdlStatement, JobSettings, TableName};
+use ilmenite_sim::run::{self, Trace, run_course};
+use ilmenite_sim::settings::Settings;
+use ilmenite_sim::sim::Sim;
+use ilmenite_sim::world::Mishap;
+use ilmenite_sim::{check, jobs, table};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+/// A table comes, is emptied and goes, so many times. How many removed rows the scans of all nodes have passed meanwhile, in
+/// the median: what is looked at from time to time falls into few of the rounds.
+async fn rounds(sim: &Arc<Sim>, count: usize) -> u64 {
+    let (nodes, name) = (sim.nodes(), TableName::new("test", "x"));
+    let mut passed: Vec<u64> = Vec::new();
+    for node in nodes.iter().cycle().take(count) {
+        sim.world.core.lock().passed = Some(0);
+        let statements = [
+            table::create_table("x", false),
+            DdlStatement::TruncateTable { table: name.clone() },
+            DdlStatement::DropTables {
+                tables: vec![name.clone()],
+                if_exists: false,
+                temporary: false,
+            },
+        ];
+        for statement in statements {
+            jobs::submit(sim, node, 0, statement, JobSettings::default(), true)
+                .await
+                .expect("submitted");
+        }
+        passed.extend(sim.world.core.lock().passed.take());
+    }
+    passed.sort_unstable();
+    passed[count / 2]
+}
+
+async fn course(sim: Arc<Sim>) {
+    run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
+    // It stays at the head of the queue.
+    let index = AlterAction::AddIndex(table::index("i", &["a"], false));
+    let postponed = JobSettings {
+        postpones: true,
+        ..jobs::plain_settings()
+    };
+    let (nodes, statement) = (sim.nodes(), table::alter("t0", vec![index]));
+    jobs::submit(&sim, &nodes[0], 0, statement, postponed, true)
+        .await
+        .expect("submitted");
+    let early = rounds(&sim, 15).await;
+    rounds(&sim, 100).await;
+    let late = rounds(&sim, 15).await;
+    assert!(late <= early * 3 / 2 + 20, "{early} at first, {late} later");
+    assert_eq!(jobs::live_jobs(&sim).len(), 1);
+    assert!(check::jobs_end(&sim).await);
+    assert!(jobs::finished_jobs(&sim).iter().all(|job| job.error.is_none()));
+    run::verdict(&sim).await;
+}
+
+#[test]
+fn a_job_does_not_pass_what_those_before_it_have_left() {
+    for nodes in [1, 3] {
+        let report = run_course(Settings::still(nodes, 10), Trace::No, course);
+        assert!(report.passed(), "{report}");
+    }
+}
+
+async fn two_at_once(sim: Arc<Sim>) {
+    run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
+    let nodes = sim.nodes();
+    let submit = |at: usize| {
+        let statement = DdlStatement::DropTables {
+            tables: vec![TableName::new("test", "x")],
+            if_exists: true,
+            temporary: false,
+        };
+        jobs::submit(&sim, &nodes[at], at, statement, JobSettings::default(), true)
+    };
+    for _ in 0..10 {
+        sim.world.plan_mishap(b"i/ddl/job/", 1, Mishap::Lost);
+        let (one, other) = tokio::join!(submit(0), submit(1));
+        assert_ne!(one.expect("submitted"), other.expect("submitted"));
+    }
+    run::verdict(&sim).await;
+}
+
+#[test]
+fn a_submission_that_was_lost_does_not_take_the_job_that_got_its_id_for_its_own() {
+    let report = run_course(Settings::still(2, 10), Trace::No, two_at_once);
+    assert!(report.passed(), "{report}");
+}

@@ -1,0 +1,410 @@
+//! A large table is analysed by all nodes: each subtask reads some ranges and leaves its piece in the store; who has asked adds the
+//! pieces up, and keeps what they come to as if it had read the rows itself.
+//!
+//! `i/analyze/<task>`  the id of the node that waits for it
+//! `i/analyze/<task><ordinal u32><chunk u32>`  the pieces (all numbers big-endian)
+//!
+//! A piece is written only while the first row is there. So all is cleared away by removing that, and then the others together with
+//! the task: by who has asked or, should it not come to that, by [`Analyses::sweep`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::FutureExt;
+use ilmenite_base::{ErrorClass, rng};
+use ilmenite_catalog::{Catalog, ColumnId, TableInfo};
+use ilmenite_error::{Error, Result};
+use ilmenite_sort::MemoryBudget;
+use ilmenite_stats::{Detail, Gathering, Survey, TableStatistics};
+use ilmenite_store::rows::pairs_at;
+use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode, run_txn};
+use ilmenite_table::{Piece, part_bytes};
+use ilmenite_task::{
+    Bottleneck, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskId, TaskKind, TaskSpec,
+    TaskState, TaskStatus, Tasks,
+};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+const KIND: &str = "analyze";
+const PREFIX: &[u8] = b"i/analyze/";
+/// For less, planning and waking other nodes is not worth while.
+const LEAST_BYTES: u64 = 256 << 20;
+/// Well below what any store takes under one key.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// The task's `meta`.
+#[derive(Serialize, Deserialize)]
+struct Asked {
+    table: TableInfo,
+    only: Option<Vec<ColumnId>>,
+    detail: Detail,
+    /// What who has asked has for adding the pieces up.
+    memory_bytes: u64,
+    /// The table, as who has asked has cut it for the slots of all nodes that take part.
+    ranges: Vec<Piece>,
+}
+
+fn key(task: TaskId, numbers: &[u32]) -> Bytes {
+    let mut key = [PREFIX, &task.to_be_bytes()].concat();
+    key.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
+    key.into()
+}
+
+fn parse<T: DeserializeOwned>(value: &Value) -> Result<T> {
+    serde_json::from_value(value.clone()).map_err(|e| Error::bug(format!("a row of an analysis: {e}")))
+}
+
+fn of_framework(error: ilmenite_task::Error) -> Error {
+    match error {
+        ilmenite_task::Error::Store(error) => error.into(),
+        other => Error::other(other.class(), other.to_string()),
+    }
+}
+
+/// With its number, for whoever has asked. Nobody would resume an analysis that waits for room.
+fn failed(error: Error) -> TaskError {
+    let class = match error.class() {
+        ErrorClass::Resource => ErrorClass::Permanent,
+        class => class,
+    };
+    TaskError {
+        class,
+        detail: Some(json!(error.code)),
+        message: error.message,
+    }
+}
+
+/// The side of those who read.
+pub(crate) struct AnalyzeKind {
+    store: StoreRef,
+    /// Shared with index builds.
+    memory: MemoryBudget,
+    slots: u32,
+}
+
+impl AnalyzeKind {
+    pub(crate) fn new(store: StoreRef, memory: MemoryBudget, slots: u32) -> Self {
+        AnalyzeKind { store, memory, slots }
+    }
+
+    async fn read(&self, context: &SubtaskContext) -> Result<()> {
+        let asked: Asked = parse(&context.task.meta)?;
+        let gathering = Gathering {
+            store: self.store.clone(),
+            table: Arc::new(asked.table),
+            only: asked.only,
+            detail: asked.detail,
+            memory_bytes: asked.memory_bytes,
+            cancel: context.cancel.clone(),
+        };
+        let ranges: Vec<KeyRange> = parse(&context.subtask.meta)?;
+        let pieces = context.task.subtasks;
+        let bytes = gathering
+            .piece_memory_bytes(pieces)
+            .min(self.memory.share(self.slots as usize));
+        let taken = self.memory.acquire(bytes, &context.cancel);
+        let taken = context.report.waiting_for(Bottleneck::MemoryBudget, taken).await;
+        let _memory = taken.map_err(|e| Error::other(e.class(), e.to_string()))?;
+        // F256: garbage collection is held back for one piece, not for the whole table, and not by a node that is gone.
+        let held = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        let report = context.report.clone();
+        let seen = move |rows: u64| {
+            report.progress(Progress {
+                rows,
+                ..Progress::default()
+            });
+        };
+        let piece = gathering.read_piece(ranges, pieces, bytes, seen).await?;
+        drop(held);
+        self.leave(context.task.id, context.subtask.ordinal, piece).await
+    }
+
+    /// Of several attempts the first counts.
+    async fn leave(&self, task: TaskId, ordinal: u32, piece: Bytes) -> Result<()> {
+        let left = run_txn(&self.store, CommitOptions::default(), |txn| {
+            let piece = piece.clone();
+            async move {
+                let Some(asker) = txn.get(&key(task, &[])).await? else {
+                    return Err(Error::other(ErrorClass::Permanent, "nobody waits for it"));
+                };
+                if txn.get(&key(task, &[ordinal, 0])).await?.is_none() {
+                    txn.require(key(task, &[]), Some(asker));
+                    for (at, chunk) in piece.chunks(CHUNK_BYTES).enumerate() {
+                        let key = key(task, &[ordinal, at as u32]);
+                        txn.put(key, piece.slice_ref(chunk), Check::Unchanged)?;
+                    }
+                }
+                Ok::<_, Error>(())
+            }
+            .boxed()
+        });
+        left.await
+    }
+}
+
+#[async_trait]
+impl TaskKind for AnalyzeKind {
+    fn name(&self) -> &'static str {
+        KIND
+    }
+
+    fn steps(&self) -> &'static [&'static str] {
+        &["read"]
+    }
+
+    fn gives_way(&self) -> bool {
+        true
+    }
+
+    async fn gather(&self, _task: &Task, _step: usize) -> Result<Value, TaskError> {
+        Ok(Value::Null)
+    }
+
+    /// Ranges of small partitions go together.
+    fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+        let Asked { ranges, .. } = parse(&input.task.meta).map_err(failed)?;
+        let all_bytes: u64 = ranges.iter().map(|piece| piece.bytes).sum();
+        let enough = part_bytes(all_bytes, input.slots);
+        let mut subtasks: Vec<(u64, Vec<KeyRange>)> = Vec::new();
+        for Piece { range, bytes } in ranges {
+            match subtasks.last_mut() {
+                Some((sum, together)) if *sum + bytes <= enough => {
+                    *sum += bytes;
+                    together.push(range);
+                }
+                _ => subtasks.push((bytes, vec![range])),
+            }
+        }
+        Ok(Plan {
+            subtasks: subtasks.iter().map(|(_, together)| json!(together)).collect(),
+            reason: format!("{all_bytes} bytes for {} slots", input.slots),
+        })
+    }
+
+    async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
+        self.read(&context).await.map_err(failed)?;
+        Ok(Value::Null)
+    }
+
+    /// The pieces are needed after its end: they go when it is forgotten.
+    async fn clean_up(&self, _task: &Task) -> Result<(), TaskError> {
+        Ok(())
+    }
+}
+
+/// The side of those who ask.
+pub(crate) struct Analyses {
+    catalog: Arc<Catalog>,
+    tasks: Arc<Tasks>,
+    /// The keys of the tasks that somebody on this node waits for.
+    awaited: Mutex<BTreeSet<String>>,
+}
+
+/// As long as it is there, somebody waits for the task of that key.
+struct Awaited<'a>(&'a Analyses, String);
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        self.0.awaited.lock().remove(&self.1);
+    }
+}
+
+impl Analyses {
+    pub(crate) fn new(catalog: Arc<Catalog>, tasks: Arc<Tasks>) -> Self {
+        Analyses {
+            catalog,
+            tasks,
+            awaited: Mutex::default(),
+        }
+    }
+
+    /// `seen` is told how many rows were read by now. `None`: other nodes would be of no help.
+    pub(crate) async fn gather(
+        &self,
+        of: &Gathering,
+        survey: &Survey,
+        seen: &(dyn Fn(u64) + Send + Sync),
+    ) -> Result<Option<TableStatistics>> {
+        let service_scope = self.catalog.service_scope();
+        let mut nodes = self.catalog.live_nodes().await?;
+        nodes.retain(|node| service_scope.is_empty() || node.service_scope == service_scope);
+        if nodes.len() < 2 || self.are_slots_taken().await? {
+            return Ok(None);
+        }
+        let slots: u32 = nodes.iter().map(|node| node.slots).sum();
+        let ranges = survey.cut(slots);
+        let bytes: u64 = ranges.iter().map(|piece| piece.bytes).sum();
+        if ranges.len() < 2 || bytes < LEAST_BYTES {
+            return Ok(None);
+        }
+        let asked = Asked {
+            table: TableInfo::clone(&of.table),
+            only: of.only.clone(),
+            detail: of.detail,
+            memory_bytes: of.memory_bytes,
+            ranges,
+        };
+        let spec = TaskSpec {
+            key: format!("{KIND}/{}", rng::hex_id()),
+            kind: KIND.into(),
+            meta: json!(asked),
+            service_scope,
+            ..TaskSpec::default()
+        };
+        self.awaited.lock().insert(spec.key.clone());
+        let _awaited = Awaited(self, spec.key.clone());
+        let id = self.submit(spec).await?;
+        let found = self.add_up(id, of, survey, seen).await;
+        if let Err(error) = self.clear(id).await {
+            tracing::warn!(task = id, %error, "what is left of an analysis is removed later");
+        }
+        found.map(Some)
+    }
+
+    /// A statement is not to wait behind builds or backups, nor to take their slots.
+    async fn are_slots_taken(&self) -> Result<bool> {
+        let tasks = self.tasks.list().await.map_err(of_framework)?;
+        let works = |task: &Task| !task.state.is_final() && task.state != TaskState::Paused;
+        Ok(tasks.iter().any(|task| task.kind != KIND && works(task)))
+    }
+
+    async fn submit(&self, spec: TaskSpec) -> Result<TaskId> {
+        let options = self.catalog.commit_options()?;
+        let submitted = run_txn(self.catalog.store(), options, |txn| {
+            let (tasks, spec) = (self.tasks.clone(), spec.clone());
+            let asker = self.catalog.node_id().to_owned();
+            async move {
+                let id = tasks.put(txn, spec).await?;
+                txn.put(key(id, &[]), asker, Check::Unchanged)?;
+                Ok::<_, ilmenite_task::Error>(id)
+            }
+            .boxed()
+        });
+        let id = submitted.await.map_err(of_framework)?;
+        self.tasks.wake();
+        Ok(id)
+    }
+
+    /// Waits for the task's end first.
+    async fn add_up(
+        &self,
+        id: TaskId,
+        of: &Gathering,
+        survey: &Survey,
+        seen: &(dyn Fn(u64) + Send + Sync),
+    ) -> Result<TableStatistics> {
+        let tell = |status: &TaskStatus| seen(status.steps.iter().map(|step| step.progress.rows).sum());
+        let task = tokio::select! {
+            biased;
+            task = self.tasks.watch(id, &of.cancel, tell) => task.map_err(of_framework)?,
+            () = self.until_changed(&of.table) => return Err(Error::table_changed()),
+        };
+        // Whatever became of those who read: they may have met rows of a definition that this node has yet to hear of.
+        self.catalog.refresh().await?;
+        if !self.is_unchanged(&of.table) {
+            return Err(Error::table_changed());
+        }
+        if let (false, Some(error)) = (task.state == TaskState::Succeed, task.error) {
+            return Err(match error.detail.as_ref().and_then(Value::as_u64) {
+                Some(code) => Error::kept(code as u16, error.message),
+                None => Error::other(error.class, error.message),
+            });
+        }
+        let mut sum = of.sum()?;
+        for ordinal in 0..task.subtasks {
+            if of.cancel.is_cancelled() {
+                return Err(Error::query_interrupted());
+            }
+            let (range, ts) = (
+                KeyRange::prefix(&key(id, &[ordinal])),
+                of.store.timestamp().await?,
+            );
+            let chunks = pairs_at(&of.store, range, ts, ScanOptions::default()).await?;
+            let mut piece = Vec::with_capacity(chunks.iter().map(|(_, chunk)| chunk.len()).sum());
+            for (_, chunk) in chunks {
+                piece.extend_from_slice(&chunk);
+            }
+            // One that is missing is an error too.
+            sum.merge_packed(&piece)?;
+        }
+        Ok(of.conclude(sum, survey).await?)
+    }
+
+    /// In all that statistics rest on.
+    fn is_unchanged(&self, table: &TableInfo) -> bool {
+        self.catalog.view().table_by_id(table.id).is_some_and(|now| {
+            (now.state, now.rows_since) == (table.state, table.rows_since)
+                && now.columns == table.columns
+                && now.indexes == table.indexes
+                && now.physical_ids().eq(table.physical_ids())
+        })
+    }
+
+    async fn until_changed(&self, table: &TableInfo) {
+        let mut versions = self.catalog.changed();
+        while self.is_unchanged(table) && versions.changed().await.is_ok() {}
+    }
+
+    /// Nobody waits for it any more. One that is still at work only the owner can cancel, and it is removed by a later call.
+    async fn clear(&self, id: TaskId) -> Result<()> {
+        let store = self.catalog.store();
+        let taken_back = run_txn(store, CommitOptions::default(), |txn| {
+            async move { txn.delete(key(id, &[]), Check::None) }.boxed()
+        });
+        taken_back.await?;
+        let Some(TaskStatus { task, .. }) = self.tasks.get(id).await.map_err(of_framework)? else {
+            return Ok(());
+        };
+        if !task.state.is_final() {
+            if let Some(term) = self.catalog.owner_term() {
+                let why = TaskError::new(ErrorClass::Cancelled, "nobody waits for it");
+                self.tasks.cancel(id, why, &term).await.map_err(of_framework)?;
+            }
+            return Ok(());
+        }
+        let options = ScanOptions {
+            key_only: true,
+            ..ScanOptions::default()
+        };
+        let (range, ts) = (KeyRange::prefix(&key(id, &[])), store.timestamp().await?);
+        let chunks = pairs_at(store, range, ts, options).await?;
+        let forgotten = run_txn(store, CommitOptions::default(), |txn| {
+            let (tasks, task, chunks) = (self.tasks.clone(), task.clone(), chunks.clone());
+            async move {
+                for (key, _) in chunks {
+                    txn.delete(key, Check::None)?;
+                }
+                tasks.forget(txn, &task).await
+            }
+            .boxed()
+        });
+        forgotten.await.map_err(of_framework)
+    }
+
+    /// Clears away what nobody waits for: each node knows that of its own, and the owner sees to those of nobody.
+    pub(crate) async fn sweep(&self) -> Result<()> {
+        let mut tasks = self.tasks.list().await.map_err(of_framework)?;
+        tasks.retain(|task| task.kind == KIND);
+        for task in tasks {
+            let asker = self.catalog.store().newest(&key(task.id, &[])).await?;
+            let is_asker = |node: &str| asker.as_deref() == Some(node.as_bytes());
+            let is_abandoned = if is_asker(self.catalog.node_id()) {
+                !self.awaited.lock().contains(&task.key)
+            } else if self.catalog.owner_term().is_some() {
+                let nodes = self.catalog.live_nodes().await?;
+                !nodes.iter().any(|node| is_asker(&node.id))
+            } else {
+                false
+            };
+            if is_abandoned {
+                self.clear(task.id).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! EXPLAIN of what `run_own` would do: by the same checks, without their consequences.
+
+use ilmenite_error::Result;
+use ilmenite_parser::{CreateTable, Ddl};
+
+use super::change::{altered, own, temporary_table, to_drop};
+use super::check_own;
+use super::select::{table_like, to_fill};
+use crate::context::SessionContext;
+use crate::ddl_translate::PreviewRow;
+
+const ONLY_HERE: &str = "only this session has the table: no job, no schema version, nobody to wait for";
+
+/// What it does by itself, and the statement that it leaves to a job.
+pub(crate) async fn preview_own(
+    ctx: &mut SessionContext,
+    ddl: &Ddl,
+) -> Result<(Vec<PreviewRow>, Option<Ddl>)> {
+    let row = match ddl {
+        Ddl::CreateTable(create) => of_new_table(ctx, create).await?,
+        Ddl::DropTables {
+            tables,
+            if_exists,
+            temporary,
+            global: false,
+        } => match to_drop(ctx, tables, *if_exists, *temporary)? {
+            Some(dropped) => {
+                let info = format!("{ONLY_HERE}; tables: {}", dropped.owned.len());
+                let row = PreviewRow::new("drop temporary table", "instant", info);
+                return Ok((vec![row], dropped.others));
+            }
+            None => None,
+        },
+        Ddl::Truncate(table) => {
+            own(ctx, table)?.map(|_| PreviewRow::new("truncate temporary table", "instant", ONLY_HERE))
+        }
+        Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } | Ddl::DropIndex { table, .. } => {
+            match own(ctx, table)? {
+                Some((database, info)) => {
+                    altered(ctx, ddl, &database, &table.name, info)?;
+                    let info = format!("the table is made anew with all its rows; {ONLY_HERE}");
+                    Some(PreviewRow::new("alter temporary table", "copied", info))
+                }
+                None => None,
+            }
+        }
+        _ => None,
+    };
+    Ok(match row {
+        Some(row) => (vec![row], None),
+        None => (Vec::new(), Some(ddl.clone())),
+    })
+}
+
+/// `None`: a job makes it.
+async fn of_new_table(ctx: &mut SessionContext, create: &CreateTable) -> Result<Option<PreviewRow>> {
+    let new = match &create.select {
+        Some(query) => to_fill(ctx, create, query).await?.map(|new| new.info),
+        None if create.temporary => temporary_table(ctx, create)?.map(|(_, info)| info),
+        None => match create.like.as_ref().map(|like| own(ctx, like)).transpose()? {
+            Some(Some((_, like))) => table_like(ctx, create, &like)?,
+            _ => return Ok(None),
+        },
+    };
+    let (change, seen) = match create.temporary {
+        true => ("create temporary table", ONLY_HERE),
+        false => (
+            "create table",
+            "others see it when it is complete; schema versions: 1 at least",
+        ),
+    };
+    let Some(new) = new else {
+        let info = "it is there already, nothing is done";
+        return Ok(Some(PreviewRow::new(change, "instant", info)));
+    };
+    check_own(&new)?;
+    Ok(Some(match create.select {
+        Some(_) => {
+            let info = format!("the query's rows are written, EXPLAIN of it tells how many; {seen}");
+            PreviewRow::new(change, "copied", info)
+        }
+        None => PreviewRow::new(change, "instant", seen),
+    }))
+}
