@@ -163,21 +163,13 @@ async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over()
     check_all_there(&mut conn).await;
 }
 
-/// Its client has seen no OK, and will send it again.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_load_data_that_is_an_import_does_not_outlive_a_crash() {
-    let mut server = Server::with_small_slots().await;
+/// Kills the server while the statement is an import, and starts it again. Its client has seen no OK, and will send it once more.
+async fn crash_in(server: &mut Server, statement: &str) -> Conn {
     let mut conn = server.connect().await;
-    let file = server.dir().join("rows");
-    let text: String = (0..5 * ROWS).map(|id| format!("{id}\t{id}\t1\tpad\n")).collect();
-    std::fs::write(&file, text).expect("a file");
-    create(&mut conn).await;
-    let load = format!(
-        "SET ilmenite_load_import_min_bytes = 1; LOAD DATA INFILE '{}' INTO TABLE i",
-        file.display()
-    );
-    let loading = tokio::spawn(async move { conn.query_drop(load).await });
-    wait_until(60, "the file is read", async || {
+    run(&mut conn, "SET ilmenite_load_import_min_bytes = 1").await;
+    let statement = statement.to_owned();
+    let loading = tokio::spawn(async move { conn.query_drop(statement).await });
+    wait_until(60, "the rows are read", async || {
         let jobs = rows(&mut server.connect().await, "SHOW IMPORT JOBS").await;
         jobs.iter().any(|job| job[5] == "global-sorting")
     })
@@ -187,8 +179,27 @@ async fn a_load_data_that_is_an_import_does_not_outlive_a_crash() {
     server.restart().await;
     let mut conn = server.connect().await;
     job::wait_for_all(&mut conn, 120).await;
-    assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM i").await, "0");
-    run(&mut conn, "INSERT INTO i (id) VALUES (1)").await;
+    conn
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_that_is_an_import_does_not_outlive_a_crash() {
+    let mut server = Server::with_small_slots().await;
+    let file = server.dir().join("rows");
+    let text: String = (0..5 * ROWS).map(|id| format!("{id}\t{id}\t1\tpad\n")).collect();
+    std::fs::write(&file, text).expect("a file");
+    create(&mut server.connect().await).await;
+    let load = format!("LOAD DATA INFILE '{}' INTO TABLE i", file.display());
+    let conn = &mut crash_in(&mut server, &load).await;
+    assert_eq!(value(conn, "SELECT COUNT(*) FROM i").await, "0");
+
+    run(conn, "SET ilmenite_load_import_min_bytes = 1").await;
+    run(conn, &load).await;
+    let copy = "CREATE TABLE copied (KEY (name), KEY (pad, k)) SELECT * FROM i";
+    let conn = &mut crash_in(&mut server, copy).await;
+    assert_eq!(code(conn, "SELECT 1 FROM copied").await.0, 1146);
+    run(conn, "CREATE TABLE copied SELECT * FROM i WHERE id < 3").await;
+    assert_eq!(value(conn, "SELECT COUNT(*) FROM copied").await, "3");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,17 @@
 
 mod support;
 
+use std::fmt::Display;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use support::{Server, admin_check, binary, installed, output, rows, run, wait_until};
+use tpchgen::generators::{
+    CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
+    RegionGenerator, SupplierGenerator,
+};
+
+const TPCH: &str = include_str!("../../bench/tpch/schema.sql");
 
 const SCHEMA: &str = r#"
 CREATE DATABASE films CHARACTER SET utf8mb4; USE films;
@@ -89,6 +96,32 @@ impl MariaDb {
         command.args(args);
         command
     }
+
+    /// The database `tpch`, at a hundredth of scale 1.
+    async fn make_tpch(&self) {
+        fn lines(rows: impl Iterator<Item = impl Display>) -> String {
+            rows.map(|row| row.to_string() + "\n").collect()
+        }
+        let mut script = format!("CREATE DATABASE tpch; USE tpch; {TPCH}");
+        for (table, text) in [
+            ("region", lines(RegionGenerator::new(0.01, 1, 1).iter())),
+            ("nation", lines(NationGenerator::new(0.01, 1, 1).iter())),
+            ("part", lines(PartGenerator::new(0.01, 1, 1).iter())),
+            ("supplier", lines(SupplierGenerator::new(0.01, 1, 1).iter())),
+            ("partsupp", lines(PartSuppGenerator::new(0.01, 1, 1).iter())),
+            ("customer", lines(CustomerGenerator::new(0.01, 1, 1).iter())),
+            ("orders", lines(OrderGenerator::new(0.01, 1, 1).iter())),
+            ("lineitem", lines(LineItemGenerator::new(0.01, 1, 1).iter())),
+        ] {
+            let file = self.dir.path().join(table);
+            std::fs::write(&file, text).unwrap();
+            script += &format!(
+                "LOAD DATA INFILE '{}' INTO TABLE {table} FIELDS TERMINATED BY '|' LINES TERMINATED BY '|\\n';",
+                file.display()
+            );
+        }
+        succeeds(self.client("mariadb", &["-e", &script])).await;
+    }
 }
 
 impl Drop for MariaDb {
@@ -124,6 +157,15 @@ async fn a_mariadb_is_taken_over_and_given_its_rows_back() {
     admin_check(conn, "films.film").await;
     let (status, said) = output(ours(&["take-over", "--from", &from, "films"]), 300).await;
     assert!(status == Some(1) && said.contains("NOT TAKEN OVER"), "{said}");
+
+    theirs.make_tpch().await;
+    let said = succeeds(ours(&["take-over", "--from", &from, "tpch"])).await;
+    assert_eq!(said.matches(": equal").count(), 8, "{said}");
+    assert_eq!(
+        rows(conn, "SELECT COUNT(*) FROM tpch.lineitem").await,
+        [["60175"]]
+    );
+    admin_check(conn, "tpch.lineitem").await;
 
     // By way of its own dumps.
     for table in ["staff", "zoo"] {

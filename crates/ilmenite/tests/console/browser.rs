@@ -27,6 +27,7 @@ async fn inspect(browser: &mut Browser, name: &str) {
     browser.evaluate(hold).await;
     browser.until("performance.getEntries().reduce((sum, one) => sum + (one.initiatorType != 'other' && one.decodedBodySize || 0), 0) <= 100000").await;
     let axe = std::env::var("ILMENITE_AXE").ok();
+    let pictures = std::env::var("ILMENITE_SCREENSHOTS").ok();
     if let Some(path) = &axe {
         browser
             .evaluate(&std::fs::read_to_string(path).expect("axe-core's script"))
@@ -43,14 +44,16 @@ async fn inspect(browser: &mut Browser, name: &str) {
         for scheme in ["dark", "light"] {
             let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
             browser.call("Emulation.setEmulatedMedia", media).await;
-            if axe.is_some() && matches!((width, scheme), (360, "dark") | (1280, "light")) {
+            // It is slow: in every view only where they are all drawn.
+            let is_sample = matches!((width, scheme), (360, "dark") | (1280, "light"));
+            if axe.is_some() && (is_sample || pictures.is_some()) {
                 assert_eq!(
                     browser.evaluate(AXE).await,
                     json!([]),
                     "{name}, {width} px, {scheme}"
                 );
             }
-            if let Ok(directory) = std::env::var("ILMENITE_SCREENSHOTS") {
+            if let Some(directory) = &pictures {
                 let height = browser
                     .evaluate(
                         "Math.min(innerHeight, Math.ceil(document.body.getBoundingClientRect().bottom))",

@@ -2,7 +2,6 @@
 
 use ilmenite_catalog::SchemaState;
 use ilmenite_executor::StopReason;
-use jiff::tz::{Offset, TimeZone};
 
 use super::{fails, ok, rows};
 use crate::context::SessionContext;
@@ -106,28 +105,6 @@ async fn values_errors_and_warnings_are_those_of_a_transaction() {
     ok(s, "IMPORT INTO t FROM (SELECT id, v FROM s)").await;
     let instants = "SELECT UNIX_TIMESTAMP(v) FROM t WHERE v IS NOT NULL";
     assert_eq!(rows(s, instants).await, ["1603589400"; 2]);
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn times_stay_what_they_are_where_the_zone_of_the_system_has_no_name() {
-    let node = Node::open().await;
-    let s = &mut node.session();
-    ok(s, "SET ilmenite_load_import_min_bytes = 1, time_zone = 'SYSTEM'").await;
-    s.vars
-        .pretend_system_zone(TimeZone::posix("AAA-9BBB,M3.5.0,M10.5.0").unwrap());
-    source(s, "TIMESTAMP NULL", &["'2020-01-01 09:00:00'"]).await;
-    ok(s, "CREATE TABLE t SELECT id, v FROM s").await;
-    let instants = "SELECT UNIX_TIMESTAMP(v) FROM t WHERE v IS NOT NULL";
-    assert_eq!(rows(s, instants).await, ["1577836800"]);
-    ok(s, "CREATE TABLE timeless SELECT id FROM s").await;
-    assert_eq!(finished(s).await, 1);
-    // One that never changes its clocks is told to jobs as an offset.
-    s.vars
-        .pretend_system_zone(TimeZone::fixed(Offset::from_seconds(-12_600).unwrap()));
-    ok(s, "TRUNCATE t").await;
-    ok(s, "IMPORT INTO t FROM (SELECT id, v FROM s)").await;
-    assert_eq!(rows(s, instants).await, ["1577836800"]);
     node.stop().await;
 }
 

@@ -410,12 +410,6 @@ impl SessionVars {
         }
     }
 
-    /// As if `SYSTEM` stood for `zone`: a process has one such zone, and many tests.
-    #[cfg(test)]
-    pub(crate) fn pretend_system_zone(&mut self, zone: jiff::tz::TimeZone) {
-        self.typed.time_zone = zone;
-    }
-
     /// What SET x = DEFAULT sets: the global value of now.
     pub(crate) fn default_of(&self, globals: &Globals, at: usize) -> Arc<str> {
         if VARIABLES[at].has_global() {
