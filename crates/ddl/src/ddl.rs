@@ -9,7 +9,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_task::{TaskKind, Tasks};
 use tokio_util::sync::CancellationToken;
 
-use crate::backfill::{Backfill, BackfillKind, FinishKind, StorageAt};
+use crate::backfill::{Backfill, BackfillKind, FinishKind};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::import::{FirstRows, MakeRows};
@@ -402,13 +402,6 @@ impl Ddl {
                 }));
             }
         }
-    }
-
-    /// Deletes objects of this cluster under a storage URI that no live task owns. Returns their number.
-    pub async fn scrub_storage(&self, uri: &str) -> Result<u64> {
-        self.worker
-            .scrub_storage(&self.worker.backfill.open_storage(StorageAt::Uri(uri))?)
-            .await
     }
 }
 

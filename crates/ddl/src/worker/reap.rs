@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use ilmenite_catalog::doomed;
-use ilmenite_sort::ObjectStorage;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::Task;
 
@@ -181,11 +180,6 @@ impl Worker {
         Ok(all_gone)
     }
 
-    /// Removes what no live task owns from this node's sort directory.
-    async fn scrub_scratch(&self) -> Result<()> {
-        self.scrub_storage(&self.backfill.scratch()?).await.map(drop)
-    }
-
     /// Removes what no live job owns.
     pub(crate) async fn scrub(&self) -> Result<()> {
         self.scrub_scratch().await?;
@@ -242,20 +236,19 @@ impl Worker {
         Ok(())
     }
 
-    /// Objects of this cluster that no live task owns. Listed before the tasks are: objects of a task that begins in
+    /// Removes what no live task owns from this node's sort directory. Listed before the tasks are: objects of a task that begins in
     /// between are not in the list.
-    pub(crate) async fn scrub_storage(&self, storage: &ObjectStorage) -> Result<u64> {
-        let listed = self.backfill.tasks_with_objects(storage).await?;
+    async fn scrub_scratch(&self) -> Result<()> {
+        let storage = self.backfill.scratch()?;
+        let listed = self.backfill.tasks_with_objects(&storage).await?;
         let tasks: Vec<Task> = self.tasks.list().await?;
-        let mut deleted = 0;
         for id in listed {
             if !tasks.iter().any(|task| task.id == id && !task.state.is_final()) {
-                let objects = self.backfill.delete_objects(storage, id).await?;
+                let objects = self.backfill.delete_objects(&storage, id).await?;
                 tracing::info!(task = id, objects, "objects that no live task owns deleted");
-                deleted += objects;
             }
         }
-        Ok(deleted)
+        Ok(())
     }
 
     /// The indexes there are notes on: one short scan for each.
