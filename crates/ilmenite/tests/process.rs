@@ -266,3 +266,27 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
     })
     .await;
 }
+
+/// Proxies and tools that change schemas tell servers apart by these.
+#[tokio::test(flavor = "multi_thread")]
+async fn variables_say_which_server_it_is() {
+    let (mut server, other) = (Server::start().await, Server::start().await);
+    let uuid = async |server: &Server| {
+        let conn = &mut server.connect().await;
+        // Stored variables are read anew.
+        run(conn, "SET GLOBAL max_connections = 77").await;
+        let address = value(conn, "SELECT CONCAT(@@bind_address, ':', @@port)").await;
+        assert_eq!(address, server.address().to_string());
+        assert!(Path::new(&value(conn, "SELECT @@tmpdir").await).is_dir());
+        value(conn, "SELECT @@server_uuid").await
+    };
+    let first = uuid(&server).await;
+    assert_eq!(
+        first.split('-').map(str::len).collect::<Vec<_>>(),
+        [8, 4, 4, 4, 12]
+    );
+    assert_ne!(uuid(&other).await, first);
+    server.kill();
+    server.restart().await;
+    assert_eq!(uuid(&server).await, first);
+}

@@ -98,6 +98,7 @@ impl Server {
                 })
             };
             let (address, status_address) = (of(&listener)?, of(&status_listener)?);
+            engine.listens_at(address);
             let stop = CancellationToken::new();
             let connections = TaskTracker::new();
             let shared = Arc::new(Shared {

@@ -1,18 +1,19 @@
 //! The engine: what all sessions of one node share, and its life.
 
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use futures::future::BoxFuture;
-use ilmenite_base::{ErrorClass, memory};
+use ilmenite_base::{ErrorClass, descriptors, memory};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
 use ilmenite_ddl::{BuildCost, Ddl, Pace};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
-use ilmenite_node::{Node, NodeConfig, cluster_secret, local_id};
+use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id};
 use ilmenite_parser::ParseCache;
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::{CommitOptions, Durability, StoreRef, Timestamp};
@@ -166,9 +167,9 @@ pub(crate) const SERVER_VERSION_DETAIL: &str = concat!(
 impl Engine {
     pub(crate) fn open(config: EngineConfig) -> BoxFuture<'static, Result<Arc<Engine>>> {
         Box::pin(async move {
-            let globals = Arc::new(Globals::new(&fixed_variables(&config)));
+            let (local_id, spill_dir) = (local_id(&config.data_dir)?, config.data_dir.join("tmp"));
+            let globals = Arc::new(Globals::new(&fixed_variables(&config, &local_id, &spill_dir)));
             let own_files = [config.own_files, vec![config.data_dir.clone(), "/proc".into()]].concat();
-            let spill_dir = config.data_dir.join("tmp");
             std::fs::create_dir_all(&spill_dir)
                 .and_then(|()| crate::scratch::remove_left(&spill_dir))
                 .map_err(|e| Error::other(ErrorClass::Permanent, format!("{}: {e}", spill_dir.display())))?;
@@ -178,7 +179,7 @@ impl Engine {
                 address: config.address,
                 version: SERVER_VERSION.into(),
                 service_scope: config.service_scope,
-                local_id: local_id(&config.data_dir)?,
+                local_id,
                 slots: config.slots,
                 // A process opens one engine, and no other process has the store open.
                 alone: config.store.exclusive(),
@@ -425,6 +426,14 @@ impl Engine {
         &self.secret
     }
 
+    /// Where it turned out to take connections: `port` and `bind_address`.
+    pub fn listens_at(&self, address: SocketAddr) {
+        self.globals
+            .set_local_by_name("port", &address.port().to_string());
+        self.globals
+            .set_local_by_name("bind_address", &address.ip().to_string());
+    }
+
     /// What is set for this node, and not for the cluster.
     pub(crate) fn node_settings(&self) -> Vec<NodeSetting> {
         let own = self.globals.of_node().map(|name| NodeSetting {
@@ -536,7 +545,7 @@ fn system_time_zone() -> String {
 }
 
 /// Variables whose value this process knows best.
-fn fixed_variables(config: &EngineConfig) -> Vec<(&'static str, String)> {
+fn fixed_variables(config: &EngineConfig, local_id: &str, spill_dir: &Path) -> Vec<(&'static str, String)> {
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
         .unwrap_or_default()
         .trim()
@@ -550,7 +559,14 @@ fn fixed_variables(config: &EngineConfig) -> Vec<(&'static str, String)> {
         ("hostname", hostname),
         ("system_time_zone", system_time_zone()),
         ("datadir", config.data_dir.display().to_string()),
+        ("tmpdir", spill_dir.display().to_string()),
+        ("open_files_limit", descriptors::limit().to_string()),
+        ("version_compile_machine", std::env::consts::ARCH.to_owned()),
+        ("version_compile_os", std::env::consts::OS.to_owned()),
     ];
+    // As in MySQL it stays with the directory.
+    let uuid = uuid::Uuid::try_parse(directory_of(local_id));
+    fixed.extend(uuid.map(|uuid| ("server_uuid", uuid.to_string())));
     fixed.extend(config.fixed.iter().cloned());
     if let Some(bytes) = memory::limit().or_else(memory::machine_bytes) {
         fixed.push(("ilmenite_ddl_memory_budget", (bytes / 3).to_string()));

@@ -280,7 +280,8 @@ impl Globals {
     /// The names of those whose values may be others on other nodes. None of them holds a secret.
     pub(crate) fn of_node(&self) -> impl Iterator<Item = &'static str> {
         let all = VARIABLES.iter().zip(&self.base);
-        all.filter(|(def, base)| def.instance || &base[..] != def.default)
+        // Where it listens is among its flags.
+        all.filter(|(def, base)| (def.instance && !def.read_only) || &base[..] != def.default)
             .map(|(def, _)| def.name)
     }
 
@@ -326,6 +327,13 @@ impl Globals {
             values[at] = value.into();
             GlobalValues::new(values)
         });
+    }
+
+    /// The same for a variable that is of the instance.
+    pub(crate) fn set_local_by_name(&self, name: &str, value: &str) {
+        if let Some(at) = position(name) {
+            self.set_local(at, value);
+        }
     }
 
     /// What SET GLOBAL x = DEFAULT sets.
