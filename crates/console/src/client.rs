@@ -42,7 +42,11 @@ pub(crate) struct Question {
     /// What SET assigns first: where that fails, nothing is run.
     pub settings: Option<String>,
     pub statements: Vec<String>,
+    pub then: Option<FollowUp>,
 }
+
+/// Further statements, made of the answers to the first.
+pub(crate) type FollowUp = Arc<dyn Fn(&[Result<Answer>]) -> Vec<String> + Send + Sync>;
 
 impl Question {
     pub(crate) fn of<const N: usize>(statements: [String; N]) -> Question {
@@ -119,7 +123,7 @@ async fn run(engine: &Arc<Engine>, account: Account, question: Question) -> Resu
         user: account.user,
         host: account.host,
         account: account.login,
-        database: question.database,
+        database: question.database.clone(),
         collation: COLLATION,
         found_rows: false,
         interactive: false,
@@ -129,26 +133,24 @@ async fn run(engine: &Arc<Engine>, account: Account, question: Question) -> Resu
     };
     let mut session = Session::open(engine, info).await?;
     session.leave_uncounted();
-    let result = ask_all(engine, &mut session, question.settings, question.statements).await;
+    let result = ask_all(engine, &mut session, question).await;
     session.close().await;
     result
 }
 
-async fn ask_all(
-    engine: &Engine,
-    session: &mut Session,
-    settings: Option<String>,
-    statements: Vec<String>,
-) -> Result<Answers> {
-    let settings = settings.map_or(SETTINGS.to_owned(), |more| format!("{SETTINGS}, {more}"));
+async fn ask_all(engine: &Engine, session: &mut Session, question: Question) -> Result<Answers> {
+    let settings = question
+        .settings
+        .map_or(SETTINGS.to_owned(), |more| format!("{SETTINGS}, {more}"));
     session
         .execute(settings.as_bytes(), false, &mut Answer::default())
         .await?;
-    let mut answers = Vec::with_capacity(statements.len());
-    for statement in statements {
-        let mut answer = Answer::default();
-        let result = within_time(engine, session, &statement, &mut answer).await;
-        answers.push(result.map(|()| answer));
+    let mut answers = Vec::new();
+    for statement in &question.statements {
+        answers.push(within_time(engine, session, statement).await);
+    }
+    for statement in question.then.map(|then| then(&answers)).unwrap_or_default() {
+        answers.push(within_time(engine, session, &statement).await);
     }
     Ok(Answers {
         answers,
@@ -158,14 +160,13 @@ async fn ask_all(
 }
 
 /// Runs one statement, as its client would who leaves when it takes too long.
-async fn within_time(
-    engine: &Engine,
-    session: &mut Session,
-    statement: &str,
-    answer: &mut Answer,
-) -> Result<()> {
+async fn within_time(engine: &Engine, session: &mut Session, statement: &str) -> Result<Answer> {
     let id = session.id();
-    let mut run = std::pin::pin!(session.execute(statement.as_bytes(), false, answer));
+    let mut run = std::pin::pin!(async {
+        let mut answer = Answer::default();
+        session.execute(statement.as_bytes(), false, &mut answer).await?;
+        Ok(answer)
+    });
     tokio::select! {
         result = &mut run => return result,
         () = tokio::time::sleep(STATEMENT) => engine.client_gone(id),

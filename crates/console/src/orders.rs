@@ -93,7 +93,7 @@ pub(crate) fn change(fields: &Fields) -> Asked {
             ("window", "ilmenite_ddl_window"),
             ("postpone", "ilmenite_ddl_postpone_publish"),
         ]),
-        statements: vec![statement.to_owned()],
+        ..Question::of([statement.to_owned()])
     })
 }
 

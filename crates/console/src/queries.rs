@@ -90,15 +90,16 @@ pub(crate) fn tables(database: &str, search: &str) -> String {
     )
 }
 
-/// A further condition: of no other tables than this query has.
-fn among(tables: Option<&str>) -> String {
+/// A further condition: of no other tables than these, of which there is one at least.
+fn among(tables: Option<&[&str]>) -> String {
     tables.map_or(String::new(), |tables| {
-        format!(" AND TABLE_NAME IN (SELECT TABLE_NAME FROM ({tables}) shown)")
+        let names: Vec<String> = tables.iter().map(|name| quoted(name)).collect();
+        format!(" AND TABLE_NAME IN ({})", names.join(", "))
     })
 }
 
 /// A row for each of their columns.
-pub(crate) fn indexes(database: &str, tables: Option<&str>) -> String {
+pub(crate) fn indexes(database: &str, tables: Option<&[&str]>) -> String {
     let (database, among) = (quoted(database), among(tables));
     format!(
         "SELECT TABLE_NAME, INDEX_NAME, NON_UNIQUE, COLUMN_NAME, SUB_PART, EXPRESSION, IS_VISIBLE \
@@ -116,7 +117,7 @@ pub(crate) fn columns(database: &str, table: &str) -> String {
 }
 
 /// Of all nodes together.
-pub(crate) fn index_usage(database: &str, tables: Option<&str>) -> String {
+pub(crate) fn index_usage(database: &str, tables: Option<&[&str]>) -> String {
     let (database, among) = (quoted(database), among(tables));
     format!(
         "SELECT TABLE_NAME, INDEX_NAME, SUM(QUERY_TOTAL) AS QUERY_TOTAL, MAX(LAST_ACCESS_TIME) AS LAST_ACCESS_TIME, \

@@ -1,6 +1,7 @@
 //! Tables of a database: how large they are, and which of their indexes are used, and which others make superfluous.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::Query;
 use axum::response::Response;
@@ -11,7 +12,7 @@ use serde::Deserialize;
 use super::change::address;
 use super::heat::heat_map;
 use crate::answer::{Answer, Row};
-use crate::client::{Answers, Question};
+use crate::client::{Answers, FollowUp, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
 use crate::queries;
@@ -44,6 +45,21 @@ pub(super) async fn show(visit: Visit, Query(tables): Query<Tables>) -> Response
     visit.show(tables).await
 }
 
+/// Their indexes, and how much those are read. By name: to find the largest again would have the store measure all tables again.
+fn of_shown_tables(database: String) -> FollowUp {
+    Arc::new(move |answers| {
+        let tables = answers.get(1).into_iter().flatten().flat_map(Answer::rows);
+        let names: Vec<&str> = tables.take(SHOWN).map(|table| table.text("TABLE_NAME")).collect();
+        if names.is_empty() {
+            return Vec::new();
+        }
+        vec![
+            queries::indexes(&database, Some(&names)),
+            queries::index_usage(&database, Some(&names)),
+        ]
+    })
+}
+
 impl Page for Tables {
     fn place(&self) -> Place {
         Place::Tables
@@ -53,17 +69,15 @@ impl Page for Tables {
         let databases = queries::DATABASES.to_owned();
         match self.database.as_str() {
             "" => Question::of([databases]),
-            database => {
-                let tables = queries::first(SHOWN + 1, &queries::tables(database, &self.search));
-                Question::of([
+            database => Question {
+                then: Some(of_shown_tables(database.to_owned())),
+                ..Question::of([
                     databases,
-                    tables.clone(),
-                    queries::indexes(database, Some(&tables)),
-                    queries::index_usage(database, Some(&tables)),
+                    queries::first(SHOWN + 1, &queries::tables(database, &self.search)),
                     queries::hot_ranges(database),
                     queries::columns(database, &self.table),
                 ])
-            }
+            },
         }
     }
 
@@ -102,10 +116,10 @@ impl Page for Tables {
             }
             (parts::list(answers.answers.get(1), nothing, |tables| {
                 let answer = |at: usize| answers.answers.get(at).and_then(|answer| answer.as_ref().ok());
-                self.table(tables, answer(2), answer(3), answer(5))
+                self.table(tables, answer(4), answer(5), answer(3))
             }))
-            @for error in answers.answers.iter().skip(2).take(2).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
-            @if let Some(cells) = answers.answers.get(4) {
+            @for error in answers.answers.iter().skip(4).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
+            @if let Some(cells) = answers.answers.get(2) {
                 h2 { "Where rows are written" }
                 (parts::list(Some(cells), "None was in the last half hour.", heat_map))
             }

@@ -1,7 +1,7 @@
 //! TABLES, PARTITIONS, TIDB_INDEXES and what a table measures.
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use ilmenite_catalog::{SchemaRef, TableId, TableInfo, TableRef};
 use ilmenite_codec::{record_range, table_range};
 use ilmenite_store::{KeyRange, Timestamp};
@@ -96,6 +96,9 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
+/// Partitions. Each takes round trips to a store that is remote.
+const MEASURED_AT_ONCE: usize = 8;
+
 /// What a table occupies, as the store estimates it.
 #[derive(Debug, Clone, Copy, Default)]
 struct Size {
@@ -108,8 +111,10 @@ impl Size {
     async fn of(ctx: &SessionContext, table: &TableInfo) -> Result<Size> {
         let mut size = Size::default();
         // What lies under the table's own id, where it has partitions, is of indexes over all of them.
-        for id in table.ids_in_keys() {
-            let one = Size::of_one(ctx, id).await?;
+        let mut sizes = stream::iter(table.ids_in_keys())
+            .map(|id| Size::of_one(ctx, id))
+            .buffer_unordered(MEASURED_AT_ONCE);
+        while let Some(one) = sizes.try_next().await? {
             size.rows += one.rows;
             size.data_bytes += one.data_bytes;
             size.index_bytes += one.index_bytes;
@@ -119,8 +124,11 @@ impl Size {
 
     /// `table`: its id, or that of a partition.
     async fn of_one(ctx: &SessionContext, table: TableId) -> Result<Size> {
-        let (rows, data_bytes) = measure(ctx, record_range(table)).await?;
-        let (_, all_bytes) = measure(ctx, table_range(table)).await?;
+        let both = try_join(
+            measure(ctx, record_range(table)),
+            measure(ctx, table_range(table)),
+        );
+        let ((rows, data_bytes), (_, all_bytes)) = both.await?;
         Ok(Size {
             rows,
             data_bytes,
