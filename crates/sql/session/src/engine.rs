@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use futures::future::BoxFuture;
-use ilmenite_base::{ErrorClass, descriptors, memory};
+use ilmenite_base::{ErrorClass, clock, descriptors, memory};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
 use ilmenite_ddl::{BuildCost, Ddl, Pace};
 use ilmenite_error::{Error, Result};
@@ -537,10 +537,11 @@ impl Drop for Engine {
 /// What `SYSTEM` stands for; drivers convert times by it. A name as in TiDB, since MySQL's abbreviations mean several zones each.
 fn system_time_zone() -> String {
     let zone = jiff::tz::TimeZone::system();
+    let now = jiff::Timestamp::from_millisecond(clock::wall_ms() as i64).unwrap_or_default();
     match zone.iana_name() {
         Some("Etc/UTC") => "UTC".to_owned(),
         Some(name) => name.to_owned(),
-        None => (zone.to_offset_info(jiff::Timestamp::now()).abbreviation()).to_owned(),
+        None => (zone.to_offset_info(now).abbreviation()).to_owned(),
     }
 }
 
