@@ -2,21 +2,11 @@
 
 use std::collections::HashMap;
 
-use ilmenite_session::quoted;
+use ilmenite_session::{SCHEMA_CHANGE_VERBS, quoted};
 
 use crate::answer::Answer;
 use crate::client::Question;
 
-/// How changes of schemas begin. EXPLAIN runs what begins otherwise, if it is told to.
-const VERBS: [&str; 7] = [
-    "ALTER",
-    "CREATE",
-    "DROP",
-    "RENAME",
-    "TRUNCATE",
-    "RECOVER",
-    "FLASHBACK",
-];
 const WRONG_VERB: &str = "This is no schema change: those begin with ALTER, CREATE, DROP, RENAME, TRUNCATE, RECOVER or FLASHBACK. For other statements use a client.";
 
 /// What to ask, or what is wrong with the fields.
@@ -84,7 +74,10 @@ pub(crate) fn change(fields: &Fields) -> Asked {
         .split(|c: char| !c.is_ascii_alphabetic())
         .next()
         .unwrap_or_default();
-    if !VERBS.iter().any(|known| known.eq_ignore_ascii_case(verb)) {
+    if !SCHEMA_CHANGE_VERBS
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(verb))
+    {
         return Err(WRONG_VERB);
     }
     Ok(Question {

@@ -1,6 +1,7 @@
 //! `ilmenite explain`: what a schema change would do, before anything is done.
 
 use clap::Args;
+use ilmenite_session::SCHEMA_CHANGE_VERBS;
 use mysql_async::Row;
 use mysql_async::prelude::Queryable;
 
@@ -28,17 +29,14 @@ pub(crate) struct ExplainArgs {
 pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let verb = args.statement.split_whitespace().next().unwrap_or_default();
     // EXPLAIN ANALYZE would run what follows.
-    let verbs = [
-        "ALTER",
-        "CREATE",
-        "DROP",
-        "RENAME",
-        "TRUNCATE",
-        "RECOVER",
-        "FLASHBACK",
-    ];
-    if !verbs.iter().any(|known| known.eq_ignore_ascii_case(verb)) {
-        return Err(format!("a schema change begins with one of {}", verbs.join(", ")));
+    if !SCHEMA_CHANGE_VERBS
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(verb))
+    {
+        return Err(format!(
+            "a schema change begins with one of {}",
+            SCHEMA_CHANGE_VERBS.join(", ")
+        ));
     }
     let mut conn = args.server.connect(args.database.as_deref()).await?;
     let format = if args.json { "JSON" } else { "TRADITIONAL" };
