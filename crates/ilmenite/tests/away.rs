@@ -104,7 +104,9 @@ impl Trial {
                 take_pd_away(&address, lasts).await;
                 self.is_told(began + lasts).await;
                 tokio::time::sleep(lasts.saturating_sub(began.elapsed())).await;
-                self.jobs_end(last_job).await
+                let ended = self.jobs_end(last_job).await;
+                self.nodes_join_again().await;
+                ended
             }
         };
         println!(
@@ -147,6 +149,20 @@ impl Trial {
             assert_eq!(job.state, "synced", "{job:?}");
         }
         began.elapsed()
+    }
+
+    /// Each does so by itself, and refuses to read tables until then: that one has ended the jobs says nothing of the other.
+    async fn nodes_join_again(&self) {
+        for node in &self.cluster.nodes {
+            let reads = || async {
+                let asked = async {
+                    let mut conn = Conn::new(node.opts()).await?;
+                    conn.query_drop("SELECT k FROM w WHERE id = 0").await
+                };
+                asked.await.inspect_err(|e| assert!(passes(e), "{e}")).is_ok()
+            };
+            wait_until(60, "the node has joined again", reads).await;
+        }
     }
 
     async fn build_again(&self, change: &Change) {
