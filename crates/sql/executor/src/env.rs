@@ -68,6 +68,8 @@ pub trait VirtualRows: Sync {
 pub struct VirtualFilter {
     /// Lower-cased column name, and the values it may have (`=` and `IN` with constants).
     pub equals: Vec<(String, Vec<Datum>)>,
+    /// The columns that the query does not look at, as the table names them: they may hold anything.
+    pub unread: Vec<String>,
     /// SHOW asks: of a temporary table, too.
     pub of_session: bool,
 }
@@ -99,6 +101,12 @@ impl VirtualFilter {
                     _ => true,
                 })
             })
+    }
+
+    /// Does the query look at any of these columns?
+    pub fn reads(&self, columns: &[&str]) -> bool {
+        let is_unread = |column: &&str| self.unread.iter().any(|name| name == column);
+        !columns.iter().all(is_unread)
     }
 
     /// The one text that `column` may have, when the query names exactly one.

@@ -67,6 +67,11 @@ impl Executor for Virtual<'_> {
         out.clear();
         if self.rows.is_none() {
             let mut filter = VirtualFilter::default();
+            for (at, column) in self.scan.table.columns().iter().enumerate() {
+                if self.scan.columns.iter().all(|(read, _)| *read != at) {
+                    filter.unread.push(column.name.to_string());
+                }
+            }
             for (column, values) in &self.scan.equals {
                 let values = values
                     .iter()

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::key::{decode_table_id, record_range};
 use ilmenite_error::{Error, Result};
@@ -13,6 +13,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
 
 use super::define::{Definition, Source, timestamp};
+use super::tables::MEASURED_AT_ONCE;
 use crate::context::SessionContext;
 use crate::quote::key_text;
 use crate::steering::Question;
@@ -48,25 +49,29 @@ fn ranges<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'
                 }
             }
         }
-        let mut rows = Vec::new();
-        let tables: Vec<_> = view
-            .all_tables()
-            .flat_map(|table| table.physical_ids().map(move |id| (table, id)))
-            .filter_map(|(table, id)| Some((table, id, written.remove(&id)?)))
-            .collect();
-        for (table, id, keys) in tables {
+        let mut tables = Vec::new();
+        for table in view.all_tables() {
             let database = view
                 .schema_of(table.id)
                 .map_or("", |schema| &schema.name.original);
             let name = &table.name.original;
-            // Where a region begins is a key of a row.
-            if !filter.admits("TABLE_SCHEMA", database)
-                || ctx.check(Privilege::Select, database, name).is_err()
-            {
-                continue;
+            for id in table.physical_ids() {
+                // Where a region begins is a key of a row.
+                if let Some(keys) = written.remove(&id)
+                    && filter.admits("TABLE_SCHEMA", database)
+                    && ctx.check(Privilege::Select, database, name).is_ok()
+                {
+                    tables.push(async move {
+                        let (start, end) = record_range(id);
+                        let regions = engine.store.regions(&KeyRange::new(start, end)).await?;
+                        Ok::<_, Error>((database, name, keys, regions))
+                    });
+                }
             }
-            let (start, end) = record_range(id);
-            let regions = engine.store.regions(&KeyRange::new(start, end)).await?;
+        }
+        let mut rows = Vec::new();
+        let mut tables = stream::iter(tables).buffered(MEASURED_AT_ONCE);
+        while let Some((database, name, keys, regions)) = tables.try_next().await? {
             let mut cells: BTreeMap<(usize, u64), u64> = BTreeMap::new();
             for (key, minute, rows) in keys {
                 let before = regions.partition_point(|region| region.range.start[..] <= key[..]);

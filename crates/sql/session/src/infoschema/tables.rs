@@ -97,7 +97,9 @@ pub(super) const TABLES: &[Definition] = &[
 ];
 
 /// Partitions. Each takes round trips to a store that is remote.
-const MEASURED_AT_ONCE: usize = 8;
+pub(super) const MEASURED_AT_ONCE: usize = 8;
+/// The columns that have a `Size`. Clients ask for the names of all tables much more often than for these.
+const MEASURED: &[&str] = &["TABLE_ROWS", "AVG_ROW_LENGTH", "DATA_LENGTH", "INDEX_LENGTH"];
 
 /// What a table occupies, as the store estimates it.
 #[derive(Debug, Clone, Copy, Default)]
@@ -171,7 +173,7 @@ fn tables<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'
         for table in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
             ctx.statement.check()?;
             rows.push(match &table {
-                TableLike::Stored(schema, info) => stored(ctx, schema, info).await?,
+                TableLike::Stored(schema, info) => stored(ctx, filter, schema, info).await?,
                 TableLike::View(_, info) => view_row(ctx, &table, info),
                 TableLike::Virtual(_) => virtual_row(&table),
             });
@@ -181,8 +183,20 @@ fn tables<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'
     .boxed()
 }
 
-async fn stored(ctx: &SessionContext, schema: &SchemaRef, table: &TableRef) -> Result<Row> {
-    let size = Size::of(ctx, table).await?;
+async fn stored(
+    ctx: &SessionContext,
+    filter: &VirtualFilter,
+    schema: &SchemaRef,
+    table: &TableRef,
+) -> Result<Row> {
+    let size = match filter.reads(MEASURED) {
+        true => Size::of(ctx, table).await?,
+        false => Size::default(),
+    };
+    let next_id = match filter.reads(&["AUTO_INCREMENT"]) {
+        true => auto_increment(ctx, table).await?,
+        false => None,
+    };
     Ok(vec![
         Datum::text("def"),
         Datum::text(&schema.name.original),
@@ -197,7 +211,7 @@ async fn stored(ctx: &SessionContext, schema: &SchemaRef, table: &TableRef) -> R
         Datum::UInt(0),
         Datum::UInt(size.index_bytes),
         Datum::UInt(0),
-        maybe_uint(auto_increment(ctx, table).await?),
+        maybe_uint(next_id),
         changed_at(ctx, table),
         Datum::Null,
         Datum::Null,
@@ -265,7 +279,10 @@ fn partitions<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutu
         for (schema, table) in stored_tables(ctx, filter) {
             ctx.statement.check()?;
             for (at, id) in table.physical_ids().enumerate() {
-                let size = Size::of_one(ctx, id).await?;
+                let size = match filter.reads(MEASURED) {
+                    true => Size::of_one(ctx, id).await?,
+                    false => Size::default(),
+                };
                 let definition = table.partition.as_ref().map(|of| &of.definitions[at]);
                 let mut row = vec![
                     Datum::text("def"),

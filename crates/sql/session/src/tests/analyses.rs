@@ -348,3 +348,30 @@ async fn with_little_memory_all_rows_are_counted_and_the_sample_is_smaller() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_are_measured_only_for_who_asks_how_large_they_are() {
+    let cluster = Cluster::of_one_node().await;
+    let s = &mut cluster.nodes[0].session();
+    for (asked, is_measured) in [
+        (
+            "SELECT TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES",
+            false,
+        ),
+        ("SELECT PARTITION_NAME FROM information_schema.PARTITIONS", false),
+        (
+            "SELECT TABLE_NAME FROM information_schema.TABLES ORDER BY DATA_LENGTH",
+            true,
+        ),
+        (
+            "SELECT 1 FROM information_schema.PARTITIONS WHERE table_rows > 0",
+            true,
+        ),
+        ("SHOW TABLE STATUS", true),
+    ] {
+        cluster.gate.send_replace(Gate::default());
+        ok(s, asked).await;
+        assert_eq!(cluster.gate.borrow().surveyed > 0, is_measured, "{asked}");
+    }
+    cluster.stop().await;
+}
