@@ -87,7 +87,8 @@ impl Catalog {
         let mut pause = LOOK;
         while !open.is_empty() && began.elapsed() < patience {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LOOK_MAX);
+            // An answer lies there for a quarter of the time it took, at most.
+            pause = (began.elapsed() / 4).clamp(LOOK, LOOK_MAX);
             let ts = self.store.timestamp().await?;
             for (node, key) in open.clone() {
                 let row: Option<Stored<CallRow>> = rows::read_at(&self.store, key, ts).await?;

@@ -126,7 +126,7 @@ pub(crate) async fn account(console: &Console, peer: Peer, headers: &HeaderMap) 
     })
 }
 
-/// A browser that shows one of our pages runs nothing but our script, asks nobody else, and keeps nothing.
+/// A browser that shows one of our pages runs nothing but our script, asks nobody else, and keeps nothing but `assets`.
 pub(crate) async fn guarded(mut response: Response) -> Response {
     const RULES: &[(HeaderName, &str)] = &[
         (
@@ -140,9 +140,8 @@ pub(crate) async fn guarded(mut response: Response) -> Response {
         (CACHE_CONTROL, "no-store"),
     ];
     for (name, value) in RULES {
-        response
-            .headers_mut()
-            .insert(name.clone(), HeaderValue::from_static(value));
+        let header = response.headers_mut().entry(name);
+        header.or_insert(HeaderValue::from_static(value));
     }
     response
 }

@@ -12,6 +12,7 @@
 
 mod answer;
 mod api;
+mod assets;
 mod client;
 mod doors;
 mod live;

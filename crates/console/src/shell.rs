@@ -1,32 +1,15 @@
 //! What all pages share: the frame, the ways to the others, and how errors look.
 
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
 use axum::response::{Html, IntoResponse, Response};
 use ilmenite_error::{Error, Result};
 use maud::{DOCTYPE, Markup, html};
 
+use crate::assets::{ICON, SCRIPT, STYLE};
 use crate::client::Answers;
 use crate::page::{Pace, Page, Place};
 use crate::parts;
 use crate::visitors::Visitor;
-
-const STYLE: &str = include_str!("../assets/style.css");
-const SCRIPT: &str = include_str!("../assets/live.js");
-/// Ilmenite's crystals are plates.
-const ICON: &str = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><path fill="#5a63c8" d="M8 1l6 3.5L8 8 2 4.500z"/><path fill="#8f97e8" d="M2 6.500L8 10l6-3.500v2L8 12 2 8.500z"/><path fill="#5a63c8" d="M2 10.500L8 14l6-3.500v2L8 16l-6-3.500z"/></svg>"##;
-
-pub(crate) async fn style() -> Response {
-    ([(CONTENT_TYPE, "text/css; charset=utf-8")], STYLE).into_response()
-}
-
-pub(crate) async fn script() -> Response {
-    ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], SCRIPT).into_response()
-}
-
-pub(crate) async fn icon() -> Response {
-    ([(CONTENT_TYPE, "image/svg+xml")], ICON).into_response()
-}
 
 fn frame(title: &str, refresh: bool, top: Markup, main: Markup) -> Html<String> {
     let page = html! {
@@ -37,9 +20,9 @@ fn frame(title: &str, refresh: bool, top: Markup, main: Markup) -> Html<String> 
                 title { (title) " · Ilmenite" }
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                link rel="icon" href="/assets/icon.svg" type="image/svg+xml";
-                link rel="stylesheet" href="/assets/style.css";
-                script src="/assets/live.js" defer {}
+                link rel="icon" href=(ICON.address()) type="image/svg+xml";
+                link rel="stylesheet" href=(STYLE.address());
+                script src=(SCRIPT.address()) defer {}
                 @if refresh {
                     noscript { meta http-equiv="refresh" content="10"; }
                 }

@@ -288,6 +288,16 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
         assert_eq!(root.get("/jobs/1%20OR%201").await.status, 400);
         assert_eq!(root.get("/assets/../status").await.status, 404);
 
+        // Browsers keep no page, and the style only under the address that this version's pages have for it.
+        let page = root.get("/").await;
+        assert_eq!(page.header("cache-control"), Some("no-store"));
+        let mut quoted = page.body.split('"');
+        let style = quoted.find(|text| text.starts_with("/assets/style.css"));
+        let kept = root.get(style.expect("a style")).await;
+        assert_eq!(kept.header("cache-control"), Some("max-age=31536000, immutable"));
+        let of_another = root.get("/assets/style.css?0123456789abcdef").await;
+        assert_eq!(of_another.header("cache-control"), Some("no-store"));
+
         // Nodes know each other; others cannot make this one read.
         for headers in [
             vec![],

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{get, post};
 
-use crate::shell;
+use crate::assets;
 use crate::visit::Console;
 
 /// The pages. Those who have not logged in see the door, and what it looks like.
@@ -38,7 +38,5 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/settings", get(settings::show))
         .route("/login", get(login::show).post(login::enter))
         .route("/logout", post(login::leave))
-        .route("/assets/style.css", get(shell::style))
-        .route("/assets/live.js", get(shell::script))
-        .route("/assets/icon.svg", get(shell::icon))
+        .route("/assets/{name}", get(assets::show))
 }

@@ -5,7 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::answer::Answer;
+use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
 use crate::page::{Pace, Page, Place};
 use crate::parts;
@@ -57,7 +57,9 @@ impl Page for Settings {
                 (parts::list(answers.answers.get(1), "Nothing like that is set for a node.", of_nodes))
             }
             h2 { "Variables" }
-            (parts::list(answers.answers.first(), "No variable is called like that.", of_cluster))
+            (parts::list(answers.answers.first(), "No variable is called like that.", |variables| {
+                of_cluster(variables, !self.search.trim().is_empty())
+            }))
         }
     }
 
@@ -93,27 +95,45 @@ fn of_nodes(settings: &Answer) -> Markup {
     }
 }
 
-fn of_cluster(variables: &Answer) -> Markup {
+/// Hundreds have their defaults. They are folded away unless one is looked for: laying them out takes longer than all else.
+fn of_cluster(variables: &Answer, is_searched: bool) -> Markup {
+    let (changed, others): (Vec<Row<'_>>, Vec<_>) = variables
+        .rows()
+        .partition(|variable| variable.text("IS_CHANGED") == "1");
     html! {
-        p.dim { "Of the whole cluster. SET GLOBAL changes them; those that differ from their defaults come first." }
-        (parts::wide("Settings", html! {
+        p.dim { "Of the whole cluster. SET GLOBAL changes them." }
+        @if !changed.is_empty() {
+            (listed("Variables that were changed", &changed, true))
+        }
+        @if !others.is_empty() {
+            details.folded open[is_searched] {
+                summary { "As by default (" (others.len()) ")" }
+                (listed("Variables as by default", &others, false))
+            }
+        }
+    }
+}
+
+fn listed(title: &str, variables: &[Row<'_>], are_changed: bool) -> Markup {
+    parts::wide(
+        title,
+        html! {
             table.even {
                 thead { tr {
                     th scope="col" { "Variable" }
                     th scope="col" { "Value" }
-                    th.less scope="col" { "Default" }
+                    @if are_changed { th.less scope="col" { "Default" } }
                 } }
                 tbody {
-                    @for variable in variables.rows() {
-                        @let is_changed = variable.text("IS_CHANGED") == "1";
-                        tr.changed[is_changed] {
+                    @for variable in variables {
+                        tr.changed[are_changed] {
                             td { code { (variable.text("VARIABLE_NAME")) } }
                             td { (variable.text("VARIABLE_VALUE")) }
-                            td.less { @if is_changed { (variable.text("DEFAULT_VALUE")) } @else { span.dim { "same" } } }
+                            @if are_changed { td.less { (variable.text("DEFAULT_VALUE")) } }
                         }
                     }
                 }
             }
-        }))
-    }
+        },
+    )
 }

@@ -82,13 +82,16 @@ const FIRST_PAINT: &str = "new Promise((say) => { setTimeout(say, 1000, null); n
     all.getEntriesByName('first-contentful-paint').forEach((paint) => say(paint.startTime)))\
     .observe({ type: 'paint', buffered: true }); })";
 
+/// A browser on two cores takes about 100 ms for any page, and unoptimised code nearly as much again for one that asks all nodes.
+const PAINTED_MS: f64 = if cfg!(debug_assertions) { 400.0 } else { 200.0 };
+
 /// The best of many tries counts: a busy machine makes some of them slow, a slow page all.
 async fn paints_in_time(browser: &mut Browser, url: &str) {
     let mut best = f64::INFINITY;
     for tries in 1..=30 {
         browser.open(url).await;
         best = best.min(browser.evaluate(FIRST_PAINT).await.as_f64().unwrap_or(best));
-        if best <= 200.0 {
+        if best <= PAINTED_MS {
             println!("{url}: first paint after {best:.0} ms, at try {tries}");
             return;
         }

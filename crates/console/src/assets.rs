@@ -1,0 +1,56 @@
+//! The files that pages refer to. Nothing is painted before the style is there, so browsers keep them: under an address that has
+//! a hash of the content, which another version of the server does not share.
+
+use axum::extract::{Path, RawQuery};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use xxhash_rust::xxh3::xxh3_64;
+
+pub(crate) struct Asset {
+    name: &'static str,
+    media_type: &'static str,
+    text: &'static str,
+}
+
+pub(crate) const STYLE: Asset = Asset {
+    name: "style.css",
+    media_type: "text/css; charset=utf-8",
+    text: include_str!("../assets/style.css"),
+};
+pub(crate) const SCRIPT: Asset = Asset {
+    name: "live.js",
+    media_type: "text/javascript; charset=utf-8",
+    text: include_str!("../assets/live.js"),
+};
+pub(crate) const ICON: Asset = Asset {
+    name: "icon.svg",
+    media_type: "image/svg+xml",
+    text: include_str!("../assets/icon.svg"),
+};
+
+impl Asset {
+    pub(crate) fn address(&self) -> String {
+        format!("/assets/{}?{}", self.name, self.version())
+    }
+
+    fn version(&self) -> String {
+        format!("{:016x}", xxh3_64(self.text.as_bytes()))
+    }
+}
+
+pub(crate) async fn show(Path(name): Path<String>, RawQuery(version): RawQuery) -> Response {
+    let Some(asset) = [STYLE, SCRIPT, ICON].into_iter().find(|asset| asset.name == name) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    // Behind one address there may be nodes of two versions.
+    let keep = match version == Some(asset.version()) {
+        true => "max-age=31536000, immutable",
+        false => "no-store",
+    };
+    (
+        [(CONTENT_TYPE, asset.media_type), (CACHE_CONTROL, keep)],
+        asset.text,
+    )
+        .into_response()
+}
