@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::{self, finished_jobs, live_jobs};
+use crate::node::Node;
 use crate::recover;
 use crate::sim::Sim;
 use crate::table::{self, Decoder, Values};
@@ -83,19 +84,28 @@ pub async fn jobs_end(sim: &Arc<Sim>) -> bool {
     }
 }
 
-/// Every node comes back by itself: none is without its lease for long.
+/// Every node comes back by itself: none is without its lease for long, nor without a definition that it could not read.
 pub async fn nodes_come_back(sim: &Arc<Sim>) {
     let deadline = Instant::now() + sim.settings.node.lease * 2 + Duration::from_secs(5);
     while Instant::now() < deadline {
         let nodes = sim.nodes();
         let owned = nodes.iter().any(|node| node.catalog.owner_term().is_some());
-        if owned && nodes.iter().all(|node| node.catalog.is_live()) {
+        let is_back = |node: &Arc<Node>| {
+            node.catalog.is_live()
+                && !node
+                    .catalog
+                    .view()
+                    .all_tables()
+                    .any(|table| table.is_unreadable())
+        };
+        if owned && nodes.iter().all(is_back) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     sim.violation(
-        "a node does not get its lease back, or none becomes the owner, although all is well".into(),
+        "a node does not get its lease or its tables back, or none becomes the owner, although all is well"
+            .into(),
     );
 }
 

@@ -55,6 +55,12 @@ fn a_seed_with_an_unreadable_table_in_partitions_passes() {
     run(710_639..710_640, Duration::from_secs(600));
 }
 
+/// No job was left to wait for, so the tables were looked at before the only node had tried their definitions again.
+#[test]
+fn a_seed_whose_troubles_end_with_an_unreadable_table_passes() {
+    run(869..870, Duration::from_secs(600));
+}
+
 /// Others each time: `ILMENITE_SIM_SEED` repeats one.
 #[test]
 fn new_seeds_pass() {
