@@ -266,7 +266,7 @@ impl Work<'_> {
                 }
             }
             InsertSource::Query(query) => {
-                inserted.several = true;
+                (inserted.several, inserted.are_of_query) = (true, true);
                 self.insert_query(plan, query, &table, transaction, &mut inserted)
                     .await?;
             }

@@ -49,6 +49,7 @@ pub struct Inserted {
     wrote: bool,
     /// More than one row was given: the client is told how many there were.
     pub(crate) several: bool,
+    pub(crate) are_of_query: bool,
 }
 
 impl Inserted {
@@ -406,7 +407,9 @@ async fn insert_or_update(
     working.extend(row.datums[..table.public].iter().cloned());
     working.extend(beyond.iter().cloned());
     working.resize(plan.width.max(working.len()), Datum::Null);
-    let assigning = Assigning::new(table, &plan.assignments, &plan.checks, 0);
+    let mut assigning = Assigning::new(table, &plan.assignments, &plan.checks, 0);
+    // MySQL is lenient here only with several rows of VALUES, not with those of a query.
+    assigning.refuses_null = !inserted.several || inserted.are_of_query;
     let (new, failed) = assigning.apply(&working, &old, &work.reading(txn)).await?;
     if let Some(error) = failed {
         if !write.eval.ignores() {

@@ -50,6 +50,8 @@ pub(crate) struct Assigning<'p> {
     checks: &'p [RowCheck],
     target: usize,
     needs: Needs,
+    /// Whether NULL for a column that takes none is an error also outside strict mode.
+    pub refuses_null: bool,
 }
 
 /// A row as it is to be stored (TIMESTAMPs in UTC), and the condition of a view that it fails.
@@ -72,6 +74,7 @@ impl<'p> Assigning<'p> {
             assignments,
             checks,
             target,
+            refuses_null: false,
         }
     }
 
@@ -90,7 +93,7 @@ impl<'p> Assigning<'p> {
         let all = || {
             let (mut working, mut new) = (read.clone(), old.to_vec());
             for assignment in self.own(false) {
-                assign(self.table, assignment, &mut working, &mut new, &rt.eval)?;
+                self.assign(assignment, &mut working, &mut new, &rt.eval)?;
             }
             self.finish(working, old, new, &rt.eval)
         };
@@ -103,7 +106,7 @@ impl<'p> Assigning<'p> {
         for assignment in self.own(false) {
             let one = || {
                 let (mut working, mut new) = rows.clone();
-                assign(self.table, assignment, &mut working, &mut new, &rt.eval)?;
+                self.assign(assignment, &mut working, &mut new, &rt.eval)?;
                 Ok((working, new))
             };
             rows = rt.evaluate(&Needs::of([&assignment.value]), &rows.0, one).await?;
@@ -112,6 +115,32 @@ impl<'p> Assigning<'p> {
         let needs = Needs::of(self.checks.iter().map(|check| &check.condition));
         let finish = || self.finish(working.clone(), old, new.clone(), &rt.eval);
         rt.evaluate(&needs, working, finish).await
+    }
+
+    fn assign(
+        &self,
+        assignment: &AssignmentPlan,
+        working: &mut Row,
+        new: &mut [Datum],
+        eval: &EvalContext,
+    ) -> Result<()> {
+        let table = self.table;
+        // `c = c` keeps what is there, be it a date of zeros that would be refused today.
+        let is_itself =
+            matches!(assignment.value.op, Op::Column { slot, .. } if Some(slot) == assignment.slot);
+        if is_itself || table.info().columns[assignment.column].is_generated() {
+            return Ok(());
+        }
+        let value = value_of(table, assignment, working, eval, self.refuses_null)?;
+        let info = &table.info().columns[assignment.column];
+        if value == Datum::Null && info.field_type.is_not_null() {
+            return Err(Error::column_cannot_be_null(&info.name));
+        }
+        if let Some(slot) = assignment.slot {
+            working[slot] = value.clone();
+        }
+        new[assignment.column] = to_utc(value, &info.field_type, &eval.time_zone)?;
+        Ok(())
     }
 
     fn finish(
@@ -123,7 +152,7 @@ impl<'p> Assigning<'p> {
     ) -> Result<Assigned> {
         if changed(old, &new) {
             for assignment in self.own(true) {
-                assign(self.table, assignment, &mut working, &mut new, eval)?;
+                self.assign(assignment, &mut working, &mut new, eval)?;
             }
             if !derived(self.table, &mut new, None, eval)? {
                 new = old.to_vec();
@@ -148,36 +177,13 @@ fn value_of(
     assignment: &AssignmentPlan,
     row: &[Datum],
     eval: &EvalContext,
+    refuses_null: bool,
 ) -> Result<Datum> {
     let (value, from) = (
         assignment.value.eval_exact(row, eval)?,
         assignment.value.field_type(),
     );
-    column_value(table, assignment.column, value, from, eval, false)
-}
-
-fn assign(
-    table: &WritableTable,
-    assignment: &AssignmentPlan,
-    working: &mut Row,
-    new: &mut [Datum],
-    eval: &EvalContext,
-) -> Result<()> {
-    // `c = c` keeps what is there, be it a date of zeros that would be refused today.
-    let is_itself = matches!(assignment.value.op, Op::Column { slot, .. } if Some(slot) == assignment.slot);
-    if is_itself || table.info().columns[assignment.column].is_generated() {
-        return Ok(());
-    }
-    let value = value_of(table, assignment, working, eval)?;
-    let info = &table.info().columns[assignment.column];
-    if value == Datum::Null && info.field_type.is_not_null() {
-        return Err(Error::column_cannot_be_null(&info.name));
-    }
-    if let Some(slot) = assignment.slot {
-        working[slot] = value.clone();
-    }
-    new[assignment.column] = to_utc(value, &info.field_type, &eval.time_zone)?;
-    Ok(())
+    column_value(table, assignment.column, value, from, eval, refuses_null)
 }
 
 /// A row to change: its handle and its value as stored.
@@ -319,7 +325,7 @@ async fn changed_before(
             now[assignment.column] = new[assignment.column].clone();
         } else if changed(&old, &now) {
             let ty = &table.info().columns[assignment.column].field_type;
-            let value = value_of(table, assignment, &[], eval)?;
+            let value = value_of(table, assignment, &[], eval, false)?;
             now[assignment.column] = to_utc(value, ty, &eval.time_zone)?;
         }
     }

@@ -73,6 +73,29 @@ async fn insert_in_all_its_forms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn null_on_duplicate_key_is_refused_also_outside_strict_mode() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET sql_mode = ''").await;
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT NOT NULL)").await;
+    ok(s, "INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    let null = "ON DUPLICATE KEY UPDATE a = NULL";
+    for rows in ["VALUES (1, 1)", "SELECT 1, 1 UNION SELECT 2, 2"] {
+        assert_eq!(fails(s, &format!("INSERT INTO t {rows} {null}")).await, 1048);
+    }
+    // These make a 0 of it.
+    assert_eq!(
+        affected(s, &format!("INSERT IGNORE INTO t VALUES (1, 1) {null}")).await,
+        2
+    );
+    assert_eq!(
+        affected(s, &format!("INSERT INTO t VALUES (2, 1), (3, 3) {null}")).await,
+        3
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn update_and_delete() {
     let node = Node::open().await;
     let s = &mut node.session();
