@@ -316,5 +316,6 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("BIT_XOR({})", "i", 'i'),
     ("GROUP_CONCAT(HEX({}) ORDER BY 1)", "t", 't'),
     ("GROUP_CONCAT({} ORDER BY 1 DESC SEPARATOR ';')", "n", 't'),
-    ("GROUP_CONCAT(DISTINCT {} ORDER BY 1)", "i", 't'),
+    // Where types are mixed a text may stand here, and of 'a' and 'a ' either may be kept.
+    ("GROUP_CONCAT(DISTINCT ({}) | 0 ORDER BY 1)", "i", 't'),
 ];
