@@ -212,6 +212,10 @@ async fn every_variable_is_done_refused_or_warned_of() {
     )
     .await;
     assert!(variables.len() > 250, "{}", variables.len());
+    // Also those whose defaults go by the machine.
+    let changed = "SELECT variable_name FROM information_schema.variables_info \
+                   WHERE variable_scope = 'GLOBAL' AND default_value <> current_value";
+    assert_eq!(rows(&mut conn, changed).await, Vec::<Vec<String>>::new());
     let mut wrong = Vec::new();
     for variable in &variables {
         let [name, scope, default, support, low, high, possible] = &variable[..] else {

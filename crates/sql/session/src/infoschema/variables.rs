@@ -123,7 +123,7 @@ fn features() -> Vec<Row> {
 /// What becomes of setting each variable to another value than its default.
 fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for def in VARIABLES.iter() {
+    for (at, def) in VARIABLES.iter().enumerate() {
         if !filter.admits("VARIABLE_NAME", def.name) {
             continue;
         }
@@ -153,7 +153,7 @@ fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
         rows.push(vec![
             Datum::text(def.name),
             Datum::text(scope),
-            Datum::text(def.default),
+            Datum::text(&*ctx.engine.globals.default_of(at)),
             Datum::text(&*ctx.variable(def.name, Scope::Any)?),
             maybe_text(low),
             maybe_text(high),
