@@ -9,6 +9,9 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::{VirtualColumn, VirtualTable};
 
+/// Tables or partitions whose regions are asked for together. Each takes round trips to a store that is remote.
+pub(super) const MEASURED_AT_ONCE: usize = 8;
+
 /// Names are compared without regard to case. It is MySQL's, which clients name when they compare otherwise.
 pub(crate) const COLLATION: Collation = Collation::UTF8MB3_GENERAL_CI;
 

@@ -12,8 +12,7 @@ use ilmenite_planner::Privilege;
 use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, timestamp};
-use super::tables::MEASURED_AT_ONCE;
+use super::define::{Definition, MEASURED_AT_ONCE, Source, timestamp};
 use crate::context::SessionContext;
 use crate::quote::key_text;
 use crate::steering::Question;

@@ -7,7 +7,7 @@ use ilmenite_codec::{record_range, table_range};
 use ilmenite_store::{KeyRange, Timestamp};
 use ilmenite_types::{Datum, FieldFlags};
 
-use super::define::{Definition, Source, maybe_text, maybe_uint, timestamp, yes_no};
+use super::define::{Definition, MEASURED_AT_ONCE, Source, maybe_text, maybe_uint, timestamp, yes_no};
 use super::keys;
 use super::objects::{TableLike, stored_tables, table_entries};
 use super::partitions::partition_columns;
@@ -96,8 +96,6 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// Partitions. Each takes round trips to a store that is remote.
-pub(super) const MEASURED_AT_ONCE: usize = 8;
 /// The columns that have a `Size`. Clients ask for the names of all tables much more often than for these.
 const MEASURED: &[&str] = &["TABLE_ROWS", "AVG_ROW_LENGTH", "DATA_LENGTH", "INDEX_LENGTH"];
 
