@@ -521,11 +521,14 @@ impl Workers {
     fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
         let slots = f64::from(self.slots);
         let threads = threads.min(slots);
-        let usable = match cost.processors {
-            0 => threads,
-            kept_to => threads.min(f64::from(kept_to * self.nodes.max(1))),
+        let (usable, free) = match cost.processors {
+            0 => (threads, 1.0 - cost.load.powf(slots / threads)),
+            // To the system a processor with threads of the idle class is idle: statements come to it as to any other.
+            kept_to => (
+                threads.min(f64::from(kept_to * self.nodes.max(1))),
+                1.0 - cost.load,
+            ),
         };
-        let free = 1.0 - cost.load.powf(slots / usable);
         (usable * free.max(LEAST_SHARE)).min(threads * cost.share)
     }
 }
@@ -577,10 +580,14 @@ fn each_step_has_the_processors_that_it_can_keep_busy() {
         processors: 1,
         ..BuildCost::default()
     };
-    assert_eq!(workers.processors(2.0, &aside), 0.75, "one is left to statements");
+    assert_eq!(
+        workers.processors(2.0, &aside),
+        0.5,
+        "half of the one they keep to"
+    );
     let mut two = workers;
     (two.nodes, two.slots) = (2, 4);
-    assert_eq!(two.processors(4.0, &aside), 1.5, "on each node");
+    assert_eq!(two.processors(4.0, &aside), 1.0, "on each node");
 }
 
 #[cfg(test)]
