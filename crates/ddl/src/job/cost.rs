@@ -57,3 +57,18 @@ impl BuildCost {
         [reading, merging, writing, reconciling, verifying]
     }
 }
+
+#[cfg(test)]
+#[test]
+fn a_limit_holds_only_writing_and_each_node_by_itself() {
+    let cost = BuildCost {
+        bytes: 1000,
+        free_seconds: [1.0, 0.0, 2.0, 0.0, 0.5],
+        writing_nodes: 2,
+        ..BuildCost::default()
+    };
+    for (write_speed, writing) in [(0, 2.0), (1000, 2.0), (20, 25.0)] {
+        let planned = BuildCost { write_speed, ..cost }.planned_seconds();
+        assert_eq!(planned, [1.0, 0.0, writing, 0.0, 0.5]);
+    }
+}

@@ -521,13 +521,11 @@ impl Workers {
     fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
         let slots = f64::from(self.slots);
         let threads = threads.min(slots);
+        let kept_to = f64::from(cost.processors * self.nodes.max(1));
+        // To the system a processor with threads of the idle class is idle: statements come to it as to any other.
         let (usable, free) = match cost.processors {
             0 => (threads, 1.0 - cost.load.powf(slots / threads)),
-            // To the system a processor with threads of the idle class is idle: statements come to it as to any other.
-            kept_to => (
-                threads.min(f64::from(kept_to * self.nodes.max(1))),
-                1.0 - cost.load,
-            ),
+            _ => (threads.min(kept_to), 1.0 - cost.load),
         };
         (usable * free.max(LEAST_SHARE)).min(threads * cost.share)
     }
@@ -588,19 +586,4 @@ fn each_step_has_the_processors_that_it_can_keep_busy() {
     let mut two = workers;
     (two.nodes, two.slots) = (2, 4);
     assert_eq!(two.processors(4.0, &aside), 1.0, "on each node");
-}
-
-#[cfg(test)]
-#[test]
-fn a_limit_holds_only_writing_and_each_node_by_itself() {
-    let cost = BuildCost {
-        bytes: 1000,
-        free_seconds: [1.0, 0.0, 2.0, 0.0, 0.5],
-        writing_nodes: 2,
-        ..BuildCost::default()
-    };
-    for (write_speed, writing) in [(0, 2.0), (1000, 2.0), (20, 25.0)] {
-        let planned = BuildCost { write_speed, ..cost }.planned_seconds();
-        assert_eq!(planned, [1.0, 0.0, writing, 0.0, 0.5]);
-    }
 }
