@@ -172,7 +172,7 @@ impl SchemaView {
     }
 
     /// Is there a table whose row could not be read?
-    pub(crate) fn has_unreadable(&self) -> bool {
+    pub fn has_unreadable(&self) -> bool {
         self.unreadable().next().is_some()
     }
 

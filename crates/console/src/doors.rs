@@ -137,12 +137,13 @@ pub(crate) async fn guarded(mut response: Response) -> Response {
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (X_FRAME_OPTIONS, "DENY"),
         (REFERRER_POLICY, "same-origin"),
-        (CACHE_CONTROL, "no-store"),
     ];
+    let headers = response.headers_mut();
     for (name, value) in RULES {
-        let header = response.headers_mut().entry(name);
-        header.or_insert(HeaderValue::from_static(value));
+        headers.insert(name.clone(), HeaderValue::from_static(value));
     }
+    let keeping = headers.entry(CACHE_CONTROL);
+    keeping.or_insert(HeaderValue::from_static("no-store"));
     response
 }
 

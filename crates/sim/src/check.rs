@@ -90,14 +90,7 @@ pub async fn nodes_come_back(sim: &Arc<Sim>) {
     while Instant::now() < deadline {
         let nodes = sim.nodes();
         let owned = nodes.iter().any(|node| node.catalog.owner_term().is_some());
-        let is_back = |node: &Arc<Node>| {
-            node.catalog.is_live()
-                && !node
-                    .catalog
-                    .view()
-                    .all_tables()
-                    .any(|table| table.is_unreadable())
-        };
+        let is_back = |node: &Arc<Node>| node.catalog.is_live() && !node.catalog.view().has_unreadable();
         if owned && nodes.iter().all(is_back) {
             return;
         }
