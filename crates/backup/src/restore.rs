@@ -15,6 +15,7 @@ use ilmenite_sort::{
     DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, after_key, least_merge_bytes,
 };
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch, Timestamp};
+use ilmenite_table::whole_tables;
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -350,11 +351,9 @@ impl TaskKind for RestoreKind {
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
         if task.state == TaskState::Reverting {
             let meta: RestoreMeta = parse(&task.meta)?;
-            for id in meta.ids.all_new() {
-                let (start, end) = table_range(id);
-                let deleted = self.0.store().delete_range(KeyRange::new(start, end)).await;
-                deleted.map_err(|e| failed(e.into()))?;
-            }
+            let ranges = whole_tables(Vec::from_iter(meta.ids.all_new()));
+            let deleted = self.0.store().delete_ranges(ranges).await;
+            deleted.map_err(|e| failed(e.into()))?;
         }
         self.0.forget_uri(task.id).await.map_err(failed)
     }

@@ -391,7 +391,8 @@ pub trait Store: Send + Sync + 'static {
     /// Keys it already holds are no conflict. Waiters are served in order; deadlocks are found.
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>>;
 
-    /// Gives back the locks on `keys` (a statement rolled back), or with `None` all of them (the transaction ends).
+    /// Gives back the locks on `keys` (a statement rolled back), or with `None` all of them: the transaction ends, and once
+    /// that has succeeded a commit of it whose outcome was `Undetermined` has taken effect or never will.
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()>;
 
     /// All or nothing. Returns the commit timestamp once visible and (by `durability`) durable; frees the locks.
@@ -408,8 +409,8 @@ pub trait Store: Send + Sync + 'static {
     /// The regions that cover `range`, in key order: contiguous, at least one.
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>>;
 
-    /// As good as one of `timestamp`, and fit for `ingest`: the one before it is no transaction's, so that an engine that has to write
-    /// by a transaction can begin it there. Whoever holds garbage collection for an ingest holds it at that one.
+    /// As good as one of `timestamp`, and fit for `ingest`: no transaction leaves a record at it later, and the one before it is nobody's, so that
+    /// an engine that has to write by a transaction can begin it there. Whoever holds garbage collection for an ingest holds it at that one.
     async fn ingest_timestamp(&self) -> Result<Timestamp> {
         self.timestamp().await
     }
@@ -422,6 +423,14 @@ pub trait Store: Send + Sync + 'static {
     /// Removes every version of every key in `range`, for good and not transactionally: only for ranges that no
     /// reader or writer can reach any more. Idempotent.
     async fn delete_range(&self, range: KeyRange) -> Result<()>;
+
+    /// `delete_range` of each. Over TiKV's protocol a call asks every region of the cluster, however many ranges it has.
+    async fn delete_ranges(&self, ranges: Vec<KeyRange>) -> Result<()> {
+        for range in ranges {
+            self.delete_range(range).await?;
+        }
+        Ok(())
+    }
 
     async fn set_gc_hold(&self, hold: GcHold) -> Result<()>;
     async fn release_gc_hold(&self, id: &str) -> Result<()>;

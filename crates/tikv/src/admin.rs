@@ -149,11 +149,25 @@ impl Cluster {
         }
     }
 
-    /// From every store, past the regions.
-    pub(crate) async fn destroy_range(&self, range: KeyRange) -> Result<()> {
-        if range.is_empty() {
+    /// `Store::delete_ranges`.
+    pub(crate) async fn delete_ranges(&self, mut ranges: Vec<KeyRange>) -> Result<()> {
+        ranges.retain(|range| !range.is_empty());
+        if ranges.is_empty() {
             return Ok(());
         }
+        let goes = |key: &[u8]| ranges.iter().any(|range| range.contains(key));
+        let loses_its_primary =
+            |lock: &LockInfo| !is_pessimistic(lock) && goes(&lock.primary_lock) && !goes(&lock.key);
+        self.resolve_left(self.timestamp().await?, loses_its_primary)
+            .await?;
+        for range in ranges {
+            self.destroy_range(range).await?;
+        }
+        Ok(())
+    }
+
+    /// From every store, past the regions.
+    async fn destroy_range(&self, range: KeyRange) -> Result<()> {
         let mut backoff = self.backoff("delete range");
         let mut done = HashSet::new();
         loop {

@@ -17,13 +17,11 @@
 //! - **Where a TiDB runs** on the same cluster, it moves the safe point itself and minds our services. A safe point that
 //!   moved without us makes every node leave the rounds alone.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::rng;
-use ilmenite_proto::kvrpcpb::{LockInfo, ScanLockRequest};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, Timestamp,
 };
@@ -31,11 +29,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
-use crate::key;
-use crate::key_error::to_error;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
-use crate::resolve::Status;
 use crate::scan::TikvScan;
 
 /// Not the embedded engine's rows, which an `ilmenite store` has too, for the services it is told of.
@@ -46,13 +41,12 @@ const NODE_SERVICE: &str = "ilmenite/node/";
 /// The service in whose name the safe point is moved; PD expects it to be there for ever.
 const WORKER_SERVICE: &str = "gc_worker";
 const NODE_TTL_SECONDS: i64 = 120;
-const LOCKS_PER_PAGE: u32 = 1024;
 
 /// The row that says who made the last round.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Round {
     node: String,
-    /// When it began, and the safe point it reached (0: not yet).
+    /// When it began, and the safe point that rounds have reached, or are about to.
     began: Timestamp,
     safe_point: Timestamp,
 }
@@ -294,17 +288,23 @@ impl Gc {
             Err(Error::WriteConflict { .. }) => return Ok(None),
             Err(e) => return Err(e),
         }
-        let Some(safe_point) = self.advance(began, before).await? else {
+        let Some(target) = self.target(began, before).await? else {
             return Ok(None);
         };
-        round.safe_point = safe_point;
+        cluster.resolve_left(target, |_| true).await?;
+        // Said before it is done: a move that the row does not have would be taken for a TiDB's, and end the rounds for good.
+        round.safe_point = round.safe_point.max(target);
         self.write(Bytes::from_static(ROUND_KEY), Some(encode(&round)?), Check::None)
             .await?;
+        let reached = cluster.pd.update_gc_safe_point(target).await?;
+        let mut state = self.state.lock();
+        state.safe_point = state.safe_point.max(reached);
         METRICS.gc_rounds.inc();
-        Ok(Some(safe_point))
+        Ok(Some(reached))
     }
 
-    async fn advance(&self, now: Timestamp, before: Timestamp) -> Result<Option<Timestamp>> {
+    /// Where the safe point may go, if that is beyond `before`.
+    async fn target(&self, now: Timestamp, before: Timestamp) -> Result<Option<Timestamp>> {
         let cluster = self.cluster();
         let life = cluster.options.gc_life_time.as_millis() as u64;
         let mut target = Timestamp::from_millis(now.millis().saturating_sub(life));
@@ -320,15 +320,7 @@ impl Gc {
             .update_service_safe_point(WORKER_SERVICE, target, i64::MAX)
             .await?;
         self.look_for_orphan(&least.service_id, &holds).await?;
-        let target = target.min(least.safe_point);
-        if target <= before {
-            return Ok(None);
-        }
-        self.resolve_before(target).await?;
-        let reached = cluster.pd.update_gc_safe_point(target).await?;
-        let mut state = self.state.lock();
-        state.safe_point = state.safe_point.max(reached);
-        Ok(Some(reached))
+        Ok(Some(target.min(least.safe_point)).filter(|target| *target > before))
     }
 
     /// The least of all services is a hold: it should have a row.
@@ -349,52 +341,5 @@ impl Gc {
                 .await?;
         }
         Ok(())
-    }
-
-    /// Ends every transaction that began at or before `safe_point` and left locks: what is committed must be seen to be,
-    /// before the record of it may be collected.
-    async fn resolve_before(&self, safe_point: Timestamp) -> Result<()> {
-        let cluster = self.cluster();
-        let mut start = Bytes::new();
-        loop {
-            let mut backoff = cluster.backoff("resolving old locks");
-            let region = cluster.regions.locate(&start, &mut backoff).await?;
-            let request = ScanLockRequest {
-                max_version: safe_point.0,
-                start_key: start.clone(),
-                end_key: region.end.clone(),
-                limit: LOCKS_PER_PAGE,
-                ..ScanLockRequest::default()
-            };
-            let answer = match cluster.send(&region, request, cluster.options.call_timeout).await {
-                Ok(answer) => answer,
-                Err(failure) => {
-                    cluster.react(&region, &failure, &mut backoff).await?;
-                    continue;
-                }
-            };
-            if let Some(e) = answer.error {
-                return Err(to_error(*e, safe_point));
-            }
-            let full = answer.locks.len() >= LOCKS_PER_PAGE as usize;
-            let last = answer.locks.last().map(|lock| lock.key.clone());
-            let mut by_txn: BTreeMap<u64, Vec<LockInfo>> = BTreeMap::new();
-            for lock in answer.locks {
-                by_txn.entry(lock.lock_version).or_default().push(lock);
-            }
-            for locks in by_txn.into_values() {
-                let status = cluster
-                    .txn_status(&locks[0], Timestamp::ZERO, true, &mut backoff)
-                    .await?;
-                if let Status::Ended(outcome) = status {
-                    cluster.clear_locks(&locks, outcome, &mut backoff).await?;
-                }
-            }
-            start = match last {
-                Some(last) if full => key::after(&last),
-                _ if region.end.is_empty() => return Ok(()),
-                _ => region.end.clone(),
-            };
-        }
     }
 }

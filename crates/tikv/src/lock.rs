@@ -265,7 +265,18 @@ impl Engine {
         }
     }
 
+    /// `Store::unlock`.
     pub(crate) async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
+        self.give_locks_back(start_ts, keys).await?;
+        // A commit in one phase needs no lock: only a record at its primary keeps it from coming late.
+        if let (None, Some(primary)) = (keys, self.registry.undecided(start_ts)) {
+            self.cluster.decide(&primary, start_ts).await?;
+            self.registry.decided(start_ts);
+        }
+        Ok(())
+    }
+
+    async fn give_locks_back(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
         let Some(txn) = self.registry.get(start_ts) else {
             return Ok(());
         };

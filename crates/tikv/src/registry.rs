@@ -121,6 +121,8 @@ impl Txn {
 /// All transactions of this node that began and have not ended, and the timestamps of ingests under way.
 pub(crate) struct Registry {
     txns: Mutex<BTreeMap<Timestamp, Arc<Txn>>>,
+    /// Those whose commit may still be under way though it was given up: the primary, and since when.
+    undecided: Mutex<BTreeMap<Timestamp, (Bytes, Instant)>>,
     ingests: Mutex<BTreeMap<u64, Timestamp>>,
     bytes: AtomicUsize,
     bytes_per_txn: usize,
@@ -131,6 +133,7 @@ impl Registry {
     pub(crate) fn new(bytes_per_txn: usize, bytes_in_all: usize) -> Self {
         Registry {
             txns: Mutex::default(),
+            undecided: Mutex::default(),
             ingests: Mutex::default(),
             bytes: AtomicUsize::new(0),
             bytes_per_txn,
@@ -167,9 +170,27 @@ impl Registry {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
+    /// Nobody could be asked what became of its commit. That is remembered beyond `end`.
+    pub(crate) fn leave_undecided(&self, start_ts: Timestamp, primary: Bytes) {
+        self.undecided.lock().insert(start_ts, (primary, Instant::now()));
+    }
+
+    /// The primary of such a transaction.
+    pub(crate) fn undecided(&self, start_ts: Timestamp) -> Option<Bytes> {
+        let undecided = self.undecided.lock();
+        undecided.get(&start_ts).map(|(primary, _)| primary.clone())
+    }
+
+    pub(crate) fn decided(&self, start_ts: Timestamp) {
+        self.undecided.lock().remove(&start_ts);
+    }
+
     /// Gives up transactions that are older than transactions may become. They stay known until their owners end them: what
     /// was locked or written for one may be gone, so it must not commit the rest.
     pub(crate) fn give_up_older_than(&self, age: Duration) {
+        self.undecided
+            .lock()
+            .retain(|_, (_, since)| since.elapsed() <= age);
         for txn in self.txns.lock().values().filter(|t| t.is_older_than(age)) {
             txn.stop_heartbeat();
             if txn.locks.lock().lost.replace(TOO_OLD.into()).is_none() {

@@ -161,10 +161,8 @@ impl Store for TikvStore {
     }
 
     async fn ingest_timestamp(&self) -> Result<Timestamp> {
-        let start_ts = self.timestamp().await?;
-        // Until PD has passed it, it is no timestamp to read at.
-        self.timestamp().await?;
-        Ok(start_ts.next())
+        self.cluster().check_open()?;
+        self.cluster().pd.timestamps(2).await
     }
 
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
@@ -173,8 +171,12 @@ impl Store for TikvStore {
     }
 
     async fn delete_range(&self, range: KeyRange) -> Result<()> {
+        self.delete_ranges(vec![range]).await
+    }
+
+    async fn delete_ranges(&self, ranges: Vec<KeyRange>) -> Result<()> {
         self.cluster().check_open()?;
-        self.cluster().destroy_range(range).await
+        self.cluster().delete_ranges(ranges).await
     }
 
     async fn set_gc_hold(&self, hold: GcHold) -> Result<()> {

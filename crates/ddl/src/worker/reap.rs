@@ -167,17 +167,19 @@ impl Worker {
         if !ranges.is_empty() && self.rows.job(id).await?.is_some() {
             return Ok(false);
         }
-        let mut all_gone = true;
-        for stored in ranges {
-            if !doomed::may_delete(&self.store, &stored.key, &stored.value.range).await? {
-                all_gone = false;
-                continue;
+        let mut due = Vec::new();
+        for stored in &ranges {
+            if doomed::may_delete(&self.store, &stored.key, &stored.value.range).await? {
+                due.push(stored);
             }
-            self.store.delete_range(stored.value.range.clone()).await?;
-            self.rows.range_deleted(&stored).await?;
+        }
+        let of_keys = due.iter().map(|stored| stored.value.range.clone()).collect();
+        self.store.delete_ranges(of_keys).await?;
+        for stored in &due {
+            self.rows.range_deleted(stored).await?;
             tracing::info!(job = id, what = stored.value.what, "range deleted");
         }
-        Ok(all_gone)
+        Ok(due.len() == ranges.len())
     }
 
     /// Removes what no live job owns.

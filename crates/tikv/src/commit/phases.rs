@@ -360,7 +360,8 @@ impl Phases {
     /// Replies were lost: what became of the transaction?
     async fn decide(&self) -> Result<Outcome> {
         let (primary, start_ts) = (self.plan.primary_key(), self.txn.start_ts);
-        self.cluster().decide(primary, start_ts).await
+        let outcome = self.cluster().decide(primary, start_ts).await;
+        outcome.inspect_err(|_| self.engine.registry.leave_undecided(start_ts, primary.clone()))
     }
 
     async fn commit_rest(&mut self, done: Vec<Bytes>, commit_ts: Timestamp) {

@@ -57,7 +57,12 @@ impl Pd {
 
     /// A timestamp nobody else gets, greater than every one given before.
     pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
-        self.tso.get(self.core.options.retry_time).await
+        self.timestamps(1).await
+    }
+
+    /// So many that follow each other; the last of them.
+    pub(crate) async fn timestamps(&self, count: usize) -> Result<Timestamp> {
+        self.tso.get(count, self.core.options.retry_time).await
     }
 
     /// The greatest timestamp seen so far, without asking.

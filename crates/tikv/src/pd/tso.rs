@@ -24,7 +24,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Between requests that fail. Whoever waits for a timestamp has bounds of his own.
 const PAUSE: RetryPolicy = RetryPolicy::endless(Duration::from_millis(40), Duration::from_millis(1280));
 
-type Waiter = oneshot::Sender<Timestamp>;
+/// Of so many timestamps; it is told the last.
+struct Waiter {
+    count: usize,
+    told: oneshot::Sender<Timestamp>,
+}
 
 pub(super) struct Tso {
     waiters: mpsc::Sender<Waiter>,
@@ -46,10 +50,10 @@ impl Tso {
         Tso { waiters, shared }
     }
 
-    pub(super) async fn get(&self, within: Duration) -> Result<Timestamp> {
-        let (tx, rx) = oneshot::channel();
+    pub(super) async fn get(&self, count: usize, within: Duration) -> Result<Timestamp> {
+        let (told, rx) = oneshot::channel();
         let asked = async {
-            self.waiters.send(tx).await.ok()?;
+            self.waiters.send(Waiter { count, told }).await.ok()?;
             rx.await.ok()
         };
         match tokio::time::timeout(within, asked).await {
@@ -80,7 +84,7 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
     let mut failures = 0u32;
     loop {
         // Those whose caller has gone cost nothing more.
-        waiting.retain(|w| !w.is_closed());
+        waiting.retain(|w| !w.told.is_closed());
         if waiting.is_empty() {
             match queue.recv().await {
                 Some(waiter) => waiting.push(waiter),
@@ -92,15 +96,16 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
         {
             waiting.push(waiter);
         }
+        let count: usize = waiting.iter().map(|w| w.count).sum();
         let request = TsoRequest {
             header: Some(core.header()),
-            count: waiting.len() as u32,
+            count: count as u32,
             ..TsoRequest::default()
         };
         let began = Instant::now();
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, ask(&core, &mut stream, request)).await;
         let answer = answer.unwrap_or_else(|_| Err("no answer".into()));
-        match answer.and_then(|a| timestamps(a, waiting.len())) {
+        match answer.and_then(|a| timestamps(a, count)) {
             Ok((first, last)) => {
                 failures = 0;
                 METRICS.requests.with_label_values(&["Tso", "ok"]).inc();
@@ -108,9 +113,11 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
                 let took = began.elapsed().as_secs_f64();
                 METRICS.request_seconds.with_label_values(&["Tso"]).observe(took);
                 shared.last.fetch_max(last, Ordering::SeqCst);
-                for (i, waiter) in waiting.drain(..).enumerate() {
+                let mut next = first;
+                for waiter in waiting.drain(..) {
+                    next += waiter.count as u64;
                     // One that has gone leaves its timestamp unused.
-                    let _ = waiter.send(Timestamp(first + i as u64));
+                    let _ = waiter.told.send(Timestamp(next - 1));
                 }
             }
             Err(problem) => {

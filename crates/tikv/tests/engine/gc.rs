@@ -6,7 +6,7 @@ use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, GcHold, LockRequest, Store, Timestamp};
 
 use crate::fake::mvcc::Lock;
-use crate::fake::{Fake, options};
+use crate::fake::{Fake, Trouble, options};
 
 fn eager() -> ilmenite_tikv::TikvOptions {
     let mut eager = options();
@@ -200,4 +200,25 @@ async fn rounds_are_shared_and_left_to_others() {
         }
     }
     panic!("the rounds go on beside a TiDB");
+}
+
+/// What a round has moved before it failed is not taken for a TiDB's doing.
+#[tokio::test(flavor = "multi_thread")]
+async fn rounds_go_on_after_one_that_broke_off() {
+    let fake = Fake::start(1).await;
+    let mut quick = eager();
+    quick.retry_time = Duration::from_secs(2);
+    let s = fake.connect_with(quick.clone()).await;
+    s.run_gc().await.unwrap().unwrap();
+    settle().await;
+    // The round is claimed; then its row cannot be written any more.
+    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::ZERO));
+    fake.plan("KvPrewrite", usize::MAX, Trouble::Fail);
+    s.run_gc().await.unwrap_err();
+    s.close().await.unwrap();
+    fake.calm();
+    let reached = fake.world.lock().safe_point;
+    (quick.gc, quick.gc_interval) = (true, Duration::from_millis(50));
+    let _other = fake.connect_with(quick).await;
+    until("the next round", || fake.world.lock().safe_point > reached).await;
 }

@@ -141,3 +141,17 @@ async fn a_closed_store_says_so() {
     assert!(error.contains("closed"), "{error}");
     assert!(s.get(b"a", ilmenite_store::Timestamp(1)).await.is_err());
 }
+
+/// A commit or a rollback at the same timestamp would leave its record in the place of an ingested entry.
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_else_has_the_timestamps_of_an_ingest() {
+    let fake = Fake::start(1).await;
+    let s = fake.connect().await;
+    for _ in 0..100 {
+        let (before, ingest, after) = tokio::join!(s.timestamp(), s.ingest_timestamp(), s.timestamp());
+        let ingest = ingest.unwrap();
+        for other in [before.unwrap(), after.unwrap()] {
+            assert!(other != ingest && other != ingest.prev());
+        }
+    }
+}

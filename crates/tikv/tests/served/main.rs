@@ -3,6 +3,7 @@
 
 mod support;
 
+mod builds;
 mod large;
 mod restarts;
 mod trouble;

@@ -299,6 +299,11 @@ impl Fake {
         self.plan(method, times, Trouble::Refuse(e));
     }
 
+    /// No more trouble.
+    pub(crate) fn calm(&self) {
+        self.world.lock().planned.clear();
+    }
+
     /// Trouble that has not come yet.
     pub(crate) fn planned(&self) -> usize {
         self.world.lock().planned.iter().map(|p| p.times).sum()

@@ -1,0 +1,92 @@
+//! A node dies when it has committed a primary: the transaction's other keys must not be lost with the record of that.
+
+use std::time::Duration;
+
+use ilmenite_proto::kvrpcpb::Op;
+use ilmenite_store::conformance::b;
+use ilmenite_store::{Error, KeyRange, Store, Timestamp};
+use ilmenite_tikv::{TikvOptions, TikvStore};
+
+use crate::fake::mvcc::Lock;
+use crate::fake::{Fake, Trouble, options};
+
+fn eager() -> TikvOptions {
+    TikvOptions {
+        gc_life_time: Duration::ZERO,
+        ..options()
+    }
+}
+
+fn leave(fake: &Fake, op: Op, start_ts: Timestamp, key: &str, primary: &str) {
+    fake.world.lock().mvcc.keys.entry(b(key)).or_default().lock = Some(Lock {
+        op,
+        start_ts: start_ts.0,
+        primary: b(primary),
+        value: b("written"),
+        ttl_ms: 1,
+        for_update_ts: start_ts.0,
+        min_commit_ts: 0,
+        txn_size: 2,
+    });
+}
+
+/// Its primary `d` is committed, `z` is still locked. Returns its start.
+async fn half_committed(fake: &Fake, s: &TikvStore) -> Timestamp {
+    let start_ts = s.timestamp().await.unwrap();
+    leave(fake, Op::Put, start_ts, "d", "d");
+    leave(fake, Op::Put, start_ts, "z", "d");
+    let commit_ts = s.timestamp().await.unwrap();
+    let primary = |key: &[u8]| key == b"d";
+    fake.world
+        .lock()
+        .mvcc
+        .resolve(start_ts.0, commit_ts.0, primary, &[]);
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    start_ts
+}
+
+async fn assert_committed(s: &TikvStore) {
+    let now = s.timestamp().await.unwrap();
+    assert_eq!(s.get(b"z", now).await.unwrap(), Some(b("written")));
+}
+
+/// The primary is an entry of an index that is dropped, or a note of a build that has ended.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_outlives_the_range_of_its_primary() {
+    let fake = Fake::start(2).await;
+    fake.world.lock().split(b"m");
+    let s = fake.connect().await;
+    half_committed(&fake, &s).await;
+    let other = s.timestamp().await.unwrap();
+    leave(&fake, Op::Put, other, "y", "y");
+    s.delete_range(KeyRange::new("c", "e")).await.unwrap();
+    assert_committed(&s).await;
+    let is_left_alone = fake.world.lock().mvcc.keys[&b("y")].lock.is_some();
+    assert!(is_left_alone, "it has nothing to do with the range");
+}
+
+/// A statement that failed has left a pessimistic lock, which names a primary that the transaction gave up.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_primary_does_not_decide() {
+    let fake = Fake::start(1).await;
+    let s = fake.connect_with(eager()).await;
+    let start_ts = half_committed(&fake, &s).await;
+    leave(&fake, Op::PessimisticLock, start_ts, "b", "a");
+    s.run_gc().await.unwrap().unwrap();
+    assert_eq!(fake.world.lock().mvcc.locks(), 0);
+    assert_committed(&s).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_tells_no_locks_is_not_asked_for_ever() {
+    let fake = Fake::start(1).await;
+    let impatient = TikvOptions {
+        retry_time: Duration::from_secs(1),
+        ..eager()
+    };
+    let s = fake.connect_with(impatient).await;
+    fake.plan("KvScanLock", usize::MAX, Trouble::Fail);
+    let round = tokio::time::timeout(Duration::from_secs(20), s.run_gc()).await;
+    assert!(matches!(round, Ok(Err(Error::Unavailable(_)))), "{round:?}");
+    assert_eq!(fake.world.lock().safe_point, 0);
+}
