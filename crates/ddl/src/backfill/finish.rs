@@ -175,7 +175,8 @@ impl Backfill {
             for (index_id, all) in ranges {
                 if let Some(range) = self.occupied_range(&all, ts).await? {
                     let regions = self.store().regions(&range).await.map_err(store_error)?;
-                    sides.push((index_id, range, regions.into_iter().map(Piece::of).collect()));
+                    // Not only between the ends that were found: the build has found its own in the same way.
+                    sides.push((index_id, all, regions.into_iter().map(Piece::of).collect()));
                 }
             }
         }

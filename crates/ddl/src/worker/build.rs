@@ -18,7 +18,7 @@ use super::outcome::{Action, StepError, StepResult};
 use crate::backfill::distinct::{Distinct, KeyColumns};
 use crate::backfill::meta::{
     BACKFILL_KIND, BuildFailure, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput,
-    READ_STEP, RESOLVING_KIND, ReadOutput, VERIFY_STEP, parse, value,
+    READ_STEP, RESOLVING_KIND, ReadOutput, VERIFY_STEP, VerifyPart, parse, value,
 };
 use crate::error::DdlError;
 use crate::job::{Conflict, Job, JobState, Stage, Sweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
@@ -408,7 +408,8 @@ impl Worker {
             if table != index && begins_anew_with_a_sort(next) {
                 return Ok(Action::JobOnly);
             } else if table != index {
-                return Err(self.inconsistency(&meta, id, table, index).await.into());
+                let ts = self.verified_at(&task).await?;
+                return Err(self.inconsistency(&meta, id, ts, [table, index]).await.into());
             }
             next.verified
                 .extend((meta.verify == Verify::Full).then(|| VerifiedIndex {
@@ -421,26 +422,39 @@ impl Worker {
         Ok(Action::Publish)
     }
 
-    /// The error of an index that is not equal to its table: the first row that shows it, if one can be found.
+    /// The snapshot that verification has read; now, if it found nothing to read.
+    async fn verified_at(&self, task: &Task) -> StepResult<Timestamp> {
+        let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
+        Ok(
+            match subtasks.iter().find(|subtask| subtask.step == VERIFY_STEP) {
+                Some(subtask) => parse::<VerifyPart>(&subtask.meta)?.ts,
+                None => self.store.timestamp().await?,
+            },
+        )
+    }
+
+    /// The error of an index that was not equal to its table at `ts`, with the first row that shows it. Looked for in the same
+    /// snapshot: the row may have been written since, and where there is none it was the reading that went wrong.
     async fn inconsistency(
         &self,
         meta: &BuildMeta,
         id: i64,
-        table: EntryDigest,
-        index: EntryDigest,
+        ts: Timestamp,
+        [table, index]: [EntryDigest; 2],
     ) -> DdlError {
         let counts = format!(
             "entries due by the table's rows: {} (hash {:032x}), entries in the index: {} (hash {:032x})",
             table.entries, table.sum, index.entries, index.sum
         );
-        let checked = match self.store.timestamp().await {
-            Ok(ts) => ilmenite_table::check_index_at(&self.store, &meta.table, id, ts, &self.stop).await,
-            Err(error) => Err(error.into()),
+        let found = match id {
+            COPIES => "the copy of the rows differs".to_owned(),
+            _ => match ilmenite_table::check_index_at(&self.store, &meta.table, id, ts, &self.stop).await {
+                Err(ilmenite_table::Error::Inconsistent { detail, .. }) => detail,
+                Err(error) => format!("the row could not be looked for ({error})"),
+                Ok(()) => "a second reading of the same snapshot finds no difference".to_owned(),
+            },
         };
-        let detail = match checked {
-            Err(ilmenite_table::Error::Inconsistent { detail, .. }) => format!("{detail}; {counts}"),
-            _ => counts,
-        };
+        let detail = format!("{found}; {counts}; built at {}, verified at {ts}", meta.snapshot);
         DdlError::Inconsistent {
             table: meta.table.name.original.clone(),
             index: meta.index_name(id),
