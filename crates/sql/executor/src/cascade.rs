@@ -3,6 +3,8 @@
 //! The row is written first: its key is locked then, and nobody begins to refer to it. Those that refer to it follow in
 //! pieces, through the same door, so that what refers to them follows in turn. Who reads them sees what the statement has
 //! written so far.
+//!
+//! Foreign keys take their turns as in InnoDB: one that keeps a row from being deleted has no say about rows that went by an earlier one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use futures::future::BoxFuture;
 use ilmenite_catalog::{KeyPath, ReferentialAction, Referral, TableId};
 use ilmenite_codec::{Handle, key};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Transaction};
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp, Transaction};
 use ilmenite_table::{IndexCodec, OldRow, Row, RowChange, RowOutcome, WriteOptions};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
@@ -43,6 +45,9 @@ struct Followers<'a> {
     pending: Vec<(Bytes, Option<Vec<Datum>>)>,
 }
 
+/// A change that is made, and the row as it was stored.
+type Changed<'c> = (&'c RowChange<'c>, &'c Bytes);
+
 fn changes_others(table: &WritableTable) -> bool {
     let mut referrals = table.info().foreign_keys.referred_by.iter();
     referrals.any(|r| r.on_delete.changes_rows() || r.on_update.changes_rows())
@@ -71,7 +76,12 @@ impl WriteContext<'_> {
             let before = txn.savepoint();
             let one = std::slice::from_ref(change);
             match self.apply_tied(table, txn, one, options, Way::default()).await {
-                Ok(one) => outcomes.extend(one),
+                Ok(one) => {
+                    if matches!(one[..], [RowOutcome::Referenced { .. }]) {
+                        txn.rollback_to(before);
+                    }
+                    outcomes.extend(one);
+                }
                 Err(error) if breaks_rule(&error) => {
                     txn.rollback_to(before);
                     self.eval.warn(error);
@@ -109,30 +119,45 @@ impl WriteContext<'_> {
         old: OldRow<'_>,
         by: (TableId, i64),
     ) -> Result<()> {
-        let mut referrals = table.info().foreign_keys.referred_by.iter().enumerate();
-        let found = referrals.find(|(_, r)| (r.child.table, r.foreign_key) == by);
-        let (Some((at, referral)), Some(stored)) = (found, old.stored) else {
+        let mut referrals = table.info().foreign_keys.referred_by.iter();
+        let found = referrals.position(|r| (r.child.table, r.foreign_key) == by);
+        let (Some(at), Some(stored)) = (found, old.stored) else {
             return Ok(());
         };
-        let Some(begins) = table.writer.followers_of(at)?.of(old.handle, stored)? else {
-            return Ok(());
-        };
-        let followers = self.followers(referral)?;
         let ts = self.env.store.timestamp().await?;
+        if let Some(key) = self
+            .first_follower(table, txn, at, (old.handle, stored), ts)
+            .await?
+        {
+            txn.lock(vec![key], ts, self.env.settings.lock_wait_timeout)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// The key of a row that refers to this one by the table's referral of that number.
+    async fn first_follower(
+        &self,
+        table: &WritableTable,
+        txn: &Transaction,
+        at: usize,
+        (handle, stored): (&Handle, &Bytes),
+        ts: Timestamp,
+    ) -> Result<Option<Bytes>> {
+        let Some(begins) = table.writer.followers_of(at)?.of(handle, stored)? else {
+            return Ok(None);
+        };
+        let followers = self.followers(&table.info().foreign_keys.referred_by[at])?;
         let options = ScanOptions {
             limit: 1,
             ..ScanOptions::default()
         };
         let mut scan = txn.scan_at(KeyRange::prefix(&begins), ts, options)?;
         let mut batch = KvBatch::new();
-        if scan.next_batch(&mut batch).await?
-            && let Some((entry, value)) = batch.iter().next()
-        {
-            let key = followers.row_key(entry, &Bytes::copy_from_slice(value))?;
-            txn.lock(vec![key], ts, self.env.settings.lock_wait_timeout)
-                .await?;
-        }
-        Ok(())
+        scan.next_batch(&mut batch).await?;
+        let first = batch.iter().next();
+        let key = first.map(|(entry, value)| followers.row_key(entry, &Bytes::copy_from_slice(value)));
+        key.transpose()
     }
 
     fn apply_tied<'f>(
@@ -191,25 +216,108 @@ impl WriteContext<'_> {
                 None => None,
             });
         }
-        let outcomes = self.apply_alone(table, txn, changes, options).await?;
-        let referrals = table.info().foreign_keys.referred_by.iter().enumerate();
-        for (at, referral) in referrals {
+        let mut outcomes = self.apply_alone(table, txn, changes, options).await?;
+        let turns = self.turns(table);
+        let mut written: Vec<Changed<'_>> = Vec::with_capacity(changes.len());
+        for ((change, stored), outcome) in changes.iter().zip(&olds).zip(&mut outcomes) {
+            let Some(stored) = stored else { continue };
+            let is_kept = change.new.is_none() && matches!(outcome, RowOutcome::Referenced { .. });
+            // Where the way leads back, the row would be met again: it is still there.
+            if is_kept && turns.len() > 1 && !self.comes_back(table)? {
+                self.follow(table, txn, &turns, &std::mem::take(&mut written), way)
+                    .await?;
+                let in_turns = self.delete_in_turns(table, txn, &turns, (change, stored), options, way);
+                *outcome = in_turns.await?;
+            } else if *outcome == RowOutcome::Written {
+                written.push((change, stored));
+            }
+        }
+        self.follow(table, txn, &turns, &written, way).await?;
+        Ok(outcomes)
+    }
+
+    /// The numbers of the table's referrals: those to its primary key first, and otherwise by name.
+    fn turns(&self, table: &WritableTable) -> Vec<usize> {
+        let info = table.info();
+        let referrals = &info.foreign_keys.referred_by;
+        let of_index = || Some(&info.columns[info.primary_index()?.columns.first()?.offset]);
+        let primary = info.handle_column().or_else(of_index).map(|column| column.id);
+        let mut turns: Vec<usize> = (0..referrals.len()).collect();
+        turns.sort_by_cached_key(|at| {
+            let referral = &referrals[*at];
+            let child = self.env.pins.pinned(referral.child.table);
+            let key = child
+                .as_ref()
+                .and_then(|child| child.foreign_keys.by_id(referral.foreign_key));
+            (
+                referral.columns.first().copied() != primary,
+                key.map(|key| key.name.original.clone()),
+            )
+        });
+        turns
+    }
+
+    /// Of a row that is referred to as things stand. If it stays, the caller takes back what has followed it by then.
+    async fn delete_in_turns(
+        &self,
+        table: &WritableTable,
+        txn: &mut Transaction,
+        turns: &[usize],
+        (change, stored): Changed<'_>,
+        options: WriteOptions<'_>,
+        way: &Way,
+    ) -> Result<RowOutcome> {
+        let old = change.old.ok_or_else(|| Error::bug("no row is to be deleted"))?;
+        for &at in turns {
+            let referral = &table.info().foreign_keys.referred_by[at];
+            if referral.on_delete.changes_rows() {
+                self.follow(table, txn, &[at], &[(change, stored)], way).await?;
+                continue;
+            }
+            let ts = self.env.store.timestamp().await?;
+            if self
+                .first_follower(table, txn, at, (old.handle, stored), ts)
+                .await?
+                .is_some()
+            {
+                return Ok(RowOutcome::Referenced {
+                    child: referral.child.table,
+                    foreign_key: referral.foreign_key,
+                });
+            }
+        }
+        let outcome = self.apply_alone(table, txn, &[*change], options).await?.pop();
+        if outcome == Some(RowOutcome::Written) {
+            // Only now is it sure that no others come.
+            self.follow(table, txn, turns, &[(change, stored)], way).await?;
+        }
+        outcome.ok_or_else(|| Error::bug("a change without an outcome"))
+    }
+
+    /// What these referrals make of the rows that refer to those changed.
+    async fn follow(
+        &self,
+        table: &WritableTable,
+        txn: &mut Transaction,
+        turns: &[usize],
+        changed: &[Changed<'_>],
+        way: &Way,
+    ) -> Result<()> {
+        for &at in turns {
+            let referral = &table.info().foreign_keys.referred_by[at];
             if !referral.on_delete.changes_rows() && !referral.on_update.changes_rows() {
                 continue;
             }
             let mut followers = self.followers(referral)?;
             let mut begins = table.writer.followers_of(at)?;
-            for ((change, stored), outcome) in changes.iter().zip(&olds).zip(&outcomes) {
-                let (Some(old), Some(stored), RowOutcome::Written) = (change.old, stored, outcome) else {
-                    continue;
-                };
+            for &(change, stored) in changed {
                 let action = match change.new {
                     Some(_) => referral.on_update,
                     None => referral.on_delete,
                 };
-                if !action.changes_rows() {
+                let Some(old) = change.old.filter(|_| action.changes_rows()) else {
                     continue;
-                }
+                };
                 let Some(begins) = begins.of(old.handle, stored)? else {
                     continue;
                 };
@@ -217,13 +325,8 @@ impl WriteContext<'_> {
                     None if action == ReferentialAction::Cascade => None,
                     Some(new) => {
                         let news = referred_values(table, referral, new.datums);
-                        if news
-                            == referred_values(
-                                table,
-                                referral,
-                                &table.decode(old.handle.as_ref(), stored, None)?,
-                            )
-                        {
+                        let before = table.decode(old.handle.as_ref(), stored, None)?;
+                        if news == referred_values(table, referral, &before) {
                             continue;
                         }
                         Some(match action {
@@ -239,7 +342,7 @@ impl WriteContext<'_> {
             }
             self.write_followers(&mut followers, txn, way).await?;
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     fn followers<'a>(&self, referral: &'a Referral) -> Result<Followers<'a>> {
