@@ -1,5 +1,7 @@
 //! Evaluation as a condition: true, false or UNKNOWN.
 
+use std::borrow::Cow;
+
 use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum, Duration};
 
@@ -130,6 +132,13 @@ impl Expr {
         {
             return Ok(found);
         }
+        // A text among numbers is converted, and warned of, once.
+        let value = match &*value {
+            Datum::Bytes(_) if comparers.iter().all(|comparer| *comparer == Comparer::Real) => {
+                Cow::Owned(Datum::Double(value::to_f64(&value, ctx)?))
+            }
+            _ => value,
+        };
         let mut unknown = false;
         for (arg, comparer) in self.args[1..].iter().zip(comparers) {
             let item = arg.eval_ref(row, ctx)?;

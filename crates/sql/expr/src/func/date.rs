@@ -239,7 +239,9 @@ fn str_to_date(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn datediff(a: &Args<'_>) -> Result<Datum> {
-    let (x, y) = (arg!(real_date(a, 0)), arg!(real_date(a, 1)));
+    // Each is warned of.
+    let (x, y) = (real_date(a, 0), real_date(a, 1));
+    let (x, y) = (arg!(x), arg!(y));
     int(x.day_number() - y.day_number())
 }
 

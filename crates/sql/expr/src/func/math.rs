@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, FieldType, Time, TimeKind, TypeCode};
 
@@ -9,7 +10,7 @@ use super::args::{arg, int};
 use super::define::{MANY, Typed, pure, t_double, t_int, volatile};
 use super::fsp::fsp_of_arg;
 use crate::kernel::arith::{self, NumberKind, is_unsigned, number_kind};
-use crate::kernel::compare::Comparer;
+use crate::kernel::compare::{Comparer, is_number};
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::types::EvalType;
@@ -401,7 +402,7 @@ fn radians(a: &Args<'_>) -> Result<Datum> {
     angle(a, std::f64::consts::PI / 180.0)
 }
 
-/// What is no date counts as none of the values.
+/// What is no date counts as the date of zeros; where that is the result, all are compared as texts instead.
 fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datum> {
     // To GREATEST a text that is no moment may have any digits; a hexadecimal literal has none.
     let digits = |arg: &Expr| match arg.const_value() {
@@ -418,17 +419,29 @@ fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datu
         TimeKind::Date => 0,
         _ => a.expr.args.iter().map(digits).max().unwrap_or(0).clamp(0, 6) as u8,
     };
-    let mut best: Option<Time> = None;
+    let (mut moments, mut texts) = (Vec::with_capacity(a.len()), Vec::with_capacity(a.len()));
     for at in 0..a.len() {
-        let value = arg!(a.by_name(at));
-        let flags = value::reading_flags(a.ctx.sql_mode);
-        let time = value::to_time_of(&value, kind, fsp, flags, a.ctx)?;
-        best = match (best, time) {
-            (Some(best), Some(time)) if time.cmp(&best) != wanted => Some(best),
-            (best, time) => time.or(best),
+        let given = arg!(a.by_name(at));
+        let text = value::text_of(&given, a.ty(at));
+        // As a number 101 would be a date.
+        let given = if is_number(&given) {
+            Datum::Bytes(text.clone())
+        } else {
+            given
         };
+        let flags = value::reading_flags(a.ctx.sql_mode);
+        let time = value::to_time_of(&given, kind, fsp, flags, a.ctx)?;
+        moments.push(time.unwrap_or(Time::zero(kind, fsp)));
+        texts.push(text);
     }
-    Ok(best.map_or(Datum::Null, |time| value::of_text(time.to_string())))
+    let by_text = |one: &Bytes, other: &Bytes| a.expr.ty.collation.compare(one, other);
+    let (moment, text) = match wanted {
+        Ordering::Less => (moments.into_iter().min(), texts.into_iter().min_by(by_text)),
+        _ => (moments.into_iter().max(), texts.into_iter().max_by(by_text)),
+    };
+    let moment = moment.filter(|moment| !moment.is_zero());
+    let text = moment.map(|moment| moment.to_string().into()).or(text);
+    Ok(text.map_or(Datum::Null, Datum::Bytes))
 }
 
 fn extreme(a: &Args<'_>, wanted: Ordering) -> Result<Datum> {

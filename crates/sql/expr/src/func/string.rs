@@ -450,8 +450,11 @@ fn field(a: &Args<'_>) -> Result<Datum> {
         Comparer::Bytes(_) => a.datum(at),
         _ => a.number(at),
     };
-    let wanted = operand(0)?;
-    if *wanted == Datum::Null {
+    let wanted = match comparer {
+        Comparer::Real => a.real(0)?.map_or(Datum::Null, Datum::Double),
+        _ => operand(0)?.into_owned(),
+    };
+    if wanted == Datum::Null {
         return int(0);
     }
     for at in 1..a.len() {

@@ -34,7 +34,14 @@ pub(super) fn t_quote(args: &mut [Expr], _: &BuildOptions) -> Typed {
 
 pub(super) fn t_replace(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let flen = length(&args[0]).saturating_mul(length(&args[2]).max(1));
-    collation::string_type(&[&args[0], &args[1], &args[2]], flen, "replace")
+    edited(&[&args[0], &args[1], &args[2]], flen, "replace")
+}
+
+/// The first argument with pieces of the others in it. It keeps its collation, unless those may have what its character set lacks.
+fn edited(args: &[&Expr], flen: i32, name: &str) -> Typed {
+    let fits = |arg: &&Expr| arg.ty.is_string() && arg.ty.charset() == args[0].ty.charset();
+    let deciding = if args.iter().all(fits) { &args[..1] } else { args };
+    collation::string_type(deciding, flen, name)
 }
 
 pub(super) fn t_concat_ws(args: &mut [Expr], options: &BuildOptions) -> Typed {
@@ -51,9 +58,9 @@ fn longer(typed: Typed, by: i32) -> Typed {
     })
 }
 
-pub(super) fn t_insert(args: &mut [Expr], options: &BuildOptions) -> Typed {
-    let mut both = vec![args[0].clone(), args[3].clone()];
-    t_sum(&mut both, options)
+pub(super) fn t_insert(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    let flen = length(&args[0]).saturating_add(length(&args[3]));
+    edited(&[&args[0], &args[3]], flen, "insert")
 }
 
 pub(super) fn t_char(args: &mut [Expr], _: &BuildOptions) -> Typed {

@@ -193,7 +193,10 @@ pub(crate) fn timestamp_diff(a: &Datum, b: &Datum, unit: Unit, ctx: &EvalContext
     if *a == Datum::Null || *b == Datum::Null {
         return Ok(Datum::Null);
     }
-    let (Some(a), Some(b)) = (value::to_time(a, ctx)?, value::to_time(b, ctx)?) else {
+    let Some(a) = value::to_time(a, ctx)? else {
+        return Ok(Datum::Null);
+    };
+    let Some(b) = value::to_time(b, ctx)? else {
         return Ok(Datum::Null);
     };
     if a.has_zero_in_date() || b.has_zero_in_date() {

@@ -252,11 +252,13 @@ pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
     let Datum::Bytes(bytes) = text else {
         return None;
     };
+    let has_clock = bytes.contains(&b':');
     // A time may have a sign.
     if !bytes.iter().skip(1).any(|byte| *byte == b'-') {
-        return Some(Datum::Duration(Duration::parse(bytes, 6).ok()?.duration));
+        let parsed = Duration::parse(bytes, 6).ok().filter(|_| has_clock)?;
+        return Some(Datum::Duration(parsed.duration));
     }
-    let kind = match bytes.contains(&b':') {
+    let kind = match has_clock {
         true => TimeKind::DateTime,
         false => TimeKind::Date,
     };
