@@ -19,6 +19,7 @@ async fn each_answer_is_the_same_in_every_way_it_is_asked_for() {
         seed: 1,
         rounds: SEEDS,
         patience: PATIENCE,
+        theme: None,
         without: Vec::new(),
         verbose: false,
     };

@@ -28,6 +28,9 @@ pub(crate) enum Way {
     Checked,
     /// A query, and an ALTER that must not change its answer.
     Altered,
+    /// A query, two changes, and settings: in a transaction it sees the first change as after its commit, by all paths, and
+    /// nothing of the second once that is undone.
+    Uncommitted,
 }
 
 /// What is checked, after which statements.
@@ -154,8 +157,12 @@ impl Stand {
         }
         self.made = others.iter().all(|sql| changes_rows(sql)).then_some(wanted);
         for sql in begin.into_iter().chain(statements) {
+            // A view is a part of the queries that read it.
+            let mut views = setup.iter().filter(|_| sql.starts_with("CREATE VIEW"));
+            let view = views.find(|tree| tree.sql(Style::Plain) == sql);
+            let theirs = view.map_or_else(|| sql.clone(), |tree| tree.sql(self.style));
             match self.peers.first_mut() {
-                Some(peer) => drop(on_both(&mut self.ours, peer, &sql, &sql).await),
+                Some(peer) => drop(on_both(&mut self.ours, peer, &sql, &theirs).await),
                 None => drop(self.ours.run(&sql).await),
             }
         }
@@ -186,7 +193,7 @@ impl Stand {
         let texts: Vec<String> = subject.iter().map(|tree| tree.sql(Style::Plain)).collect();
         match &mut self.made {
             Some(made) if texts[0].starts_with("CREATE") => made.push(texts[0].clone()),
-            made if case.way == Way::Altered => *made = None,
+            made if case.way == Way::Altered || texts[0].starts_with("ALTER") => *made = None,
             _ => {}
         }
         let next = 1.min(self.peers.len());
@@ -208,6 +215,11 @@ impl Stand {
             Way::Deleted => look.deleted(&texts).await,
             Way::Checked => look.checked(&texts[0]).await,
             Way::Altered => look.altered(&texts).await,
+            Way::Uncommitted => {
+                let kind = look.uncommitted(&subject[0], &texts[1..]).await;
+                look.ours.run("ROLLBACK").await;
+                kind.unwrap_or_else(Some)
+            }
         };
         if kind.is_none()
             && let Some((_, Outcome::Error { code, .. })) = look.seen.first()
@@ -239,7 +251,12 @@ fn changes_rows(sql: &str) -> bool {
 /// A statement on both servers. Where an error ends it on one of them only, neither keeps what it did.
 async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) -> (Outcome, Outcome) {
     if !changes_rows(sql) {
-        return (ours.run(sql).await, peer.run(theirs).await);
+        // How many rows an ALTER counts says how it was done.
+        let uncounted = |outcome| match outcome {
+            Outcome::Done { .. } => Outcome::Done { affected: 0 },
+            other => other,
+        };
+        return (uncounted(ours.run(sql).await), uncounted(peer.run(theirs).await));
     }
     ours.run("BEGIN").await;
     peer.run("BEGIN").await;
@@ -314,6 +331,7 @@ impl Look<'_> {
             Ok(outcome) => outcome,
             Err(kind) => return Some(kind),
         };
+        let shown = self.seen.len();
         for style in [
             Style::NoIndex,
             Style::Index(0),
@@ -322,10 +340,10 @@ impl Look<'_> {
             Style::Straight,
         ] {
             let sql = query.sql(style);
-            if sql == self.seen[0].0 {
+            if sql == self.seen[shown - 1].0 {
                 continue;
             }
-            self.seen.truncate(1);
+            self.seen.truncate(shown);
             match self.ask(sql).await {
                 Err(kind) => return Some(kind),
                 // The key went with an ALTER, or the reducer took it.
@@ -341,7 +359,7 @@ impl Look<'_> {
             }
         }
         for settings in settings {
-            self.seen.truncate(1);
+            self.seen.truncate(shown);
             if let Ok(Outcome::Error { code, .. }) = self.ask(settings.clone()).await {
                 return Some(format!("the settings are refused with {code}"));
             }
@@ -367,7 +385,12 @@ impl Look<'_> {
             Err(kind) => return Some(kind),
         };
         let (sql, literals) = query.with_parameters();
-        let parameters = literals.iter().map(|literal| parameter(literal)).collect();
+        let parameters: Vec<Value> = literals.iter().map(|literal| parameter(literal)).collect();
+        // The plan that is kept must have nothing of the values that it was made for.
+        let others = parameters.iter().map(another).collect();
+        if let Some(kind) = fault(&self.ours.execute(&sql, others).await) {
+            return Some(kind);
+        }
         let outcome = self.ours.execute(&sql, parameters).await;
         match self.saw(format!("{sql} -- with {}", literals.join(", ")), outcome) {
             Err(kind) => Some(kind),
@@ -480,6 +503,31 @@ impl Look<'_> {
             Err(kind) => Some(kind),
         }
     }
+
+    async fn uncommitted(&mut self, query: &Tree, texts: &[String]) -> Result<Option<String>, String> {
+        let [kept, undone, settings @ ..] = texts else {
+            return Ok(None);
+        };
+        let sql = query.sql(Style::Plain);
+        self.ask("BEGIN".into()).await?;
+        self.ask(kept.clone()).await?;
+        let within = self.ask(sql.clone()).await?;
+        self.ask("SAVEPOINT s".into()).await?;
+        self.ask(undone.clone()).await?;
+        let shown = self.seen.len();
+        if let Some(kind) = self.paths(query, settings).await {
+            return Ok(Some(kind));
+        }
+        self.seen.truncate(shown);
+        self.ask("ROLLBACK TO s".into()).await?;
+        if let Some(kind) = difference(&within, &self.ask(sql.clone()).await?, self.given) {
+            return Ok(Some(kind));
+        }
+        if let Some(kind) = self.checked("COMMIT").await {
+            return Ok(Some(kind));
+        }
+        Ok(difference(&within, &self.ask(sql).await?, self.given))
+    }
 }
 
 /// Numbers as numbers, all else as strings.
@@ -494,6 +542,25 @@ fn parameter(literal: &str) -> Value {
         };
     }
     Value::Bytes(unescaped(text).into_bytes())
+}
+
+/// Of the same type.
+fn another(parameter: &Value) -> Value {
+    match parameter {
+        Value::Int(number) => Value::Int(number ^ 1),
+        Value::Bytes(text) => Value::Bytes(
+            text.iter()
+                .map(|byte| {
+                    if *byte == b'0' {
+                        b'1'
+                    } else {
+                        byte.to_ascii_uppercase()
+                    }
+                })
+                .collect(),
+        ),
+        other => other.clone(),
+    }
 }
 
 fn unescaped(text: &str) -> String {

@@ -11,6 +11,8 @@ use mysql_async::{Column, Conn, Error, OptsBuilder, Params, QueryResult, Value};
 /// A statement over a few dozen rows that takes longer hangs.
 const PATIENCE: Duration = Duration::from_secs(20);
 
+pub(crate) const NO_ANSWER: &str = "no answer";
+
 #[derive(Debug, Clone)]
 pub(crate) enum Place {
     Port(SocketAddr),
@@ -147,7 +149,7 @@ impl Client {
                 };
             }
             Ok(Err(e)) => e.to_string(),
-            Err(_) => format!("no answer in {} s", PATIENCE.as_secs()),
+            Err(_) => format!("{NO_ANSWER} in {} s", PATIENCE.as_secs()),
         };
         self.given_up = self.conn.take().map(|conn| conn.id());
         Outcome::Broken(broken)

@@ -24,6 +24,13 @@ impl Given {
         zeros: true,
     };
 
+    /// What holds of any query.
+    pub(crate) const LOOSE: Given = Given {
+        order: false,
+        strings: false,
+        zeros: false,
+    };
+
     /// What is left of it for a statement that may have been cut down: without its ORDER BY it has no order.
     pub(crate) fn of_statement(self, sql: &str) -> Given {
         let last = sql.rsplit_once(" ORDER BY ");
@@ -39,8 +46,8 @@ pub(crate) const BY_ORDER: &str = "other values by order alone";
 
 /// Errors of values: whether one is met depends on which rows and conditions are looked at first.
 const OF_VALUES: &[u16] = &[
-    1210, 1242, 1292, 1365, 1411, 1525, 1690, 3064, 3140, 3141, 3143, 3144, 3146, 3147, 3156, 3685, 3688,
-    3691, 3696, 3887,
+    1210, 1242, 1292, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147, 3156,
+    3685, 3688, 3691, 3696, 3887,
 ];
 /// An error without a number of its own: nobody has thought of it.
 const UNKNOWN: u16 = 1105;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ilmenite_oracle::{Family, Settings};
+use ilmenite_oracle::{Family, Settings, Theme};
 
 /// Finds wrong answers: random statements, each answered in two ways that must agree.
 #[derive(Debug, Parser)]
@@ -29,6 +29,9 @@ struct Arguments {
     /// Only this seed, with all its statements.
     #[arg(long)]
     replay: bool,
+    /// What all rounds beside another server are about; by default each seed has its own.
+    #[arg(long, value_enum)]
+    theme: Option<Theme>,
     /// Functions and constructs that are not made, such as SOUNDEX, UNION or "mixed types".
     #[arg(long, value_delimiter = ',')]
     without: Vec<String>,
@@ -62,6 +65,7 @@ async fn main() -> ExitCode {
         seed: arguments.seed.unwrap_or_else(ilmenite_base::clock::wall_ms),
         rounds: if arguments.replay { 1 } else { u64::MAX },
         patience: Duration::from_secs_f64(arguments.minutes * 60.0),
+        theme: arguments.theme,
         without: arguments.without,
         verbose: arguments.replay,
     };

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::check::{Case, Difference, Stand, Way};
+use crate::compare::Given;
 
 /// For one case; what it is by then will do.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -25,15 +26,34 @@ impl<'a> Reducer<'a> {
             began: Instant::now(),
         };
         if !reducer.reads_only() {
+            reducer.query_within().await;
+        }
+        if !reducer.reads_only() {
             reducer.statements().await;
         }
         reducer.subject(!reducer.reads_only()).await;
         Some(reducer)
     }
 
+    /// A change that comes to another end mostly does because a query in it does: that is the case then.
+    async fn query_within(&mut self) {
+        let queries = self.case.subject[0].queries();
+        for query in queries.into_iter().filter(|_| self.case.way == Way::Peer) {
+            let case = Case {
+                given: Given::LOOSE,
+                subject: vec![query],
+                ..self.case.clone()
+            };
+            if let Some(found) = self.stand.judge(&case).await {
+                (self.case, self.found) = (case, found);
+                return;
+            }
+        }
+    }
+
     fn reads_only(&self) -> bool {
         match self.case.way {
-            Way::Checked | Way::Altered => false,
+            Way::Checked | Way::Altered | Way::Uncommitted => false,
             Way::Peer => self.case.is_query(),
             _ => true,
         }

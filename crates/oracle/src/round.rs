@@ -1,26 +1,36 @@
 //! One seed: tables, then statements on them, each held against what must be the same.
 
+use std::collections::VecDeque;
 use std::fmt::Write;
 
 use crate::check::{Case, Difference, Stand, Way};
 use crate::client::Outcome;
 use crate::compare::{BY_ORDER, Given};
-use crate::make::{Dialect, Made, Maker};
+use crate::make::{Dialect, Made, Maker, TIED_TABLES};
 use crate::tree::{Style, Tree};
+use crate::zones::ZONES;
 
 /// Statements of a round.
 const STATEMENTS: usize = 80;
 /// So many at the end of a round with a large table are for partial aggregates, which random trees hardly ever come to.
 const REPORTS: usize = 6;
 
+/// The name by which rounds with such a table are left out.
+pub(crate) const COUNTER: &str = "AUTO_INCREMENT";
+
 /// What a round's tables and statements are.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Theme {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Theme {
+    /// Some tables of a few types, and any query or change of them.
     Any,
     /// One table with all types, and functions of its columns.
     Matrix,
     /// One table with AUTO_INCREMENT, and its rows after each change.
     Counter,
+    /// One table of dates and times, in any zone.
+    Times,
+    /// Tables with foreign keys, and changes of them.
+    Ties,
 }
 
 pub(crate) struct Round {
@@ -34,27 +44,38 @@ pub(crate) struct Round {
     tables_left: usize,
     views_left: usize,
     statements_left: usize,
-    /// A new table's rows.
-    rows: Option<Tree>,
+    /// Tables are analysed with other rows than they have afterwards.
+    misleads: bool,
+    /// What is still to be done to a new table.
+    filling: VecDeque<Tree>,
 }
 
 impl Round {
-    pub(crate) fn new(seed: u64, dialect: Dialect, without: &[String]) -> Round {
+    pub(crate) fn new(seed: u64, dialect: Dialect, theme: Option<Theme>, without: &[String]) -> Round {
         let mut maker = Maker::new(seed, dialect, without);
-        let theme = match dialect {
-            Dialect::Ilmenite => Theme::Any,
-            _ if seed.is_multiple_of(3) => Theme::Matrix,
-            _ if seed % 30 == 1 => Theme::Counter,
+        let theme = match (dialect, theme) {
+            (Dialect::Ilmenite, _) => Theme::Any,
+            (_, Some(theme)) => theme,
+            _ if seed.is_multiple_of(6) => Theme::Matrix,
+            _ if seed % 12 == 3 => Theme::Times,
+            _ if seed % 12 == 9 => Theme::Ties,
+            _ if seed % 30 == 1 && maker.is_on(COUNTER) => Theme::Counter,
             _ => Theme::Any,
         };
         maker.has_large = dialect == Dialect::Ilmenite && seed.is_multiple_of(4);
         let tables_left = match theme {
             Theme::Any => maker.chance.between(1 + usize::from(maker.has_large), 3),
-            Theme::Matrix | Theme::Counter => 1,
+            Theme::Matrix | Theme::Counter | Theme::Times => 1,
+            Theme::Ties => TIED_TABLES,
+        };
+        let has_zone = theme == Theme::Times || dialect == Dialect::Ilmenite;
+        let zone = match has_zone && maker.chance.percent(60) {
+            true => *maker.chance.pick_early(ZONES),
+            false => "+00:00",
         };
         let views_left = usize::from(theme == Theme::Any && maker.chance.percent(30));
         Round {
-            settings: settings(&mut maker),
+            settings: settings(&mut maker, zone),
             maker,
             theme,
             dialect,
@@ -62,7 +83,8 @@ impl Round {
             tables_left,
             views_left,
             statements_left: STATEMENTS,
-            rows: None,
+            misleads: dialect == Dialect::Ilmenite && seed.is_multiple_of(3),
+            filling: VecDeque::new(),
         }
     }
 
@@ -97,21 +119,12 @@ impl Round {
             Dialect::MySql | Dialect::MariaDb => Way::Peer,
         };
         let exact = Given::ROWS;
-        if let Some(rows) = self.rows.take() {
-            return Some(self.case(change, exact, vec![rows]));
+        if let Some(step) = self.filling.pop_front() {
+            return Some(self.case(change, exact, vec![step]));
         }
         if self.tables_left > 0 {
             self.tables_left -= 1;
-            let (table, create) = match self.theme {
-                Theme::Any => self.maker.table(self.maker.tables.len()),
-                Theme::Matrix => self.maker.wide_table(),
-                Theme::Counter => {
-                    let create = self.maker.counted_table();
-                    return Some(self.case(change, exact, vec![create]));
-                }
-            };
-            self.rows = Some(self.maker.fill(&table));
-            self.maker.tables.push(table);
+            let create = self.table();
             return Some(self.case(change, exact, vec![create]));
         }
         if self.views_left > 0 {
@@ -126,6 +139,14 @@ impl Round {
                 let made = self.maker.call_of_columns();
                 return Some(self.query(Way::Peer, made, None));
             }
+            Theme::Times => {
+                let made = self.maker.call_of_times();
+                return Some(self.query(Way::Peer, made, None));
+            }
+            Theme::Ties => {
+                let tree = self.maker.tied_change();
+                return Some(self.case(change, exact, vec![tree]));
+            }
             Theme::Counter if self.statements_left.is_multiple_of(2) => {
                 return Some(self.query(Way::Peer, Made::counted_rows(), None));
             }
@@ -137,6 +158,10 @@ impl Round {
         if self.maker.has_large && self.statements_left < REPORTS {
             return Some(self.report());
         }
+        if self.maker.may("ALTER", 2) {
+            let tree = self.maker.column_change();
+            return Some(self.case(change, exact, vec![tree]));
+        }
         if self.maker.chance.percent(15) {
             let tree = self.maker.change();
             return Some(self.case(change, exact, vec![tree]));
@@ -146,6 +171,27 @@ impl Round {
             return Some(self.query(Way::Peer, made, None));
         }
         Some(self.beside_itself(exact))
+    }
+
+    /// The statement that makes the next table.
+    fn table(&mut self) -> Tree {
+        let (table, create) = match self.theme {
+            Theme::Any => self.maker.table(self.maker.tables.len()),
+            Theme::Matrix => self.maker.wide_table(),
+            Theme::Counter => return self.maker.counted_table(),
+            Theme::Ties => return self.maker.tied_table(TIED_TABLES - 1 - self.tables_left),
+            Theme::Times => {
+                let [create, rows] = self.maker.times_table();
+                self.filling.push_back(rows);
+                return create;
+            }
+        };
+        if self.misleads {
+            self.filling.extend(self.maker.wrong_statistics(&table));
+        }
+        self.filling.push_back(self.maker.fill(&table));
+        self.maker.tables.push(table);
+        create
     }
 
     /// The first is asked before and after the statistics are gathered that all of them need.
@@ -161,7 +207,13 @@ impl Round {
 
     fn beside_itself(&mut self, exact: Given) -> Case {
         match self.maker.chance.below(100) {
-            0..35 => {
+            0..8 => {
+                let made = self.maker.statement();
+                let changes = [self.maker.change(), self.maker.change()];
+                let settings = self.maker.settings();
+                self.query(Way::Uncommitted, made, changes.into_iter().chain(settings))
+            }
+            8..35 => {
                 let made = self.maker.statement();
                 let settings = self.maker.settings();
                 self.query(Way::Paths, made, settings)
@@ -217,14 +269,13 @@ impl Round {
 
     /// After a statement without a difference: whether it has changed what later ones start from.
     pub(crate) fn keep(&mut self, case: &Case) {
-        let changes = match case.way {
-            Way::Checked | Way::Altered => true,
-            Way::Peer => !case.is_query(),
-            _ => false,
+        let change = match case.way {
+            Way::Checked => case.subject.first(),
+            Way::Peer => case.subject.first().filter(|_| !case.is_query()),
+            Way::Altered | Way::Uncommitted => case.subject.get(1),
+            _ => None,
         };
-        if changes {
-            self.setup.extend(case.subject.last().cloned());
-        }
+        self.setup.extend(change.cloned());
     }
 
     /// After a difference, the tables are made anew.
@@ -233,19 +284,19 @@ impl Round {
     }
 }
 
-fn settings(maker: &mut Maker) -> Vec<String> {
+fn settings(maker: &mut Maker, zone: &str) -> Vec<String> {
     let collation = *maker
         .chance
         .pick(&["utf8mb4_bin", "utf8mb4_general_ci", "utf8mb4_unicode_ci"]);
-    let mode = match maker.chance.percent(70) {
+    maker.is_strict = maker.chance.percent(70);
+    let mode = match maker.is_strict {
         true => "STRICT_TRANS_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO",
         false => "",
     };
-    vec![
-        format!("SET NAMES utf8mb4 COLLATE {collation}"),
-        maker.set_variables(),
-        format!("SET time_zone = '+00:00', sql_mode = '{mode}'"),
-    ]
+    let mut settings = vec![format!("SET NAMES utf8mb4 COLLATE {collation}")];
+    settings.extend(maker.set_variables());
+    settings.push(format!("SET time_zone = '{zone}', sql_mode = '{mode}'"));
+    settings
 }
 
 /// A script for the `mysql` client, with what was seen.
@@ -254,8 +305,13 @@ pub(crate) fn script(greeting: &[String], case: &Case, found: &Difference) -> St
     let database = crate::check::DATABASE;
     let begin = format!("CREATE DATABASE IF NOT EXISTS {database}; USE {database};\n");
     text.push_str(&begin);
+    // The value of a variable that nothing reads would fit the patterns of differences that have other reasons.
+    let is_unread = |sql: &str| {
+        sql.starts_with("SET @") && sql.split(' ').nth(1).is_some_and(|name| !case.mentions(name))
+    };
     greeting
         .iter()
+        .filter(|sql| !is_unread(sql))
         .cloned()
         .chain(case.setup.iter().map(|tree| tree.sql(Style::Plain)))
         .for_each(|sql| text += &format!("{sql};\n"));
@@ -290,4 +346,25 @@ fn shown(outcome: &Outcome, keeps_order: bool) -> String {
         Outcome::Error { code, text } => format!("--   error {code}: {}\n", text.replace('\n', " ")),
         Outcome::Broken(text) => format!("--   {text}\n"),
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_script_sets_only_the_variables_that_are_read() {
+    let case = Case {
+        way: Way::Peer,
+        given: Given::ROWS,
+        setup: Vec::new(),
+        subject: vec![Tree::text("SELECT @v1")],
+    };
+    let found = Difference {
+        kind: String::new(),
+        seen: Vec::new(),
+    };
+    let greeting = Round::new(1, Dialect::MySql, None, &[]).greeting(Dialect::MySql);
+    let script = script(&greeting, &case, &found);
+    assert!(
+        script.contains("SET @v1 = ") && !script.contains("@v0"),
+        "{script}"
+    );
 }

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use crate::arbiter::{self, Arbiter, Opinion};
 use crate::check::{Case, DATABASE, Difference, Stand};
+use crate::client::NO_ANSWER;
 use crate::known::Known;
 use crate::make::Dialect;
 use crate::reduce::Reducer;
-use crate::round::{Round, script};
+use crate::round::{COUNTER, Round, Theme, script};
 use crate::server::{Server, processor_time};
 use crate::tree::Style;
 
@@ -40,6 +41,8 @@ pub struct Settings {
     pub rounds: u64,
     /// No round begins later.
     pub patience: Duration,
+    /// Of all rounds beside another server; otherwise their seeds say.
+    pub theme: Option<Theme>,
     /// Functions and constructs that are not made.
     pub without: Vec<String>,
     /// Prints every statement.
@@ -49,6 +52,9 @@ pub struct Settings {
 /// So many differences of one kind and seed that are not known are cut down: that takes longer than to find them, and they are
 /// mostly one fault.
 const CUT_DOWN: usize = 3;
+
+/// So many of twenty rows each have 64 million combinations, and some orders of joins go through all of them.
+const MANY_TABLES: usize = 6;
 
 /// Making a table takes the longer, the more were dropped since the server started (docs/limits.md).
 const ROUNDS_A_START: u64 = 20;
@@ -75,7 +81,11 @@ struct Findings {
 }
 
 /// Runs rounds; the scripts of all differences that are not known.
-pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
+pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
+    if settings.family == Family::BesideNodes {
+        // LAST_INSERT_ID() is a connection's, and each statement has another.
+        settings.without.push(COUNTER.to_owned());
+    }
     let began = Instant::now();
     let mut ilmenite = Server::ilmenite(&settings.server).await?;
     // They run as long as they are held.
@@ -90,15 +100,18 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
     let store = usize::from(settings.family == Family::BesideNodes);
     let mut stand = Stand::new(&ilmenite, &servers[store..], DATABASE);
     let mut arbiters = Vec::new();
+    let database = |nth: usize| format!("{DATABASE}{nth}");
+    if settings.family == Family::BesideMysql {
+        arbiters.push(Arbiter::of_peer(&ilmenite, &servers[0], dialect, &database(0)));
+    }
     for program in &settings.arbiters {
         let (server, dialect) = Server::peer(Some(program)).await?;
-        let mut stand = Stand::new(
+        arbiters.push(Arbiter::new(
             &ilmenite,
-            std::slice::from_ref(&server),
-            &format!("{DATABASE}{}", arbiters.len()),
-        );
-        stand.style = Style::NoIndex;
-        arbiters.push(Arbiter { stand, dialect });
+            &server,
+            dialect,
+            &database(arbiters.len()),
+        ));
         servers.push(server);
     }
     let mut findings = Findings {
@@ -161,7 +174,7 @@ pub async fn run(settings: Settings) -> Result<Vec<String>, String> {
 impl Findings {
     async fn round(&mut self, stand: &mut Stand, ilmenite: &mut Server, seed: u64) -> Result<(), String> {
         self.kinds.clear();
-        let mut round = Round::new(seed, self.dialect, &self.settings.without);
+        let mut round = Round::new(seed, self.dialect, self.settings.theme, &self.settings.without);
         let greeting = round.greeting(Dialect::Ilmenite);
         let peer = match self.settings.family {
             Family::BesideMysql => self.dialect,
@@ -170,14 +183,8 @@ impl Findings {
         stand.greet(&greeting, &round.greeting(peer));
         for arbiter in &mut self.arbiters {
             arbiter.stand.ours.move_to(ilmenite.place.clone());
-            arbiter.stand.greet(
-                &greeting,
-                &[
-                    round.greeting(arbiter.dialect),
-                    vec![arbiter::PLAIN_PLANS.to_owned()],
-                ]
-                .concat(),
-            );
+            let theirs = [round.greeting(arbiter.dialect), vec![arbiter.plain_plans()]].concat();
+            arbiter.stand.greet(&greeting, &theirs);
         }
         stand.fresh(&[]).await;
         while let Some(case) = round.next() {
@@ -229,6 +236,7 @@ impl Findings {
     /// the reason for that may be another.
     async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
         let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
+            Opinion::PeerAsIlmenite => "The peer answers as Ilmenite does once its planner has no say.",
             Opinion::AsIlmenite => "An arbiter answers as Ilmenite does.",
             Opinion::Third if is_smallest && !self.settings.disputed => {
                 "Disputed: the other servers do not agree with each other."
@@ -263,6 +271,13 @@ impl Findings {
         let began = Instant::now();
         let mut smallest = None;
         if stand.ours.answers().await {
+            if first.kind.contains(NO_ANSWER) && case.subject[0].tables() >= MANY_TABLES {
+                let reason = format!(
+                    "Not compared: no answer in time to a statement of {MANY_TABLES} tables or more."
+                );
+                *self.explained.entry(reason).or_default() += 1;
+                return false;
+            }
             if self.is_known(&case, &first, "") || self.is_settled(&case, &first, false).await {
                 return false;
             }
@@ -295,6 +310,11 @@ impl Findings {
             Family::BesideMysql => "beside-mysql",
             Family::BesideNodes => "beside-nodes",
         };
+        let theme = self
+            .settings
+            .theme
+            .map(|theme| format!(" --theme {theme:?}").to_lowercase());
+        let family = family.to_owned() + &theme.unwrap_or_default();
         let script = format!(
             "-- {:?}: {} (cut down in {:.0?}); again: --family {family} --seed {seed} --replay\n{script}",
             case.way,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::client::{Client, Place};
+use crate::client::{Client, Outcome, Place};
 use crate::make::Dialect;
 
 /// Generous: debug builds on a busy machine.
@@ -166,6 +166,12 @@ impl Server {
             place: Place::Socket(socket),
         };
         server.answers().await?;
+        let mut client = Client::new(server.place.clone());
+        for sql in crate::zones::statements() {
+            if let Outcome::Error { text, .. } | Outcome::Broken(text) = client.run(&sql).await {
+                return Err(format!("{} takes no time zones: {text}", program.display()));
+            }
+        }
         Ok((server, dialect))
     }
 

@@ -31,8 +31,11 @@ pub(crate) enum Tree {
         between: &'static str,
         least: usize,
     },
-    /// May be left out.
-    Optional(Box<Tree>),
+    /// May give way to a text, which is mostly empty.
+    Optional {
+        tree: Box<Tree>,
+        instead: &'static str,
+    },
     /// What belongs to a column of a table: in CREATE TABLE, and in each row of an INSERT. It goes everywhere or nowhere.
     Column {
         of: (usize, usize),
@@ -54,6 +57,8 @@ pub(crate) enum Style {
     Index(usize),
     /// Tables are joined in the order in which they stand.
     Straight,
+    /// As `NoIndex`, and a planner has nothing to rewrite: a condition is computed for each row as it stands, a subquery as a whole.
+    Opaque,
 }
 
 impl Tree {
@@ -101,7 +106,13 @@ impl Tree {
     }
 
     pub(crate) fn optional(tree: Tree) -> Tree {
-        Tree::Optional(Box::new(tree))
+        tree.or("")
+    }
+
+    /// This, or something simpler.
+    pub(crate) fn or(self, instead: &'static str) -> Tree {
+        let tree = Box::new(self);
+        Tree::Optional { tree, instead }
     }
 
     /// Nothing.
@@ -132,7 +143,15 @@ impl Tree {
                 }
                 None => text.push_str(literal),
             },
-            Tree::Node { parts, .. } => parts.iter().for_each(|part| part.write(style, text, parameters)),
+            Tree::Node { kind, parts } => {
+                let (open, close) = match style {
+                    Style::Opaque => hiding(*kind, text),
+                    _ => ("", ""),
+                };
+                text.push_str(open);
+                parts.iter().for_each(|part| part.write(style, text, parameters));
+                text.push_str(close);
+            }
             Tree::List { items, between, .. } => {
                 for (at, item) in items.iter().enumerate() {
                     if at > 0 {
@@ -141,16 +160,18 @@ impl Tree {
                     item.write(style, text, parameters);
                 }
             }
-            Tree::Optional(tree) | Tree::Column { tree, .. } => tree.write(style, text, parameters),
+            Tree::Optional { tree, .. } | Tree::Column { tree, .. } => tree.write(style, text, parameters),
             Tree::Keys(keys) => match style {
                 // Writing to a String cannot fail.
                 Style::Index(nth) if !keys.is_empty() => {
                     let _ = write!(text, " FORCE INDEX ({})", keys[nth % keys.len()]);
                 }
-                Style::NoIndex if !keys.is_empty() => text.push_str(" USE INDEX ()"),
+                Style::NoIndex | Style::Opaque if !keys.is_empty() => text.push_str(" USE INDEX ()"),
                 _ => {}
             },
             Tree::Order if style == Style::Straight => text.push_str("STRAIGHT_JOIN "),
+            // Groups by sorting: a temporary table changes the types of what it holds.
+            Tree::Order if style == Style::Opaque => text.push_str("SQL_BIG_RESULT "),
             Tree::Order => {}
         }
     }
@@ -185,7 +206,7 @@ impl Tree {
                 kind: *kind,
                 parts: parts.iter().map(|part| part.without_column(column)).collect(),
             },
-            Tree::Optional(tree) => Tree::optional(tree.without_column(column)),
+            Tree::Optional { tree, instead } => tree.without_column(column).or(instead),
             other => other.clone(),
         }
     }
@@ -194,7 +215,7 @@ impl Tree {
         match self {
             Tree::Node { parts, .. } => parts,
             Tree::List { items, .. } => items,
-            Tree::Optional(tree) | Tree::Column { tree, .. } => std::slice::from_ref(tree),
+            Tree::Optional { tree, .. } | Tree::Column { tree, .. } => std::slice::from_ref(tree),
             Tree::Text(_) | Tree::Literal(_) | Tree::Keys(_) | Tree::Order => &[],
         }
     }
@@ -204,7 +225,7 @@ impl Tree {
         match &mut tree {
             Tree::Node { parts, .. } => parts[at] = child,
             Tree::List { items, .. } => items[at] = child,
-            Tree::Optional(own) | Tree::Column { tree: own, .. } => **own = child,
+            Tree::Optional { tree: own, .. } | Tree::Column { tree: own, .. } => **own = child,
             Tree::Text(_) | Tree::Literal(_) | Tree::Keys(_) | Tree::Order => {}
         }
         tree
@@ -244,7 +265,7 @@ impl Tree {
 
     fn cuts(&self) -> Vec<Tree> {
         match self {
-            Tree::Optional(_) => vec![Tree::none()],
+            Tree::Optional { instead, .. } => vec![Tree::text(*instead)],
             Tree::Node { kind, .. } if *kind != Kind::Fixed => {
                 let mut found = Vec::new();
                 if *kind == Kind::Value {
@@ -261,6 +282,23 @@ impl Tree {
         }
     }
 
+    /// How often it names a table.
+    pub(crate) fn tables(&self) -> usize {
+        usize::from(matches!(self, Tree::Keys(_))) + self.children().iter().map(Tree::tables).sum::<usize>()
+    }
+
+    /// Of what stands in FROM: whether it is one query with its name, and no join.
+    pub(crate) fn is_derived_table(&self) -> bool {
+        matches!(self.children(), [one] if one.children().first() == Some(&Tree::text("(")))
+    }
+
+    /// The queries in it that stand in no other.
+    pub(crate) fn queries(&self) -> Vec<Tree> {
+        let mut found = Vec::new();
+        self.nearest(Kind::Query, &mut found);
+        found
+    }
+
     /// The nodes of that kind that have none of it above them.
     fn nearest(&self, wanted: Kind, found: &mut Vec<Tree>) {
         match self {
@@ -274,6 +312,19 @@ impl Tree {
                 .iter()
                 .for_each(|child| child.nearest(wanted, found)),
         }
+    }
+}
+
+/// What stands around a node behind that text, so that it means the same and no planner looks into it.
+fn hiding(kind: Kind, before: &str) -> (&'static str, &'static str) {
+    let follows = |words: &[&str]| words.iter().any(|word| before.ends_with(word));
+    match kind {
+        // By itself in IF a document is as true as its number; in AND as it is in WHERE.
+        Kind::Value if follows(&[" WHERE ", " ON ", " HAVING "]) => ("IF((", ") AND TRUE, 1, 0)"),
+        Kind::Query if follows(&[" IN (", " ANY (", " ALL (", "EXISTS ("]) && !follows(&["UNION ALL ("]) => {
+            ("SELECT * FROM (", ") AS whole")
+        }
+        _ => ("", ""),
     }
 }
 
@@ -313,6 +364,27 @@ mod tests {
         ] {
             assert!(texts.contains(&text.to_owned()), "{text} is not in {texts:?}");
         }
+    }
+
+    #[test]
+    fn whole_conditions_and_subqueries_are_hidden_from_a_planner() {
+        let equal = |a| {
+            Tree::value(
+                "({} = {})",
+                vec![Tree::value(a, vec![]), Tree::value("1", vec![])],
+            )
+        };
+        let keys = Tree::Keys(vec!["k".into()]);
+        let query = Tree::form(Kind::Query, "SELECT 1", vec![]);
+        let parts = vec![
+            equal("a"),
+            keys,
+            Tree::value("{} IN ({})", vec![equal("b"), query]),
+        ];
+        assert_eq!(
+            Tree::form(Kind::Query, "SELECT {} FROM t{} WHERE {}", parts).sql(Style::Opaque),
+            "SELECT (a = 1) FROM t USE INDEX () WHERE IF(((b = 1) IN (SELECT * FROM (SELECT 1) AS whole)) AND TRUE, 1, 0)"
+        );
     }
 
     #[test]

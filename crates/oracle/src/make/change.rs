@@ -35,7 +35,8 @@ impl Maker {
             class: column.ty.class,
             is_loose: false,
         });
-        self.scopes.push(seen.collect());
+        self.scopes
+            .push(seen.chain(table.computed_as(&table.name)).collect());
     }
 
     fn insert(&mut self, table: &Table) -> Tree {
@@ -157,7 +158,9 @@ impl Maker {
         self.scopes.push([own, others].concat());
         let on = self.condition(1);
         let word = *self.chance.pick(&["JOIN", "LEFT JOIN"]);
-        let form = format!("{} {word} ({{}}) ON {{}}", table.name);
+        // MySQL takes no parentheses around a query by itself.
+        let joined = if from.is_derived_table() { "{}" } else { "({})" };
+        let form = format!("{} {word} {joined} ON {{}}", table.name);
         let tree = Tree::form(Kind::Fixed, &form, vec![from, on]);
         (tree, self.condition_on())
     }

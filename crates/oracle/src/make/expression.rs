@@ -42,10 +42,7 @@ fn name(form: &str) -> &str {
 
 impl Maker {
     pub(super) fn function(&mut self, of: &[Function], result: Letter) -> Option<Function> {
-        let is_on = |form: &str| {
-            let name = name(form);
-            !self.without.iter().any(|other| other.eq_ignore_ascii_case(name))
-        };
+        let is_on = |form: &str| self.is_on(name(form));
         let fitting = of
             .iter()
             .filter(|(form, _, gives)| is_on(form) && (result == 'a' || *gives == result || *gives == 'a'));

@@ -74,7 +74,8 @@ impl Maker {
         let made = self.query(depth, None);
         self.scopes.pop();
         let alias = self.alias("l");
-        let right = Tree::fixed(&format!("LATERAL ({{}}) AS {alias}"), vec![made.tree]);
+        let parts = vec![Tree::optional(Tree::text("LATERAL ")), made.tree];
+        let right = Tree::fixed(&format!("{{}}({{}}) AS {alias}"), parts);
         let right = Source::of(right, &alias, made.outputs);
         let word = *self.chance.pick(&["JOIN", "LEFT JOIN"]);
         let form = format!("{{}} {word} {{}} ON {{}}");
@@ -142,7 +143,9 @@ impl Maker {
             class: column.ty.class,
             is_loose: false,
         });
-        Source::of(tree, &alias, outputs.collect())
+        let mut source = Source::of(tree, &alias, outputs.collect());
+        source.seen.extend(table.computed_as(&alias));
+        source
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::schema::Column;
 use super::types::Class;
-use super::{Made, Maker, Output};
+use super::{Made, Maker};
 use crate::chance::Chance;
 use crate::tree::{Kind, Tree};
 
@@ -54,18 +54,6 @@ const OPERATORS: &[&str] = &[
     "+ @v0 *",
 ];
 
-fn loose(tree: Tree) -> Made {
-    Made {
-        tree,
-        outputs: vec![Output {
-            name: "x0".into(),
-            class: Class::Text,
-            is_loose: true,
-        }],
-        is_ordered: false,
-    }
-}
-
 /// One that fits, or else any.
 fn one_of<'c>(chance: &mut Chance, columns: &'c [Column], fits: impl Fn(&Column) -> bool) -> &'c Column {
     let fitting: Vec<&Column> = columns.iter().filter(|column| fits(column)).collect();
@@ -91,7 +79,7 @@ impl Maker {
             true => self.chain(),
             false => self.form_over_columns(),
         };
-        loose(tree)
+        Made::of(tree, true)
     }
 
     /// Sums of the large table by a column of a small one. With statistics its rows are grouped before they are joined.
@@ -125,11 +113,8 @@ impl Maker {
             few.name,
             self.chance.pick(&few.columns).name,
         );
-        loose(Tree::form(
-            Kind::Query,
-            &form,
-            vec![Tree::list(calls.collect(), ", ", 1)],
-        ))
+        let calls = Tree::list(calls.collect(), ", ", 1);
+        Made::of(Tree::form(Kind::Query, &form, vec![calls]), true)
     }
 
     fn form_over_columns(&mut self) -> Tree {
@@ -141,9 +126,8 @@ impl Maker {
         } else {
             format!("'{value}'")
         };
-        let form = self
-            .chance
-            .pick(IDIOMS)
+        let idiom = self.chance.pick(IDIOMS).replace("FROM $t", "FROM $t{}");
+        let form = idiom
             .replace("$t", &table.name)
             .replace("$a", &a.name)
             .replace("$b", &b.name)
@@ -151,6 +135,12 @@ impl Maker {
         self.see(&table);
         let condition = self.condition(0);
         self.scopes.pop();
-        Tree::form(Kind::Query, &form, vec![condition])
+        let parts = idiom
+            .match_indices("{}")
+            .map(|(at, _)| match idiom[..at].ends_with("$t") {
+                true => Tree::Keys(table.keys.clone()),
+                false => condition.clone(),
+            });
+        Tree::form(Kind::Query, &form, parts.collect())
     }
 }

@@ -2,7 +2,7 @@
 
 use super::functions::{COMPARISONS, CONDITIONS, FUNCTIONS, NOT_MARIADBS};
 use super::types::{CLASSES, Class, Type, literal};
-use super::{Dialect, Made, Maker, Output, Table};
+use super::{Dialect, Made, Maker, Table};
 use crate::tree::{Kind, Tree};
 
 impl Maker {
@@ -13,7 +13,9 @@ impl Maker {
             .copied()
             .filter(|class| self.dialect != Dialect::MariaDb || *class != Class::Json)
             .collect();
-        let types = classes.iter().map(|class| Type::any(&mut self.chance, &[*class]));
+        let types = classes
+            .iter()
+            .map(|class| Type::any(&mut self.chance, &[*class], self.dialect));
         let types = types.collect();
         self.table_of(0, types)
     }
@@ -50,14 +52,6 @@ impl Maker {
             "SELECT {{}} AS x0 FROM {name} AS {one}, {name} AS {other}",
             name = table.name
         );
-        Made {
-            tree: Tree::form(Kind::Query, &from, vec![call]),
-            outputs: vec![Output {
-                name: "x0".into(),
-                class: Class::Text,
-                is_loose: false,
-            }],
-            is_ordered: false,
-        }
+        Made::of(Tree::form(Kind::Query, &from, vec![call]), false)
     }
 }

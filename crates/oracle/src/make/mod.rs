@@ -4,8 +4,10 @@
 //! takes, or which of several equal strings stands for a group. A string of that kind is *loose*: it is compared, never measured.
 
 mod change;
+mod computed;
 mod counter;
 mod expression;
+mod frames;
 mod from;
 mod functions;
 mod idioms;
@@ -13,6 +15,8 @@ mod matrix;
 mod query;
 mod schema;
 mod settings;
+mod ties;
+mod times;
 mod types;
 
 pub(crate) use functions::{FUNCTION_TABLES, Function};
@@ -20,6 +24,7 @@ pub(crate) use query::Made;
 use query::Output;
 pub(crate) use schema::Table;
 pub(crate) use settings::DEFAULT_SETTINGS;
+pub(crate) use ties::TIED_TABLES;
 
 use crate::chance::Chance;
 use crate::tree::{Style, Tree};
@@ -65,6 +70,8 @@ pub(crate) struct Maker {
     may_limit: bool,
     /// The first table has hundreds of rows, so that indexes pay and memory runs out; the others have very few then.
     pub(crate) has_large: bool,
+    /// By the connections' sql_mode.
+    pub(crate) is_strict: bool,
     /// The statement reads that table already: twice would take too long.
     reads_large: bool,
     /// Aliases so far.
@@ -108,12 +115,13 @@ impl Maker {
             may_limit: true,
             aliases: 0,
             has_large: false,
+            is_strict: false,
             reads_large: false,
         }
     }
 
-    /// The statement that sets user variables, one for each of some types.
-    pub(crate) fn set_variables(&mut self) -> String {
+    /// The statements that set user variables, one for each of some types.
+    pub(crate) fn set_variables(&mut self) -> Vec<String> {
         let classes = [
             Class::Int,
             Class::Decimal,
@@ -125,10 +133,9 @@ impl Maker {
             let name = format!("@v{at}");
             let value = literal(&mut self.chance, *class).sql(Style::Plain);
             self.variables.push((name.clone(), *class));
-            format!("{name} = {value}")
+            format!("SET {name} = {value}")
         });
-        let values: Vec<String> = values.collect();
-        format!("SET {}", values.join(", "))
+        values.collect()
     }
 
     /// A new statement.
@@ -140,9 +147,13 @@ impl Maker {
     }
 
     /// Whether something with a name is made now: in so many of a hundred places.
-    fn may(&mut self, name: &str, share: usize) -> bool {
+    pub(crate) fn may(&mut self, name: &str, share: usize) -> bool {
         let drawn = self.chance.percent(share);
-        drawn && !self.without.iter().any(|other| other.eq_ignore_ascii_case(name))
+        drawn && self.is_on(name)
+    }
+
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        !self.without.iter().any(|other| other.eq_ignore_ascii_case(name))
     }
 
     /// A table for the statement to read or write.

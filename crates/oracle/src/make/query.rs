@@ -22,6 +22,20 @@ pub(crate) struct Made {
 }
 
 impl Made {
+    /// Of a whole statement, in no order.
+    pub(super) fn of(tree: Tree, is_loose: bool) -> Made {
+        let output = Output {
+            name: "x0".into(),
+            class: Class::Text,
+            is_loose,
+        };
+        Made {
+            tree,
+            outputs: vec![output],
+            is_ordered: false,
+        }
+    }
+
     pub(crate) fn is_loose(&self) -> bool {
         self.outputs.iter().any(|output| output.is_loose)
     }
@@ -38,6 +52,9 @@ impl Maker {
         self.begin();
         if self.may("idiom", 10) {
             return self.idiom();
+        }
+        if self.may("frame", 6) {
+            return self.framed();
         }
         let depth = *self.chance.pick(&[0, 1, 1, 2, 2, 3]);
         let mut names = Vec::new();

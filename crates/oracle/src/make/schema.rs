@@ -1,7 +1,8 @@
 //! Random tables: columns of all types, keys of every kind, and rows with many edges and many NULLs.
 
-use super::types::Type;
-use super::{Dialect, Maker};
+use super::computed::Computed;
+use super::types::{Class, Type};
+use super::{Dialect, Maker, Seen};
 use crate::tree::Tree;
 
 #[derive(Debug, Clone)]
@@ -11,6 +12,7 @@ pub(crate) struct Column {
     pub(crate) may_be_null: bool,
     /// Part of a unique key.
     pub(crate) is_key: bool,
+    default: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -18,10 +20,34 @@ pub(crate) struct Table {
     pub(crate) number: usize,
     pub(crate) name: String,
     pub(crate) columns: Vec<Column>,
+    computed: Vec<Computed>,
     /// What a hint may name.
     pub(crate) keys: Vec<String>,
     /// Columns that tell rows apart.
     pub(crate) primary: Vec<usize>,
+}
+
+impl Column {
+    fn definition(&self) -> Tree {
+        // TIMESTAMP would get a default otherwise.
+        let null = if self.may_be_null { "NULL" } else { "NOT NULL" };
+        // A type that has no part in a difference keeps out arbiters that lack it.
+        let ty = Tree::text(&self.ty.sql).or("INT");
+        let default = self.default.iter().map(|value| format!(" DEFAULT {value}"));
+        let default = Tree::optional(Tree::text(default.collect::<String>()));
+        Tree::fixed(&format!("{} {{}} {null}{{}}", self.name), vec![ty, default])
+    }
+}
+
+impl Table {
+    /// What it computes, as a query sees it that calls it so.
+    pub(super) fn computed_as(&self, alias: &str) -> impl Iterator<Item = Seen> {
+        self.computed.iter().map(move |computed| Seen {
+            tree: Tree::leaf(Tree::text(computed.form.replace('$', alias))),
+            class: computed.class,
+            is_loose: false,
+        })
+    }
 }
 
 /// By a table's own number.
@@ -50,21 +76,15 @@ impl Maker {
     /// A table, and the statement that makes it.
     pub(crate) fn table(&mut self, number: usize) -> (Table, Tree) {
         let count = self.chance.between(2, 6);
-        let types = (0..count).map(|_| Type::any(&mut self.chance, &self.classes));
+        let types = (0..count).map(|_| Type::any(&mut self.chance, &self.classes, self.dialect));
         let types = types.collect();
         self.table_of(number, types)
     }
 
     pub(super) fn table_of(&mut self, number: usize, types: Vec<Type>) -> (Table, Tree) {
-        let mut columns: Vec<Column> = types
-            .into_iter()
-            .enumerate()
-            .map(|(at, ty)| Column {
-                name: format!("c{at}"),
-                ty,
-                may_be_null: self.chance.percent(80),
-                is_key: false,
-            })
+        let columns = types.into_iter().enumerate();
+        let mut columns: Vec<Column> = columns
+            .map(|(at, ty)| self.column(format!("c{at}"), ty))
             .collect();
         let name = format!("t{number}");
         let mut keys = Vec::new();
@@ -90,6 +110,14 @@ impl Maker {
             items.push(tree);
             keys.push(key);
         }
+        let mut computed = Vec::new();
+        for nth in 0..2 * usize::from(self.may("computed", 25)) {
+            let of = self.chance.pick(&columns).clone();
+            if let Some((made, tree)) = self.computed(&of, nth, &mut keys) {
+                computed.push(made);
+                items.push(tree);
+            }
+        }
         // A unique key must have the column by which a table is cut.
         let is_cut = keys.first().is_some_and(|key| key == "PRIMARY")
             && columns.last().is_some_and(|column| column.name == "id")
@@ -99,15 +127,8 @@ impl Maker {
             true => Tree::optional(Tree::text(*self.chance.pick(PARTITIONS))),
             false => Tree::none(),
         };
-        let definitions = columns.iter().enumerate().map(|(at, column)| {
-            let null = match column.may_be_null {
-                // TIMESTAMP would get a default otherwise.
-                true => " NULL",
-                false => " NOT NULL",
-            };
-            let tree = Tree::text(format!("{} {}{null}", column.name, column.ty.sql));
-            of_column(number, at, tree)
-        });
+        let definitions = columns.iter().enumerate();
+        let definitions = definitions.map(|(at, column)| of_column(number, at, column.definition()));
         let all = definitions.chain(items).collect();
         let create = Tree::fixed(
             &format!("CREATE TABLE {name} ({{}}){{}}"),
@@ -117,10 +138,63 @@ impl Maker {
             number,
             name,
             columns,
+            computed,
             keys,
             primary,
         };
         (table, create)
+    }
+
+    fn column(&mut self, name: String, ty: Type) -> Column {
+        // Clocks may skip that of a TIMESTAMP.
+        let may_have_default = !ty.is_long && ty.class != Class::Json && !ty.sql.contains("TIMESTAMP");
+        Column {
+            name,
+            default: (may_have_default && self.chance.percent(25)).then(|| ty.value(&mut self.chance)),
+            ty,
+            may_be_null: self.chance.percent(80),
+            is_key: false,
+        }
+    }
+
+    /// A table that has rows gets a column, or one of them gets another type of its class.
+    pub(crate) fn column_change(&mut self) -> Tree {
+        let number = self.chance.below(self.tables.len());
+        let other = self.chance.below(self.tables[number].columns.len());
+        let (table, old) = (
+            self.tables[number].name.clone(),
+            self.tables[number].columns[other].clone(),
+        );
+        // Ilmenite converts strictly in every mode. Should it be refused, the values of the new type do as well.
+        if self.is_strict && !old.is_key && self.chance.percent(50) {
+            let ty = Type::any(&mut self.chance, &[old.ty.class], self.dialect);
+            let column = Column {
+                ty,
+                default: None,
+                ..old
+            };
+            let tree = Tree::fixed(
+                &format!("ALTER TABLE {table} MODIFY {{}}"),
+                vec![column.definition()],
+            );
+            self.tables[number].columns[other] = column;
+            return tree;
+        }
+        let (name, ty) = (
+            self.alias("c1"),
+            Type::any(&mut self.chance, &self.classes, self.dialect),
+        );
+        let mut column = self.column(name, ty);
+        // In a strict mode the rows that are there cannot have a date of zeros.
+        column.may_be_null |=
+            column.default.is_none() && matches!(column.ty.class, Class::Date | Class::Datetime);
+        let place = self
+            .chance
+            .pick(&["".into(), " FIRST".into(), format!(" AFTER {}", old.name)])
+            .clone();
+        let parts = vec![column.definition(), Tree::optional(Tree::text(place))];
+        self.tables[number].columns.push(column);
+        Tree::fixed(&format!("ALTER TABLE {table} ADD COLUMN {{}}{{}}"), parts)
     }
 
     fn is_large(&self, table: usize) -> bool {
@@ -145,9 +219,10 @@ impl Maker {
             let at = columns.len();
             columns.push(Column {
                 name: "id".into(),
-                ty: Type::any(&mut self.chance, &[super::types::Class::Int]),
+                ty: Type::any(&mut self.chance, &[Class::Int], self.dialect),
                 may_be_null: false,
                 is_key: true,
+                default: None,
             });
             items.push(of_column(
                 number,
@@ -177,7 +252,7 @@ impl Maker {
         for _ in 0..self.chance.between(1, 3) {
             let at = self.chance.below(columns.len());
             let column = &columns[at];
-            let is_json = column.ty.class == super::types::Class::Json;
+            let is_json = column.ty.class == Class::Json;
             if is_json || parts.iter().any(|(other, _)| *other == at) {
                 continue;
             }
@@ -228,6 +303,20 @@ impl Maker {
             true => &[2, 4],
             false => &[1, 4, 9, 16, 16],
         });
+        self.insert_of(table, count)
+    }
+
+    /// For a new table: it is analysed with many rows where it will have few, and with one where it will have many.
+    pub(crate) fn wrong_statistics(&mut self, table: &Table) -> [Tree; 3] {
+        let count = if self.is_large(table.number) { 1 } else { 300 };
+        [
+            self.insert_of(table, count),
+            Tree::text(format!("ANALYZE TABLE {}", table.name)),
+            Tree::text(format!("DELETE FROM {}", table.name)),
+        ]
+    }
+
+    fn insert_of(&mut self, table: &Table, count: usize) -> Tree {
         let rows = (0..count).map(|_| self.row(table)).collect();
         let names = names(table);
         let form = format!("INSERT IGNORE INTO {} ({{}}) VALUES {{}}", table.name);
@@ -238,6 +327,7 @@ impl Maker {
         let cells = table.columns.iter().enumerate().map(|(at, column)| {
             let value = match column.may_be_null && self.chance.percent(15) {
                 true => "NULL".to_owned(),
+                false if column.default.is_some() && self.chance.percent(20) => "DEFAULT".to_owned(),
                 false if column.is_key && self.is_large(table.number) => self.chance.below(2000).to_string(),
                 false if column.is_key => column.ty.any_value(&mut self.chance),
                 false => column.ty.value(&mut self.chance),

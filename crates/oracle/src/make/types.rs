@@ -1,5 +1,6 @@
 //! Types of columns, and values at their edges.
 
+use super::Dialect;
 use crate::chance::Chance;
 use crate::tree::Tree;
 
@@ -201,7 +202,9 @@ const DATETIMES: &[&str] = &[
     "2000-02-29 23:59:59",
     "2020-01-01 00:00:00",
     "2020-01-01 10:11:12",
+    // In Berlin clocks skip the first, and show the second twice.
     "2021-03-28 02:30:00",
+    "2021-10-31 02:30:00",
     "2037-12-31 23:59:59",
     "2020-01-01 10:11:12.5",
     "2020-12-31 23:59:59.999999",
@@ -255,7 +258,7 @@ impl Type {
         }
     }
 
-    pub(crate) fn any(chance: &mut Chance, classes: &[Class]) -> Type {
+    pub(crate) fn any(chance: &mut Chance, classes: &[Class], dialect: Dialect) -> Type {
         let class = *chance.pick(classes);
         match class {
             Class::Int => {
@@ -282,7 +285,15 @@ impl Type {
             Class::Datetime => {
                 let name = *chance.pick(&["DATETIME", "DATETIME", "TIMESTAMP"]);
                 let fraction = *chance.pick(&["", "", "(3)", "(6)"]);
-                Type::new(class, format!("{name}{fraction}"), quoted(DATETIMES))
+                let mut values = quoted(DATETIMES);
+                // Beside the hour that comes twice MySQL's answers depend on its plans.
+                if dialect == Dialect::Ilmenite && name == "TIMESTAMP" {
+                    values.splice(
+                        2..2,
+                        quoted(&["2021-10-31 02:15:00+01:00", "2021-10-31 02:45:00+02:00"]),
+                    );
+                }
+                Type::new(class, format!("{name}{fraction}"), values)
             }
             Class::Time => {
                 let sql = *chance.pick(&["TIME", "TIME", "TIME(1)", "TIME(6)"]);

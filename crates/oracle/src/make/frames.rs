@@ -1,0 +1,152 @@
+//! Windows with frames, and functions that go by a row's place. Those need an order that tells all rows apart: the primary key ends it.
+
+use super::schema::Column;
+use super::types::Class;
+use super::{Dialect, Made, Maker, Table};
+use crate::tree::{Kind, Tree};
+
+/// Of a frame's rows in any order: (form, argument).
+const AGGREGATES: &[(&str, char)] = &[
+    ("COUNT(*)", 'a'),
+    ("COUNT({})", 'a'),
+    ("SUM({})", 'i'),
+    ("SUM({})", 'n'),
+    ("AVG({})", 'i'),
+    ("MIN({})", 'n'),
+    ("MAX({})", 'd'),
+    ("BIT_OR({})", 'i'),
+    ("BIT_XOR({})", 'i'),
+];
+/// By their order.
+const OF_FRAME: &[&str] = &["FIRST_VALUE({})", "LAST_VALUE({})", "NTH_VALUE({}, 2)"];
+/// These take no frame. MariaDB lacks the last.
+const OF_PARTITION: &[&str] = &[
+    "ROW_NUMBER()",
+    "NTILE(3)",
+    "NTILE(20)",
+    "LAG({})",
+    "LAG({}, 0)",
+    "LEAD({}, 2)",
+    "LEAD({}, 1, {})",
+];
+const INTERVALS: &[&str] = &[
+    "INTERVAL 0 DAY",
+    "INTERVAL 1 SECOND",
+    "INTERVAL '10:11' HOUR_MINUTE",
+    "INTERVAL 30 DAY",
+    "INTERVAL 1 MONTH",
+    "INTERVAL 21 YEAR",
+];
+
+impl Maker {
+    /// Some such functions of one table's rows.
+    pub(super) fn framed(&mut self) -> Made {
+        let table = self.any_table();
+        self.see(&table);
+        let mut limits = String::new();
+        let calls = (0..self.chance.between(1, 3)).map(|_| self.framed_call(&table, &mut limits));
+        let calls = Tree::list(calls.collect(), ", ", 1);
+        let condition = match self.chance.percent(30) {
+            true => self.condition(0),
+            false => Tree::text("TRUE"),
+        };
+        self.scopes.pop();
+        let key = table
+            .primary
+            .iter()
+            .map(|at| format!("{}, ", table.columns[*at].name));
+        let key = Tree::optional(Tree::text(key.collect::<String>()));
+        let parts = vec![key, calls, Tree::Keys(table.keys.clone()), condition];
+        let form = format!("SELECT {{}}{{}} FROM {}{{}} WHERE {{}}{limits}", table.name);
+        Made::of(Tree::form(Kind::Query, &form, parts), false)
+    }
+
+    /// What the rows have to keep to for its sake is added to `limits`.
+    fn framed_call(&mut self, table: &Table, limits: &mut String) -> Tree {
+        let order = self.chance.pick(&table.columns).clone();
+        let mut keys = format!("{}{}", order.name, self.chance.pick(&["", " DESC"]));
+        let is_total = !table.primary.is_empty() && self.chance.percent(55);
+        if is_total {
+            keys.extend(
+                table
+                    .primary
+                    .iter()
+                    .map(|at| format!(", {}", table.columns[*at].name)),
+            );
+        }
+        let of_partition = OF_PARTITION.len() - usize::from(self.dialect == Dialect::MariaDb);
+        let ((form, letter), frame) = match self.chance.below(if is_total { 4 } else { 1 }) {
+            0 | 1 if is_total => (
+                *self.chance.pick(AGGREGATES),
+                self.frame("ROWS", &["0", "1", "2", "100"]),
+            ),
+            0 => {
+                let offsets = self.offsets(&order);
+                // Where a bound leaves its type, MySQL's frame lacks even the current row.
+                let within = match order.ty.class {
+                    Class::Date | Class::Datetime => Some("'1000-01-01' AND '9000-01-01'"),
+                    Class::Time => Some("TIME'-25:00:00' AND TIME'25:00:00'"),
+                    _ => None,
+                };
+                let name = &order.name;
+                limits.extend(within.map(|ends| format!(" AND ({name} IS NULL OR {name} BETWEEN {ends})")));
+                (*self.chance.pick(AGGREGATES), self.frame("RANGE", offsets))
+            }
+            2 => (
+                (*self.chance.pick(OF_FRAME), 'a'),
+                self.frame("ROWS", &["1", "3"]),
+            ),
+            _ => (
+                (*self.chance.pick(&OF_PARTITION[..of_partition]), 'a'),
+                String::new(),
+            ),
+        };
+        // Sums of doubles depend on the order in which rows come into a frame and leave it.
+        let argument = self
+            .seen(letter, false)
+            .filter(|seen| letter == 'a' || seen.class != Class::Double);
+        let argument = argument.map_or_else(|| Tree::leaf(Tree::text("2")), |seen| seen.tree);
+        let call = Tree::fixed(form, vec![argument.clone(), argument]);
+        let partition = match self.chance.percent(50) {
+            true => Tree::optional(Tree::text(format!(
+                "PARTITION BY {} ",
+                self.chance.pick(&table.columns).name
+            ))),
+            false => Tree::none(),
+        };
+        let form = format!("{{}} OVER ({{}}ORDER BY {keys}{{}})");
+        Tree::fixed(&form, vec![call, partition, Tree::optional(Tree::text(frame))])
+    }
+
+    /// How far a RANGE over that column may reach.
+    fn offsets(&self, order: &Column) -> &'static [&'static str] {
+        match order.ty.class {
+            Class::Int | Class::Decimal => &["0", "1", "2", "1.5", "100"],
+            Class::Double => &["0", "1", "300"],
+            Class::Date | Class::Datetime if self.dialect != Dialect::MariaDb => INTERVALS,
+            Class::Time if self.dialect != Dialect::MariaDb => &INTERVALS[..3],
+            _ => &[],
+        }
+    }
+
+    fn frame(&mut self, unit: &str, offsets: &[&str]) -> String {
+        // In their order. Between two of one kind there may be no row.
+        let kinds: &[&str] = match offsets.is_empty() {
+            true => &["UNBOUNDED PRECEDING", "CURRENT ROW", "UNBOUNDED FOLLOWING"],
+            false => &[
+                "UNBOUNDED PRECEDING",
+                "$ PRECEDING",
+                "CURRENT ROW",
+                "$ FOLLOWING",
+                "UNBOUNDED FOLLOWING",
+            ],
+        };
+        let start = self.chance.below(kinds.len() - 1);
+        let end = self.chance.between(start.max(1), kinds.len() - 1);
+        let [start, end] = [start, end].map(|at| match kinds[at].strip_prefix('$') {
+            Some(side) => format!("{}{side}", self.chance.pick(offsets)),
+            None => kinds[at].to_owned(),
+        });
+        format!(" {unit} BETWEEN {start} AND {end}")
+    }
+}
