@@ -3,6 +3,7 @@
 mod fake;
 mod gc;
 mod ingest;
+mod late;
 mod left_locks;
 mod locks;
 mod names;

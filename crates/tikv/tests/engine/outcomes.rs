@@ -141,31 +141,6 @@ async fn undetermined_when_nobody_can_be_asked() {
     assert!(began.elapsed() < Duration::from_secs(4));
 }
 
-/// A node keeps schema changes waiting until `unlock` has succeeded: a row that came later would have no entry in a new index.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_commit_of_unknown_outcome_does_not_come_after_its_transaction_has_ended() {
-    let fake = Fake::start(1).await;
-    let mut options = options();
-    options.retry_time = Duration::from_millis(400);
-    let (s, late) = (fake.connect_with(options).await, fake.connect().await);
-    let start_ts = s.begin_timestamp().await.unwrap();
-    let request = CommitRequest {
-        start_ts,
-        mutations: vec![mutation("a", Some("1"), Check::Unchanged)],
-        ..CommitRequest::default()
-    };
-    fake.plan("KvPrewrite", usize::MAX, Trouble::Fail);
-    fake.plan("KvCheckTxnStatus", usize::MAX, Trouble::Fail);
-    let unknown = s.commit(request.clone()).await.unwrap_err();
-    assert!(matches!(unknown, Error::Undetermined(_)), "{unknown}");
-    s.unlock(start_ts, None).await.unwrap_err();
-    fake.calm();
-    s.unlock(start_ts, None).await.unwrap();
-    // The request that was on its way all the time.
-    late.commit(request).await.unwrap_err();
-    assert_eq!(all(&s).await, pairs(&[]));
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn asked_for_the_outcome_the_primary_tells() {
     for (lost, written) in [(Trouble::LoseReply, true), (Trouble::Fail, false)] {
