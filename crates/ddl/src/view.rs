@@ -92,8 +92,9 @@ pub struct SubtaskRow {
 impl Ddl {
     /// All live jobs, newest first, then the newest `history_limit` of the history; sub-jobs behind their parents.
     pub async fn jobs(&self, history_limit: usize) -> Result<Vec<JobRow>> {
-        let live = self.worker.rows.jobs().await?;
+        // Before the jobs, as in `rows_of`.
         let blockers = self.blockers().await?;
+        let live = self.worker.rows.jobs().await?;
         let view = self.worker.catalog.view();
         let mut rows = Vec::new();
         for stored in live.iter().rev() {
@@ -114,6 +115,8 @@ impl Ddl {
 
     /// The same, and behind it those of its sub-jobs; none where there is no such job.
     pub async fn rows_of(&self, id: JobId) -> Result<Vec<JobRow>> {
+        // A job waits after it has written its step. Read first, it could be shown as queueing and as waiting for a transaction.
+        let blockers = self.blockers().await?;
         let Some(job) = self.job_details(id).await? else {
             return Ok(Vec::new());
         };
@@ -121,7 +124,6 @@ impl Ddl {
             JobState::Queueing => self.worker.rows.jobs().await?,
             _ => Vec::new(),
         };
-        let blockers = self.blockers().await?;
         let blocked_by = jobs_in_the_way(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
         let mut rows = Vec::new();
         self.push_rows(&job, &blockers, blocked_by, &mut rows).await?;
@@ -552,7 +554,9 @@ fn comments(
             retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
         ));
     }
-    for row in blockers.iter().filter(|b| b.job_id == job.id) {
+    // They were read before the job, which may have ended since.
+    let waits = job.state != JobState::Synced;
+    for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
         let b = &row.blocker;
         parts.push(format!(
             "{BLOCKED} {} of node {} ({}) on {} for {} s: {}",

@@ -165,7 +165,11 @@ async fn a_postponed_index_that_has_lost_an_entry_meanwhile_is_not_completed() {
     txn.commit(Default::default()).await.unwrap();
 
     assert!(node.ddl.complete(&[id]).await[0].1.is_ok());
-    assert_eq!(node.wait(id).await.unwrap_err().code(), 8223);
+    let error = node.wait(id).await.unwrap_err();
+    assert_eq!(error.code(), 8223);
+    for part in ["handle: 7,", "entries in the index: 49 ", "verified at"] {
+        assert!(error.to_string().contains(part), "{error}");
+    }
     node.assert_nothing_left(dir.path()).await;
     assert!(node.table("t").indexes.is_empty());
     node.stop().await;
