@@ -46,7 +46,7 @@ mod wait;
 mod window;
 
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
-pub use build::ExprBuilder;
+pub use build::{ExprBuilder, words_of_call};
 pub use context::{
     EvalContext, LockWait, SequenceValue, Sequences, StatementFacts, Subqueries, SubqueryId, UserLocks,
     UserNames, UserVariable, Variables, Withheld,

@@ -8,8 +8,8 @@ use super::ops::project;
 use super::query::{Asked, Tail, settled};
 use crate::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, Op, coerced, common_type};
-use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+use ilmenite_expr::{Coercibility, Comparer, Expr, Op, coerced, common_type};
+use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 /// What a tree of set operations is made of.
 enum Part<'q> {
@@ -274,7 +274,9 @@ fn common_columns(branches: &[QueryPlan]) -> Result<Vec<ResultColumn>> {
             .iter()
             .all(|expr| is_of_bits(expr) || expr.field_type().tp == TypeCode::Null)
         {
-            given = given.into_iter().map(bits_as_number).collect();
+            let has_text = given.iter().any(|expr| expr.field_type().is_string());
+            let convert = if has_text { bits_as_digits } else { bits_as_number };
+            given = given.into_iter().map(convert).collect();
         }
         let (ty, coercibility) = common_type(&given.iter().collect::<Vec<_>>(), "UNION")?;
         // Converting may make NULL of a value.
@@ -301,6 +303,16 @@ fn bits_as_number(expr: Expr) -> Expr {
     number.flags.set(FieldFlags::UNSIGNED, true);
     match is_of_bits(&expr) {
         true => coerced(expr, &number),
+        false => expr,
+    }
+}
+
+/// Beside texts the digits of that number are a binary string, so that the whole column is one.
+fn bits_as_digits(expr: Expr) -> Expr {
+    let mut digits = FieldType::new(TypeCode::VarString);
+    (digits.collation, digits.flen) = (Collation::BINARY, 20);
+    match is_of_bits(&expr) {
+        true => coerced(bits_as_number(expr), &digits).with_coercibility(Coercibility::Implicit),
         false => expr,
     }
 }

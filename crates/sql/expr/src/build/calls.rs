@@ -16,6 +16,23 @@ use crate::types;
 use crate::typing::{control, time};
 use crate::window::WindowFunction;
 
+/// The arguments of a call that are no columns if they look like names: units, sequences, the `ERROR` of `JSON_VALUE`.
+pub fn words_of_call(function: &Function) -> impl Iterator<Item = &Ast> {
+    let places = match &*object_name(&function.name).to_ascii_uppercase() {
+        "TIMESTAMPADD" | "TIMESTAMPDIFF" | "GET_FORMAT" | "NEXTVAL" | "LASTVAL" | "SETVAL" => 0..1,
+        "JSON_VALUE" => 3..5,
+        _ => 0..0,
+    };
+    let args = match &function.args {
+        FunctionArguments::List(list) => list.args.get(places),
+        _ => None,
+    };
+    args.into_iter().flatten().filter_map(|arg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg),
+        _ => None,
+    })
+}
+
 impl ExprBuilder<'_> {
     pub(super) fn call(&mut self, name: &str, args: &[&Ast]) -> Result<Expr> {
         let args = self.operands(args)?;

@@ -12,6 +12,8 @@ mod predicates;
 mod subquery;
 mod windows;
 
+pub use calls::words_of_call;
+
 use std::cell::OnceCell;
 
 use ilmenite_error::{Error, Result};

@@ -419,28 +419,29 @@ fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datu
         TimeKind::Date => 0,
         _ => a.expr.args.iter().map(digits).max().unwrap_or(0).clamp(0, 6) as u8,
     };
-    let (mut moments, mut texts) = (Vec::with_capacity(a.len()), Vec::with_capacity(a.len()));
+    let flags = value::reading_flags(a.ctx.sql_mode);
+    let (mut best, mut all) = (None::<Time>, Vec::with_capacity(a.len()));
     for at in 0..a.len() {
-        let given = arg!(a.by_name(at));
-        let text = value::text_of(&given, a.ty(at));
-        // As a number 101 would be a date.
-        let given = if is_number(&given) {
-            Datum::Bytes(text.clone())
-        } else {
-            given
+        let given = match arg!(a.by_name(at)) {
+            // As a number 101 would be a date.
+            number if is_number(&number) => Datum::Bytes(value::text_of(&number, a.ty(at))),
+            other => other,
         };
-        let flags = value::reading_flags(a.ctx.sql_mode);
-        let time = value::to_time_of(&given, kind, fsp, flags, a.ctx)?;
-        moments.push(time.unwrap_or(Time::zero(kind, fsp)));
-        texts.push(text);
+        let time = value::to_time_of(&given, kind, fsp, flags, a.ctx)?.unwrap_or(Time::zero(kind, fsp));
+        if best.is_none_or(|best| time.cmp(&best) == wanted) {
+            best = Some(time);
+        }
+        all.push(given);
     }
+    if let Some(moment) = best.filter(|moment| !moment.is_zero()) {
+        return Ok(Datum::Bytes(moment.to_string().into()));
+    }
+    let texts = (0..).zip(&all).map(|(at, given)| value::text_of(given, a.ty(at)));
     let by_text = |one: &Bytes, other: &Bytes| a.expr.ty.collation.compare(one, other);
-    let (moment, text) = match wanted {
-        Ordering::Less => (moments.into_iter().min(), texts.into_iter().min_by(by_text)),
-        _ => (moments.into_iter().max(), texts.into_iter().max_by(by_text)),
+    let text = match wanted {
+        Ordering::Less => texts.min_by(by_text),
+        _ => texts.max_by(by_text),
     };
-    let moment = moment.filter(|moment| !moment.is_zero());
-    let text = moment.map(|moment| moment.to_string().into()).or(text);
     Ok(text.map_or(Datum::Null, Datum::Bytes))
 }
 

@@ -81,6 +81,11 @@ fn plain_integer(text: &[u8]) -> Option<i64> {
     Some(if digits.len() < text.len() { -size } else { size })
 }
 
+/// Where there is no sign it is out of range, be it ever so near to zero; a text or a double is rounded first.
+fn is_negative_decimal(value: &Datum) -> bool {
+    matches!(value, Datum::Decimal(number) if number.is_negative())
+}
+
 /// The least and greatest integer of a type.
 fn int_limits(ty: &FieldType) -> (i128, i128) {
     let bits = match ty.tp {
@@ -170,7 +175,7 @@ impl Target<'_> {
             other => value::to_i128(other, self.ctx)?,
         };
         let (least, greatest) = int_limits(self.ty);
-        if number < least || number > greatest {
+        if number < least || number > greatest || least == 0 && is_negative_decimal(value) {
             self.out_of_range()?;
         }
         let number = number.clamp(least, greatest);
@@ -191,7 +196,11 @@ impl Target<'_> {
             other => value::to_i64(&self.whole(other), self.ctx)?,
         };
         let as_text = matches!(value, Datum::Bytes(text) if cast::is_short_year(text));
-        match cast::year(number, as_text) {
+        let is_outside = match value {
+            Datum::Float(_) | Datum::Double(_) => !(0.0..=2155.0).contains(&value::to_f64(value, self.ctx)?),
+            other => is_negative_decimal(other),
+        };
+        match cast::year(number, as_text).filter(|_| !is_outside) {
             Some(year) => Ok(Datum::Int(year)),
             None => {
                 self.out_of_range()?;

@@ -50,26 +50,19 @@ fn values_are_fitted_or_refused() {
     let float = ty(TypeCode::Float);
     // text, type, strict result and number, lax result and number
     type Stored = (&'static str, u16);
+    const OUT_OF_RANGE: Stored = ("ERROR: Out of range value for column 'c' at row 1", 1264);
     let cases: Vec<(&str, &FieldType, Stored, Stored)> = vec![
         ("127", &tiny, ("127", 0), ("127", 0)),
-        (
-            "128",
-            &tiny,
-            ("ERROR: Out of range value for column 'c' at row 1", 1264),
-            ("127", 1264),
-        ),
-        (
-            "-129",
-            &tiny,
-            ("ERROR: Out of range value for column 'c' at row 1", 1264),
-            ("-128", 1264),
-        ),
-        (
-            "-1",
-            &utiny,
-            ("ERROR: Out of range value for column 'c' at row 1", 1264),
-            ("0", 1264),
-        ),
+        ("128", &tiny, OUT_OF_RANGE, ("127", 1264)),
+        ("-129", &tiny, OUT_OF_RANGE, ("-128", 1264)),
+        ("-1", &utiny, OUT_OF_RANGE, ("0", 1264)),
+        ("-0.05", &utiny, OUT_OF_RANGE, ("0", 1264)),
+        ("-0.05", &year, OUT_OF_RANGE, ("0000", 1264)),
+        ("-0.05e0", &year, OUT_OF_RANGE, ("0000", 1264)),
+        ("2155.4e0", &year, OUT_OF_RANGE, ("0000", 1264)),
+        ("-0.05e0", &utiny, ("0", 0), ("0", 0)),
+        ("'-0.05'", &utiny, ("0", 0), ("0", 0)),
+        ("-0.00", &utiny, ("0", 0), ("0", 0)),
         ("1.5", &tiny, ("2", 0), ("2", 0)),
         ("'12'", &tiny, ("12", 0), ("12", 0)),
         ("'12.6'", &tiny, ("13", 0), ("13", 0)),
@@ -117,12 +110,7 @@ fn values_are_fitted_or_refused() {
             ("", 1366),
         ),
         ("1.235", &dec, ("1.24", 1265), ("1.24", 1265)),
-        (
-            "1000",
-            &dec,
-            ("ERROR: Out of range value for column 'c' at row 1", 1264),
-            ("999.99", 1264),
-        ),
+        ("1000", &dec, OUT_OF_RANGE, ("999.99", 1264)),
         (
             "'x'",
             &dec,
@@ -179,12 +167,7 @@ fn values_are_fitted_or_refused() {
         ),
         ("70", &year, ("1970", 0), ("1970", 0)),
         ("'5'", &year, ("2005", 0), ("2005", 0)),
-        (
-            "1800",
-            &year,
-            ("ERROR: Out of range value for column 'c' at row 1", 1264),
-            ("0000", 1264),
-        ),
+        ("1800", &year, OUT_OF_RANGE, ("0000", 1264)),
         ("'green'", &color, ("green", 0), ("green", 0)),
         ("2", &color, ("green", 0), ("green", 0)),
         ("'2'", &color, ("green", 0), ("green", 0)),
@@ -210,12 +193,7 @@ fn values_are_fitted_or_refused() {
             ("\u{f}", 1406),
         ),
         ("'[1,2]'", &json, ("[1, 2]", 0), ("[1, 2]", 0)),
-        (
-            "1e39",
-            &float,
-            ("ERROR: Out of range value for column 'c' at row 1", 1264),
-            ("3.40282e38", 1264),
-        ),
+        ("1e39", &float, OUT_OF_RANGE, ("3.40282e38", 1264)),
         ("NULL", &tiny, ("NULL", 0), ("NULL", 0)),
     ];
     let mut failures = Vec::new();

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use ilmenite_error::Result;
-use ilmenite_expr::Coercibility;
+use ilmenite_expr::{Coercibility, words_of_call};
 use ilmenite_types::FieldType;
 use sqlparser::ast::{
     Assignment, Expr as Ast, GroupByExpr, Ident, Query, SelectItem, SetExpr, Visit, Visitor,
@@ -54,6 +54,7 @@ impl SourceColumns {
             table,
             own,
             depth: 0,
+            words: Vec::new(),
             names: &mut self.names,
         };
         for update in updates {
@@ -117,6 +118,8 @@ struct Names<'n> {
     own: &'n [&'n str],
     /// So many subqueries deep, where names are first of all theirs.
     depth: usize,
+    /// Arguments that are still to be met and are no columns, by where they lie.
+    words: Vec<*const Ast>,
     names: &'n mut Vec<Vec<Ident>>,
 }
 
@@ -134,7 +137,15 @@ impl Visitor for Names<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &Ast) -> ControlFlow<()> {
+        if let Some(at) = self.words.iter().rposition(|word| std::ptr::eq(*word, expr)) {
+            self.words.remove(at);
+            return ControlFlow::Continue(());
+        }
         let name = match expr {
+            Ast::Function(call) => {
+                self.words.extend(words_of_call(call).map(std::ptr::from_ref));
+                return ControlFlow::Continue(());
+            }
             Ast::Identifier(column) => std::slice::from_ref(column),
             Ast::CompoundIdentifier(name) => name,
             _ => return ControlFlow::Continue(()),
