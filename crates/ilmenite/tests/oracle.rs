@@ -16,7 +16,7 @@ async fn each_answer_is_the_same_in_every_way_it_is_asked_for() {
         peer: None,
         arbiters: Vec::new(),
         disputed: false,
-        seed: 1,
+        seeds: vec![1],
         rounds: SEEDS,
         patience: PATIENCE,
         theme: None,

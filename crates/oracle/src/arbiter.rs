@@ -3,7 +3,7 @@
 
 use crate::check::{Case, Difference, Stand};
 use crate::client::Outcome;
-use crate::compare::difference;
+use crate::compare::{Given, difference};
 use crate::make::Dialect;
 use crate::server::Server;
 use crate::tree::Style;
@@ -60,10 +60,29 @@ impl Arbiter {
         format!("SET optimizer_switch = 'derived_merge=off,semijoin=off,materialization=off,{pushdown}=off'")
     }
 
+    /// The arbiter is held against Ilmenite on new tables. Where that has another answer now, nothing is said of the one that was
+    /// found: it may have come of what a cache or the store had kept.
+    async fn answers_as_before(&mut self, case: &Case, found: &Difference) -> bool {
+        let given = case.given.of_statement(&case.subject[0].sql(Style::Plain));
+        let is_same = match (found.seen.first(), &self.stand.our_outcome) {
+            (Some((_, before)), Some(now)) => difference(before, now, given).is_none(),
+            _ => false,
+        };
+        match found.seen.get(2) {
+            Some((table, before)) if is_same => {
+                difference(before, &self.stand.ours.run(table).await, Given::ROWS).is_none()
+            }
+            _ => is_same,
+        }
+    }
+
     async fn opinion(&mut self, case: &Case, found: &Difference) -> Opinion {
         let own = self.stand.judge(case).await;
         let refusal = self.stand.peers_error;
         if self.stand.is_peer_gone || refusal.is_some_and(|code| NOT_UNDERSTOOD.contains(&code)) {
+            return Opinion::None;
+        }
+        if !self.answers_as_before(case, found).await {
             return Opinion::None;
         }
         let is_refused_here = matches!(found.seen.first(), Some((_, Outcome::Error { .. })));

@@ -78,10 +78,14 @@ pub(crate) struct Stand {
     pub(crate) peers: Vec<Client>,
     /// How many checks there were of statements that end in an error, by its number: they say little.
     pub(crate) refused: BTreeMap<u16, usize>,
+    /// What Ilmenite made of the last case's statement.
+    pub(crate) our_outcome: Option<Outcome>,
     /// With which the peer ended the last case's statement.
     pub(crate) peers_error: Option<u16>,
     /// It has not answered that at all.
     pub(crate) is_peer_gone: bool,
+    /// A statement that made the tables was refused by one server only: they differ from the start.
+    pub(crate) is_uneven: bool,
     /// How the peers are given a case's statement.
     pub(crate) style: Style,
     database: String,
@@ -106,8 +110,10 @@ impl Stand {
             ours: Client::ours(ours.place.clone()),
             peers: peers.iter().map(client).collect(),
             refused: BTreeMap::new(),
+            our_outcome: None,
             peers_error: None,
             is_peer_gone: false,
+            is_uneven: false,
             database: database.to_owned(),
             made: None,
             style: Style::Plain,
@@ -156,15 +162,18 @@ impl Stand {
             ]),
         }
         self.made = others.iter().all(|sql| changes_rows(sql)).then_some(wanted);
+        self.is_uneven = false;
         for sql in begin.into_iter().chain(statements) {
             // A view is a part of the queries that read it.
             let mut views = setup.iter().filter(|_| sql.starts_with("CREATE VIEW"));
             let view = views.find(|tree| tree.sql(Style::Plain) == sql);
             let theirs = view.map_or_else(|| sql.clone(), |tree| tree.sql(self.style));
-            match self.peers.first_mut() {
-                Some(peer) => drop(on_both(&mut self.ours, peer, &sql, &theirs).await),
-                None => drop(self.ours.run(&sql).await),
-            }
+            let Some(peer) = self.peers.first_mut() else {
+                self.ours.run(&sql).await;
+                continue;
+            };
+            let (ours, theirs) = on_both(&mut self.ours, peer, &sql, &theirs).await;
+            self.is_uneven |= !changes_rows(&sql) && fails(&ours) != fails(&theirs);
         }
         for peer in self.peers.iter_mut().skip(1) {
             peer.run(&format!("USE {name}")).await;
@@ -221,9 +230,8 @@ impl Stand {
                 kind.unwrap_or_else(Some)
             }
         };
-        if kind.is_none()
-            && let Some((_, Outcome::Error { code, .. })) = look.seen.first()
-        {
+        self.our_outcome = look.seen.first().map(|(_, outcome)| outcome.clone());
+        if let (None, Some(Outcome::Error { code, .. })) = (&kind, &self.our_outcome) {
             *self.refused.entry(*code).or_default() += 1;
         }
         self.peers_error = match look.seen.get(1) {
@@ -248,6 +256,10 @@ fn changes_rows(sql: &str) -> bool {
         .any(|word| sql.starts_with(word))
 }
 
+fn fails(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Error { .. })
+}
+
 /// A statement on both servers. Where an error ends it on one of them only, neither keeps what it did.
 async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) -> (Outcome, Outcome) {
     if !changes_rows(sql) {
@@ -261,7 +273,6 @@ async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) 
     ours.run("BEGIN").await;
     peer.run("BEGIN").await;
     let outcomes = (ours.run(sql).await, peer.run(theirs).await);
-    let fails = |outcome: &Outcome| matches!(outcome, Outcome::Error { .. });
     let end = match fails(&outcomes.0) == fails(&outcomes.1) {
         true => "COMMIT",
         false => "ROLLBACK",
@@ -307,6 +318,10 @@ impl Look<'_> {
         self.seen.push((OTHER.into(), theirs.clone()));
         if let Some(kind) = difference(&ours, &theirs, self.given) {
             return Some(kind);
+        }
+        if sql.starts_with("ALTER") && fails(&ours) != fails(&theirs) {
+            // Whatever the error is: it has looked at all rows, and nothing takes it back on the other server.
+            return Some("only one alters the table".into());
         }
         if matches!(ours, Outcome::Rows(_)) {
             return None;

@@ -46,8 +46,8 @@ pub(crate) const BY_ORDER: &str = "other values by order alone";
 
 /// Errors of values: whether one is met depends on which rows and conditions are looked at first.
 const OF_VALUES: &[u16] = &[
-    1210, 1242, 1292, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147, 3156,
-    3685, 3688, 3691, 3696, 3887,
+    1210, 1242, 1292, 1300, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147,
+    3156, 3513, 3514, 3685, 3688, 3691, 3696, 3887,
 ];
 /// An error without a number of its own: nobody has thought of it.
 const UNKNOWN: u16 = 1105;
@@ -70,6 +70,8 @@ pub(crate) fn fault(of: &Outcome) -> Option<String> {
 /// The kind of difference, if there is one.
 pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option<String> {
     match (one, other) {
+        // As most are; there may be millions.
+        (Outcome::Rows(one), Outcome::Rows(other)) if one == other => None,
         (Outcome::Rows(one), Outcome::Rows(other)) => {
             let differ = |given: Given| prepared(one, given) != prepared(other, given);
             let anywhere = Given {

@@ -4,6 +4,9 @@
 
 use regex::Regex;
 
+/// What `{answer}` stands for: one cause shows in the rows of a query, in those that a change counts, or in those that it leaves.
+const ANSWER: &str = "(other values|more or fewer rows|affected rows|the table)";
+
 pub(crate) struct Known {
     patterns: Vec<(Regex, &'static str)>,
 }
@@ -16,7 +19,10 @@ impl Known {
             .filter(|line| !line.starts_with('#') && !line.trim().is_empty());
         let lines: Vec<&str> = lines.collect();
         let patterns = lines.chunks(3).map(|entry| match entry {
-            [pattern, reason, _source] => Ok((Regex::new(pattern).map_err(|e| e.to_string())?, *reason)),
+            [pattern, reason, _source] => match Regex::new(&pattern.replace("{answer}", ANSWER)) {
+                Ok(pattern) => Ok((pattern, *reason)),
+                Err(error) => Err(error.to_string()),
+            },
             _ => Err(format!("known.txt: not three lines: {entry:?}")),
         });
         let patterns = patterns.collect::<Result<_, _>>()?;

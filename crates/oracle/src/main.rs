@@ -10,9 +10,9 @@ use ilmenite_oracle::{Family, Settings, Theme};
 /// Finds wrong answers: random statements, each answered in two ways that must agree.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// The first seed; by default one from the time of day.
-    #[arg(long)]
-    seed: Option<u64>,
+    /// The first seed; by default one from the time of day. Of several, only these are run.
+    #[arg(long, value_delimiter = ',')]
+    seed: Vec<u64>,
     #[arg(long, default_value_t = 5.0)]
     minutes: f64,
     #[arg(long, value_enum, default_value = "beside-itself")]
@@ -56,14 +56,22 @@ async fn main() -> ExitCode {
         );
         return ExitCode::from(2);
     };
+    let mut seeds = arguments.seed;
+    if seeds.is_empty() {
+        seeds.push(ilmenite_base::clock::wall_ms());
+    }
     let settings = Settings {
         server,
         family: arguments.family,
         peer: arguments.peer,
         arbiters: arguments.arbiters,
         disputed: arguments.disputed,
-        seed: arguments.seed.unwrap_or_else(ilmenite_base::clock::wall_ms),
-        rounds: if arguments.replay { 1 } else { u64::MAX },
+        rounds: if arguments.replay || seeds.len() > 1 {
+            1
+        } else {
+            u64::MAX
+        },
+        seeds,
         patience: Duration::from_secs_f64(arguments.minutes * 60.0),
         theme: arguments.theme,
         without: arguments.without,

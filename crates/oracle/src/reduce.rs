@@ -97,8 +97,8 @@ impl<'a> Reducer<'a> {
         };
         match found {
             Some(found) if found.kind == self.found.kind => {
-                // A cut in GROUP BY can make a difference of its own.
-                if self.stand.is_undetermined(&case).await {
+                // A cut in GROUP BY can make a difference of its own, and so can one in the rows that an ALTER meets.
+                if self.stand.is_uneven || self.stand.is_undetermined(&case).await {
                     return false;
                 }
                 (self.case, self.found) = (case, found);

@@ -12,7 +12,7 @@ use crate::make::Dialect;
 use crate::reduce::Reducer;
 use crate::round::{COUNTER, Round, Theme, script};
 use crate::server::{Server, processor_time};
-use crate::tree::Style;
+use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Family {
@@ -35,9 +35,8 @@ pub struct Settings {
     pub arbiters: Vec<PathBuf>,
     /// Differences count also where the other servers do not agree with each other, unless one answers as Ilmenite does.
     pub disputed: bool,
-    /// The first seed.
-    pub seed: u64,
-    /// Seeds, at most.
+    /// Each is the first of `rounds` seeds.
+    pub seeds: Vec<u64>,
     pub rounds: u64,
     /// No round begins later.
     pub patience: Duration,
@@ -126,18 +125,17 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
         statements: 0,
         differences: 0,
     };
-    let mut rounds = 0;
-    while rounds < settings.rounds && began.elapsed() < settings.patience {
-        findings
-            .round(&mut stand, &mut ilmenite, settings.seed + rounds)
-            .await?;
+    let mut rounds = 0u64;
+    let seeds = settings
+        .seeds
+        .iter()
+        .flat_map(|&first| first..first.saturating_add(settings.rounds));
+    for seed in seeds.take_while(|_| began.elapsed() < settings.patience) {
+        findings.round(&mut stand, &mut ilmenite, seed).await?;
         rounds += 1;
         for server in &mut servers {
             if server.revive().await? {
-                println!(
-                    "another server has crashed at seed {}; it is started again",
-                    settings.seed + rounds - 1
-                );
+                println!("another server has crashed at seed {seed}; it is started again");
             }
         }
         let is_gone = !stand.ours.answers().await;
@@ -154,7 +152,7 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
     }
     println!(
         "{rounds} seeds from {}, {} checks in {:.0?} ({:.0?} of processor time), some of errors {:?}",
-        settings.seed,
+        settings.seeds.first().unwrap_or(&0),
         findings.statements,
         began.elapsed(),
         processor_time().unwrap_or_default(),
@@ -271,7 +269,7 @@ impl Findings {
         let began = Instant::now();
         let mut smallest = None;
         if stand.ours.answers().await {
-            if first.kind.contains(NO_ANSWER) && case.subject[0].tables() >= MANY_TABLES {
+            if first.kind.contains(NO_ANSWER) && tables_joined(&case) >= MANY_TABLES {
                 let reason = format!(
                     "Not compared: no answer in time to a statement of {MANY_TABLES} tables or more."
                 );
@@ -325,6 +323,17 @@ impl Findings {
         self.scripts.push(script);
         true
     }
+}
+
+/// How often the statement names a table, also through views.
+fn tables_joined(case: &Case) -> usize {
+    let sql = case.subject[0].sql(Style::Plain);
+    let through = |view: &Tree| {
+        let definition = view.sql(Style::Plain);
+        let name = definition.strip_prefix("CREATE VIEW ")?.split(' ').next()?;
+        Some(sql.matches(&format!("{name} AS ")).count() * view.tables())
+    };
+    case.subject[0].tables() + case.setup.iter().filter_map(through).sum::<usize>()
 }
 
 /// Names without their numbers, and no literals.

@@ -315,7 +315,11 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("BIT_OR({})", "i", 'i'),
     ("BIT_XOR({})", "i", 'i'),
     ("GROUP_CONCAT(HEX({}) ORDER BY 1)", "t", 't'),
-    ("GROUP_CONCAT({} ORDER BY 1 DESC SEPARATOR ';')", "n", 't'),
-    // Where types are mixed a text may stand here, and of 'a' and 'a ' either may be kept.
+    // Where types are mixed a text may stand in these, and of 'a' and 'a ' either may come first, or be kept.
+    (
+        "GROUP_CONCAT(CAST({} AS DECIMAL(30, 4)) ORDER BY 1 DESC SEPARATOR ';')",
+        "n",
+        't',
+    ),
     ("GROUP_CONCAT(DISTINCT ({}) | 0 ORDER BY 1)", "i", 't'),
 ];
