@@ -124,7 +124,12 @@ fn prepared(rows: &[Row], given: Given) -> Vec<Row> {
 /// What the loosest collations see of a string.
 fn fold(text: &str) -> String {
     let letters = text.nfkd().filter(|c| !is_combining_mark(*c));
-    let folded: String = letters.collect::<String>().to_lowercase();
+    // To some of them ß is ss, to others s.
+    let folded = letters
+        .collect::<String>()
+        .to_lowercase()
+        .replace('ß', "s")
+        .replace("ss", "s");
     // JSON's 1 and 1.0 are equal.
     folded.trim_end_matches([' ', '\t', '\n', '\0']).replace(".0", "")
 }
