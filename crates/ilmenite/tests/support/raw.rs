@@ -1,10 +1,10 @@
 //! A client that can misbehave: packets by hand, and a connection that can be cut in the middle.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// CLIENT_LONG_PASSWORD, CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION, CLIENT_PLUGIN_AUTH, CLIENT_TRANSACTIONS.
 const CAPABILITIES: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
@@ -17,7 +17,14 @@ pub(crate) struct Raw {
 impl Raw {
     /// Connected, the greeting read, nothing said.
     pub(crate) async fn greeted(address: SocketAddr) -> Raw {
-        let socket = TcpStream::connect(address).await.expect("the server listens");
+        Raw::greeted_from(address.ip(), address).await
+    }
+
+    /// The same from another address of this machine.
+    pub(crate) async fn greeted_from(from: IpAddr, address: SocketAddr) -> Raw {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind((from, 0).into()).expect("an address of this machine");
+        let socket = socket.connect(address).await.expect("the server listens");
         let mut raw = Raw { socket };
         let (sequence, greeting) = raw.read().await.expect("a greeting");
         assert_eq!((sequence, greeting[0]), (0, 10), "protocol version 10");

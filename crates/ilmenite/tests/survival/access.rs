@@ -1,6 +1,6 @@
 //! Who comes in, what is kept from others' eyes, and steering from any node.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -311,7 +311,7 @@ fn any_proof(rng: &mut StdRng) -> Vec<u8> {
 }
 
 /// Goes through a handshake as `user`, with any capabilities, method and proofs, and at times a byte changed or the end missing.
-async fn is_let_in_by_chance(address: SocketAddr, user: &str, rng: &mut StdRng) -> bool {
+async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng: &mut StdRng) -> bool {
     const PLUGINS: [&str; 5] = [
         "mysql_native_password",
         "caching_sha2_password",
@@ -342,7 +342,7 @@ async fn is_let_in_by_chance(address: SocketAddr, user: &str, rng: &mut StdRng) 
         1 => hello.truncate(at),
         _ => {}
     }
-    let mut raw = Raw::greeted(address).await;
+    let mut raw = Raw::greeted_from(from, address).await;
     raw.send(1, &hello).await;
     while let Some((sequence, answer)) = raw.read().await {
         match answer[..] {
@@ -362,7 +362,8 @@ async fn no_handshake_at_random_passes_for_a_password() {
     let mut clients = Vec::new();
     for seed in 0..8u64 {
         let plugin = ["mysql_native_password", "caching_sha2_password"][seed as usize % 2];
-        // Many accounts, since guessing at one gets slow.
+        // Many accounts and addresses: who has guessed often waits, and is sent away without a look at the proof.
+        let from = IpAddr::from([127, 0, 1, 1 + seed as u8]);
         let users: Vec<String> = (0..6).map(|n| format!("guessed_{seed}_{n}")).collect();
         for user in &users {
             let create = format!("CREATE USER {user} IDENTIFIED WITH {plugin} BY 'nobody knows'");
@@ -373,7 +374,7 @@ async fn no_handshake_at_random_passes_for_a_password() {
             let mut rng = StdRng::seed_from_u64(seed);
             for attempt in 0..4 * users.len() {
                 let user = &users[attempt % users.len()];
-                let is_in = is_let_in_by_chance(address, user, &mut rng).await;
+                let is_in = is_let_in_by_chance(from, address, user, &mut rng).await;
                 assert!(!is_in, "seed {seed}, attempt {attempt}");
             }
         }));

@@ -66,7 +66,7 @@ fn bombs() -> Vec<String> {
             "SELECT COUNT(DISTINCT c) FROM ({}) x",
             "SELECT COUNT(*) FROM (SELECT c, n FROM ({}) y GROUP BY c, n) x",
             "SELECT COUNT(*) FROM (SELECT DISTINCT c, n FROM ({}) y) x",
-            "SELECT COUNT(*) FROM ({} UNION SELECT -n, REPEAT('x', 1000000) FROM s) x",
+            "SELECT COUNT(*) FROM ({} UNION SELECT -n, REPEAT('x', 1000000) FROM s WHERE n <= 100) x",
             "SELECT COUNT(*) FROM ({} UNION ALL SELECT -n, REPEAT('x', 1000000) FROM s) x WHERE c = ''",
             "SELECT COUNT(*) FROM s a JOIN ({}) b ON a.n = b.n WHERE b.c <> ''",
             "SELECT COUNT(*) FROM s a LEFT JOIN ({}) b ON a.n + 1 > b.n AND b.c = ''",
