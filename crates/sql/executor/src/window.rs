@@ -313,7 +313,7 @@ impl<'p> Work<'p> {
         }
         self.frame = frame;
         let result = match &self.over {
-            Over::State(state) => state.clone().finish(call, eval)?,
+            Over::State(state) => state.clone().finish_over_window(call, eval)?,
             Over::Extremes(values) => values.front().map_or(Datum::Null, |(_, value)| value.clone()),
             Over::Nothing => Datum::Null,
         };

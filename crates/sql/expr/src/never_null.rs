@@ -95,6 +95,8 @@ fn always_converts(from: &Expr, target: &CastTarget, implicit: bool) -> bool {
         | CastTarget::Unsigned
         | CastTarget::Double
         | CastTarget::Float
+        | CastTarget::Rounded { .. }
+        | CastTarget::ShownFloat { .. }
         | CastTarget::Decimal { .. }
         | CastTarget::FullYear => true,
         // Bytes may be no characters.

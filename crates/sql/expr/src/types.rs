@@ -89,6 +89,26 @@ pub(crate) fn double_with(decimals: i32) -> FieldType {
     make(TypeCode::Double, 17 + decimals.clamp(0, 6), decimals)
 }
 
+/// Digits behind the point, where values of type `ty` always show as many: those of FLOAT(M,D) do, and sums of such.
+pub(crate) fn fixed_digits(ty: &FieldType) -> Option<i32> {
+    match eval_type(ty) {
+        EvalType::Real => (0..FLOATING_DECIMALS).contains(&ty.decimal).then_some(ty.decimal),
+        EvalType::String | EvalType::Json => None,
+        _ => Some(digits(ty).1),
+    }
+}
+
+/// A double that is computed of these, and has `more` digits than the finest of them if all have a fixed number.
+pub(crate) fn double_of(operands: &[&FieldType], more: i32) -> FieldType {
+    let finest = operands
+        .iter()
+        .try_fold(0, |most, ty| Some(fixed_digits(ty)?.max(most)));
+    match finest {
+        Some(scale) if scale + more < FLOATING_DECIMALS => double_with(scale + more),
+        _ => double(),
+    }
+}
+
 /// DECIMAL with both cut to what is allowed.
 pub(crate) fn decimal(precision: i32, scale: i32) -> FieldType {
     let scale = scale.clamp(0, MAX_DECIMAL_SCALE);
@@ -237,11 +257,18 @@ pub(crate) fn common(types: &[&FieldType]) -> FieldType {
             let follows_float = |ty: &&FieldType| fits_float(ty) || ty.tp == TypeCode::LongLong;
             let before = known.iter().take_while(|ty| ty.tp != TypeCode::Float).count();
             let (before, after) = known.split_at(before);
+            let double = double_of(&known, 0);
             return match after.first() {
                 Some(float) if before.iter().all(fits_float) && after.iter().all(follows_float) => {
-                    without_key_flags(float)
+                    match fixed_digits(float) == fixed_digits(&double) {
+                        true => without_key_flags(float),
+                        false => FieldType {
+                            tp: TypeCode::Float,
+                            ..double
+                        },
+                    }
                 }
-                _ => double(),
+                _ => double,
             };
         }
         return decimal(whole + scale, scale);

@@ -9,7 +9,7 @@ use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 use crate::kernel::arith::BitOp;
 use crate::node::{Coercibility, Expr, Op};
 use crate::types::{self, EvalType};
-use crate::typing::{arith, cast, collation};
+use crate::typing::{cast, collation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AggregateKind {
@@ -220,12 +220,7 @@ fn result_type(kind: AggregateKind, args: &[Expr], div_increment: u8) -> Result<
                 let (whole, scale) = types::digits(ty);
                 types::decimal(whole + scale + extra_whole + extra_scale, scale + extra_scale)
             }
-            _ => match arith::fixed_digits(ty) {
-                Some(scale) if scale + extra_scale < types::FLOATING_DECIMALS => {
-                    types::double_with(scale + extra_scale)
-                }
-                _ => types::double(),
-            },
+            _ => types::double_of(&[ty], extra_scale),
         }
     };
     let ty = match kind {

@@ -44,7 +44,11 @@ impl AggregateCall {
     pub fn of_totals(&self, mut totals: Vec<Expr>) -> Expr {
         let ty = self.field_type().clone();
         match self.kind {
-            AggregateKind::Avg => Expr::new(Op::Arith(ArithOp::Div, NumberKind::Decimal), totals, ty),
+            AggregateKind::Avg => {
+                // Who reads it rounds it, as one of a single step.
+                let unrounded = FieldType { decimal: -1, ..ty };
+                Expr::new(Op::Arith(ArithOp::Div, NumberKind::Decimal), totals, unrounded)
+            }
             AggregateKind::Count => {
                 let count = cast::implicit(totals.remove(0), types::int(21));
                 // The sum of no counts is NULL.

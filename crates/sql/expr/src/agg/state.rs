@@ -245,6 +245,14 @@ impl AggregateState {
         };
         ctx.made(plain.finish(call, ctx)?)
     }
+
+    /// The result with the digits that its type shows: in MySQL an average over a window has no others.
+    pub fn finish_over_window(self, call: &AggregateCall, ctx: &EvalContext) -> Result<Datum> {
+        Ok(match self.finish(call, ctx)? {
+            Datum::Decimal(d) => Datum::Decimal(value::round_decimal(&d, call.field_type().decimal)),
+            other => other,
+        })
+    }
 }
 
 impl Plain {
@@ -544,6 +552,7 @@ fn element(value: &Datum, of: &Expr, ctx: &EvalContext) -> Result<Json> {
     }
 }
 
+/// SUM or AVG of exact numbers. An average is a quotient: it has more digits than its type shows.
 pub(crate) fn total(sum: Decimal, count: u64, call: &AggregateCall) -> Result<Datum> {
     let scale = call.field_type().decimal.clamp(0, types::MAX_DECIMAL_SCALE);
     if call.kind != AggregateKind::Avg {
@@ -551,7 +560,5 @@ pub(crate) fn total(sum: Decimal, count: u64, call: &AggregateCall) -> Result<Da
     }
     let more = (scale - i32::from(sum.scale())).max(0) as u8;
     let average = divide(&sum, &Decimal::from(count), more)?;
-    Ok(average.map_or(Datum::Null, |average| {
-        Datum::Decimal(value::round_decimal(&average, scale))
-    }))
+    Ok(average.map_or(Datum::Null, Datum::Decimal))
 }

@@ -9,7 +9,7 @@ use super::operators::comparison_op;
 use crate::kernel::compare::CmpOp;
 use crate::node::{Coercibility, Expr, Op, SubqueryUse};
 use crate::types;
-use crate::typing::compare;
+use crate::typing::{cast, compare};
 
 impl ExprBuilder<'_> {
     /// `x IN (SELECT …)`.
@@ -66,7 +66,10 @@ impl ExprBuilder<'_> {
             fixed: bound.fixed,
             has_effect: bound.has_effect,
         };
-        Ok(Expr::new(op, args, ty).with_coercibility(coercibility))
+        // A member of an ENUM or SET comes out of it as its name.
+        Ok(cast::members_to_text(
+            Expr::new(op, args, ty).with_coercibility(coercibility),
+        ))
     }
 
     pub(super) fn exists(&mut self, query: &Query, negated: bool) -> Result<Expr> {

@@ -4,7 +4,7 @@ use ilmenite_types::Datum;
 
 use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
-use crate::typing::time::fsp_of_decimal;
+use crate::typing::time::fsp_of_fraction;
 
 /// Fractional digits of a time given as this: a text may have six.
 pub(super) fn fsp_of(arg: &Expr) -> i32 {
@@ -12,8 +12,8 @@ pub(super) fn fsp_of(arg: &Expr) -> i32 {
     match types::eval_type(ty) {
         EvalType::Int => 0,
         EvalType::String if types::is_null_type(ty) || arg.hex_number().is_some() => 0,
-        EvalType::String | EvalType::Real | EvalType::Json => 6,
-        EvalType::Decimal => fsp_of_decimal(arg),
+        EvalType::String | EvalType::Json => 6,
+        EvalType::Decimal | EvalType::Real => fsp_of_fraction(arg),
         _ => ty.decimal.clamp(0, 6),
     }
 }

@@ -63,7 +63,7 @@ fn t_same_number(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let ty = match kind {
         NumberKind::Int => types::int_signed_or_not(whole + 1, is_unsigned(&args[0].ty)),
         NumberKind::Decimal => types::decimal(whole + scale, scale),
-        NumberKind::Real => types::double(),
+        NumberKind::Real => types::double_of(&[&args[0].ty], 0),
     };
     Ok((ty, Coercibility::Numeric))
 }

@@ -226,12 +226,8 @@ impl Target<'_> {
         }
         // FLOAT(M,D): rounded to D digits, M of them in all.
         if (0..types::FLOATING_DECIMALS).contains(&self.ty.decimal) && self.ty.flen > 0 {
-            let unit = 10f64.powi(self.ty.decimal);
-            // Beyond this there is nothing to round, and the way there and back would change the last bit.
-            if (number * unit).abs() < 2f64.powi(53) {
-                number = (number * unit).round_ties_even() / unit;
-            }
-            let limit = 10f64.powi(self.ty.flen - self.ty.decimal) - 1.0 / unit;
+            number = super::cast::rounded(number, self.ty.decimal);
+            let limit = 10f64.powi(self.ty.flen - self.ty.decimal) - 1.0 / 10f64.powi(self.ty.decimal);
             if number.abs() > limit {
                 self.out_of_range()?;
                 number = limit.copysign(number);

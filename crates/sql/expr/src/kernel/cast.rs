@@ -17,6 +17,14 @@ pub enum CastTarget {
     Unsigned,
     Double,
     Float,
+    /// A double with no more than so many digits behind the point.
+    Rounded {
+        scale: u8,
+    },
+    /// The FLOAT that shows this number with so many digits behind the point; where there is none, the number.
+    ShownFloat {
+        scale: u8,
+    },
     Decimal {
         precision: u8,
         scale: u8,
@@ -64,7 +72,10 @@ impl CastTarget {
         match self {
             CastTarget::Signed => "SIGNED".into(),
             CastTarget::Unsigned => "UNSIGNED".into(),
-            CastTarget::Double | CastTarget::Moment => "DOUBLE".into(),
+            CastTarget::Double
+            | CastTarget::Moment
+            | CastTarget::Rounded { .. }
+            | CastTarget::ShownFloat { .. } => "DOUBLE".into(),
             CastTarget::Float => "FLOAT".into(),
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
             CastTarget::Char { length, .. } => with("CHAR", *length),
@@ -121,6 +132,16 @@ pub(crate) fn checked_fsp(fsp: u64, what: &str) -> Result<u8> {
     }
 }
 
+/// At `scale` digits behind the point, as a column of DOUBLE(M,D) holds it.
+pub(super) fn rounded(number: f64, scale: i32) -> f64 {
+    let unit = 10f64.powi(scale);
+    // Beyond this there is nothing to round, and the way there and back would change the last bit.
+    match (number * unit).abs() < 2f64.powi(53) {
+        true => (number * unit).round_ties_even() / unit,
+        false => number,
+    }
+}
+
 /// The value of type `from` as `target`.
 pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext) -> Result<Datum> {
     if *x == Datum::Null {
@@ -139,6 +160,16 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
                 ));
             }
             Datum::Float(narrow)
+        }
+        CastTarget::Rounded { scale } => Datum::Double(rounded(value::to_f64(x, ctx)?, (*scale).into())),
+        CastTarget::ShownFloat { scale } => {
+            let number = value::to_f64(x, ctx)?;
+            let float = f64::from(number as f32);
+            Datum::Double(if rounded(float, (*scale).into()) == number {
+                float
+            } else {
+                number
+            })
         }
         CastTarget::Decimal { precision, scale } => {
             let exact = value::to_decimal(x, ctx)?;

@@ -1,7 +1,7 @@
 //! Arithmetic as nodes: what the operands count as, and the type of the result.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Datum, Decimal, FieldType};
+use ilmenite_types::{Datum, Decimal};
 
 use super::cast;
 use crate::kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
@@ -54,12 +54,7 @@ pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment:
             } else {
                 0
             };
-            match fixed_digits(&l.ty).zip(fixed_digits(&r.ty)) {
-                Some((ls, rs)) if ls.max(rs) + more < types::FLOATING_DECIMALS => {
-                    types::double_with(ls.max(rs) + more)
-                }
-                _ => types::double(),
-            }
+            types::double_of(&[&l.ty, &r.ty], more)
         }
         (ArithOp::Add | ArithOp::Sub, NumberKind::Decimal) => {
             let scale = ls.max(rs);
@@ -98,17 +93,6 @@ fn as_it_is_now(mut x: Expr, kind: NumberKind) -> Expr {
         }
     }
     x
-}
-
-/// Digits behind the point, where a double of type `ty` shows always as many: ROUND(x, 2) does, and sums of such.
-pub(crate) fn fixed_digits(ty: &FieldType) -> Option<i32> {
-    match types::eval_type(ty) {
-        EvalType::Real => (0..types::FLOATING_DECIMALS)
-            .contains(&ty.decimal)
-            .then_some(ty.decimal),
-        EvalType::String | EvalType::Json => None,
-        _ => Some(types::digits(ty).1),
-    }
 }
 
 /// `-x`.
@@ -150,7 +134,7 @@ pub(crate) fn negate(x: Expr) -> Result<Expr> {
             types::digits(&x.ty).0 + types::digits(&x.ty).1,
             types::digits(&x.ty).1,
         ),
-        NumberKind::Real => types::double(),
+        NumberKind::Real => types::double_of(&[&x.ty], 0),
     };
     Ok(Expr::new(Op::Negate(kind), vec![x], ty))
 }

@@ -139,6 +139,26 @@ pub(crate) fn to_full_year(x: Expr) -> Expr {
     node(x.hex_as_number(), CastTarget::FullYear, types::int(4), true)
 }
 
+/// A double without what computing has left behind its last `scale` digits.
+pub(crate) fn to_rounded(x: Expr, scale: i32) -> Expr {
+    node(
+        x,
+        CastTarget::Rounded { scale: scale as u8 },
+        types::double_with(scale),
+        true,
+    )
+}
+
+/// A number as the FLOAT that shows it with `scale` digits, to be compared with such ones.
+pub(crate) fn to_shown_float(x: Expr, scale: i32) -> Expr {
+    node(
+        x,
+        CastTarget::ShownFloat { scale: scale as u8 },
+        types::double(),
+        true,
+    )
+}
+
 /// What is not JSON as a JSON value; texts become JSON strings.
 pub(crate) fn to_json_value(x: Expr) -> Expr {
     let x = members_to_text(x);

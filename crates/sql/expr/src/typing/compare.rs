@@ -18,6 +18,7 @@ use crate::value::{self, TimeConstant};
 ///    as strings keep all their digits.
 /// 3. Dates meet dates, times and strings as moments; strings meet strings and TIMEs by their collation.
 /// 4. All else meets as numbers: exact ones exactly, and as doubles as soon as a string or a double is among them.
+/// 5. Doubles with a fixed number of digits meet by those digits, though not in lists, BETWEEN and CASE.
 pub(crate) fn settle(l: &mut Expr, r: &mut Expr, operation: &str) -> Result<Comparer> {
     settle_among(l, r, None, Holder::Either, operation)
 }
@@ -116,8 +117,42 @@ fn settle_among(
         (EvalType::Int | EvalType::Decimal, EvalType::Int | EvalType::Decimal) => Comparer::Decimal,
         (EvalType::Decimal, EvalType::String) if r.is_constant() && !l.is_constant() => Comparer::Decimal,
         (EvalType::String, EvalType::Decimal) if l.is_constant() && !r.is_constant() => Comparer::Decimal,
-        _ => Comparer::Real,
+        _ => {
+            if holder == Holder::Either {
+                by_fixed_digits(l, r);
+            }
+            Comparer::Real
+        }
     })
+}
+
+/// The fifth rule: 19.99 finds itself in a FLOAT(7,2), and a sum of DOUBLE(7,2) equals what it shows. MySQL allows half a unit of
+/// the last digit; here the values are made the same, so that keys and hashes serve. A column that an index may find stays as it is.
+fn by_fixed_digits(l: &mut Expr, r: &mut Expr) {
+    let both = types::fixed_digits(&l.ty).zip(types::fixed_digits(&r.ty));
+    let finer = both.map(|(l, r)| l.max(r));
+    if let Some(scale) = finer {
+        convert_both(l, r, |side| {
+            match side.ty.tp == TypeCode::Double && !is_column(&side) {
+                true => cast::to_rounded(side, scale),
+                false => side,
+            }
+        });
+    }
+    let (float, other) = match (l.ty.tp, r.ty.tp) {
+        (TypeCode::Float, TypeCode::Float) => return,
+        (TypeCode::Float, _) => (l, r),
+        (_, TypeCode::Float) => (r, l),
+        _ => return,
+    };
+    // A constant may have come as a text or a double, and with any number of zeros.
+    let scale = match other.is_constant() && (is_column(float) || finer.is_some()) {
+        true => types::fixed_digits(&float.ty),
+        false => finer,
+    };
+    if let Some(scale) = scale.filter(|_| !other.ty.is_integer()) {
+        convert(other, |other| cast::to_shown_float(other, scale));
+    }
 }
 
 /// How `x` meets an item of an IN list. Its type is that of the items where all are constants, and of the texts if it is a TIME.

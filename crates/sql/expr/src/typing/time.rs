@@ -6,11 +6,11 @@ use crate::kernel::time_unit::Unit;
 use crate::node::{Coercibility, Expr, Op};
 use crate::types::{self, EvalType};
 
-/// Fractional digits of a time that is made of a decimal. A user variable has no scale of its own: it may have all there are.
-pub(crate) fn fsp_of_decimal(number: &Expr) -> i32 {
+/// Fractional digits of a time that is made of a decimal or a double. A user variable has no scale of its own: it may have all there are.
+pub(crate) fn fsp_of_fraction(number: &Expr) -> i32 {
     match is_of_variable(number) {
         true => 6,
-        false => number.ty.decimal.clamp(0, 6),
+        false => types::fixed_digits(&number.ty).map_or(6, |scale| scale.min(6)),
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -
     };
     let fsp_of_unit = match unit {
         Unit::Second => match types::eval_type(&amount.ty) {
-            EvalType::Decimal => fsp_of_decimal(&amount),
+            EvalType::Decimal | EvalType::Real => fsp_of_fraction(&amount),
             EvalType::Int => 0,
             _ => 6,
         },
