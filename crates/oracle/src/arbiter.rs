@@ -3,7 +3,7 @@
 
 use crate::check::{Case, Difference, Stand};
 use crate::client::Outcome;
-use crate::compare::{Given, difference};
+use crate::compare::{Given, difference, is_repeated};
 use crate::make::Dialect;
 use crate::server::Server;
 use crate::tree::Style;
@@ -65,12 +65,12 @@ impl Arbiter {
     async fn answers_as_before(&mut self, case: &Case, found: &Difference) -> bool {
         let given = case.given.of_statement(&case.subject[0].sql(Style::Plain));
         let is_same = match (found.seen.first(), &self.stand.our_outcome) {
-            (Some((_, before)), Some(now)) => difference(before, now, given).is_none(),
+            (Some((_, before)), Some(now)) => is_repeated(before, now, given),
             _ => false,
         };
         match found.seen.get(2) {
             Some((table, before)) if is_same => {
-                difference(before, &self.stand.ours.run(table).await, Given::ROWS).is_none()
+                is_repeated(before, &self.stand.ours.run(table).await, Given::ROWS)
             }
             _ => is_same,
         }

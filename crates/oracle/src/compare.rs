@@ -89,7 +89,6 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option
         (Outcome::Done { affected: one }, Outcome::Done { affected: other }) => {
             (one != other).then(|| "affected rows".to_owned())
         }
-        (Outcome::Error { code, .. }, Outcome::Error { .. }) if OF_VALUES.contains(code) => None,
         (Outcome::Error { .. }, Outcome::Error { .. }) => None,
         (Outcome::Error { code, .. }, _) => {
             (!OF_VALUES.contains(code)).then(|| format!("only the first fails, with {code}"))
@@ -101,6 +100,17 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option
         (Outcome::Rows(_), Outcome::Done { .. }) | (Outcome::Done { .. }, Outcome::Rows(_)) => {
             Some("rows from one only".to_owned())
         }
+    }
+}
+
+/// Is it the very same answer? One that is merely not held against the other, as an error of values, is not.
+pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: Given) -> bool {
+    match (before, now) {
+        (Outcome::Error { code: before, .. }, Outcome::Error { code: now, .. }) => before == now,
+        (Outcome::Error { .. } | Outcome::Broken(_), _) | (_, Outcome::Error { .. } | Outcome::Broken(_)) => {
+            false
+        }
+        _ => difference(before, now, given).is_none(),
     }
 }
 
@@ -181,5 +191,9 @@ mod tests {
         assert_eq!(difference(&error(1690), &rows(&[]), given), None);
         assert!(difference(&error(1064), &rows(&[]), given).is_some());
         assert!(fault(&error(1105)).is_some());
+        assert!(!is_repeated(&rows(&[]), &error(1690), given));
+        assert!(!is_repeated(&error(1064), &error(1690), given));
+        assert!(is_repeated(&error(1064), &error(1064), given));
+        assert!(is_repeated(&rows(&["a", "b"]), &rows(&["b", "a"]), given));
     }
 }

@@ -325,7 +325,7 @@ impl Findings {
     }
 }
 
-/// How often the statement names a table, also through views.
+/// How often the statement names a table, also through views; a CTE counts as one more each time that it is read.
 fn tables_joined(case: &Case) -> usize {
     let sql = case.subject[0].sql(Style::Plain);
     let through = |view: &Tree| {
@@ -333,7 +333,8 @@ fn tables_joined(case: &Case) -> usize {
         let name = definition.strip_prefix("CREATE VIEW ")?.split(' ').next()?;
         Some(sql.matches(&format!("{name} AS ")).count() * view.tables())
     };
-    case.subject[0].tables() + case.setup.iter().filter_map(through).sum::<usize>()
+    let ctes = sql.matches(" AS w").count();
+    case.subject[0].tables() + ctes + case.setup.iter().filter_map(through).sum::<usize>()
 }
 
 /// Names without their numbers, and no literals.
