@@ -303,6 +303,8 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("SUM({})", "a", 'n'),
     ("SUM(DISTINCT {})", "n", 'n'),
     ("AVG({})", "n", 'n'),
+    // It shows the digits that an average hides.
+    ("(AVG({}) * 100)", "n", 'n'),
     ("MIN({})", "n", 'n'),
     ("MAX({})", "n", 'n'),
     ("MIN({})", "d", 'd'),

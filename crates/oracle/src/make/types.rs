@@ -271,7 +271,14 @@ impl Type {
                 Type::new(class, sql, DECIMALS.iter().map(ToString::to_string).collect())
             }
             Class::Double => {
-                let sql = *chance.pick(&["DOUBLE", "DOUBLE", "FLOAT"]);
+                let sql = *chance.pick(&[
+                    "DOUBLE",
+                    "DOUBLE",
+                    "DOUBLE",
+                    "FLOAT",
+                    "FLOAT(9,2)",
+                    "DOUBLE(12,2)",
+                ]);
                 Type::new(class, sql, DOUBLES.iter().map(ToString::to_string).collect())
             }
             Class::Text => Type::text(chance),
