@@ -142,6 +142,14 @@ pub(super) fn rounded(number: f64, scale: i32) -> f64 {
     }
 }
 
+fn shown_float(number: f64, scale: u8) -> f64 {
+    let float = f64::from(number as f32);
+    match rounded(float, scale.into()) == number {
+        true => float,
+        false => number,
+    }
+}
+
 /// The value of type `from` as `target`.
 pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext) -> Result<Datum> {
     if *x == Datum::Null {
@@ -162,15 +170,7 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
             Datum::Float(narrow)
         }
         CastTarget::Rounded { scale } => Datum::Double(rounded(value::to_f64(x, ctx)?, (*scale).into())),
-        CastTarget::ShownFloat { scale } => {
-            let number = value::to_f64(x, ctx)?;
-            let float = f64::from(number as f32);
-            Datum::Double(if rounded(float, (*scale).into()) == number {
-                float
-            } else {
-                number
-            })
-        }
+        CastTarget::ShownFloat { scale } => Datum::Double(shown_float(value::to_f64(x, ctx)?, *scale)),
         CastTarget::Decimal { precision, scale } => {
             let exact = value::to_decimal(x, ctx)?;
             Datum::Decimal(fit_decimal(&exact, *precision, *scale, x, ctx)?)
