@@ -556,6 +556,15 @@ pub struct JobWarning {
     pub message: String,
 }
 
+impl JobWarning {
+    pub(crate) fn of(note: &ilmenite_error::Error) -> Self {
+        JobWarning {
+            code: note.code,
+            message: note.message.clone(),
+        }
+    }
+}
+
 /// How a job ended, when it ended well.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobOutcome {

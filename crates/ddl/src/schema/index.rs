@@ -7,7 +7,7 @@ use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::{MAX_KEY_BYTES, MAX_KEY_PARTS, MAX_KEYS, check_name};
 use crate::error::{CommentedObject, DdlError, Result};
-use crate::statement::{IndexPart, IndexSpec};
+use crate::statement::{IndexPart, IndexSpec, JobWarning};
 
 const MAX_INDEX_COMMENT_CHARS: usize = 1024;
 pub(super) const PRIMARY: &str = "PRIMARY";
@@ -101,6 +101,32 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
         )));
     }
     Ok(condition.clone())
+}
+
+/// A note for each index of `table` that `is_new`, and that has the same entries as an earlier one.
+pub(crate) fn duplicate_indexes(
+    schema: &Name,
+    table: &TableInfo,
+    is_new: impl Fn(&IndexInfo) -> bool,
+) -> Vec<JobWarning> {
+    let parts =
+        |of: &IndexInfo| Vec::from_iter(of.columns.iter().map(|c| (c.offset, c.length, c.descending)));
+    let is_same = |a: &IndexInfo, b: &IndexInfo| {
+        (a.primary, a.unique, &a.condition) == (b.primary, b.unique, &b.condition) && parts(a) == parts(b)
+    };
+    let indexes = Vec::from_iter(
+        table
+            .indexes
+            .iter()
+            .filter(|index| index.state == SchemaState::Public),
+    );
+    let new = indexes.iter().enumerate().filter(|(_, index)| is_new(index));
+    new.filter(|(at, index)| indexes[..*at].iter().any(|earlier| is_same(earlier, index)))
+        .map(|(_, index)| {
+            let table = format!("{}.{}", schema.original, table.name.original);
+            JobWarning::of(&Error::duplicate_index(&index.name.original, table))
+        })
+        .collect()
 }
 
 /// The given name, or one made from the first column's.

@@ -26,6 +26,7 @@ pub(crate) use compare::gains_members;
 pub(crate) use exchange::check_exchange;
 pub(crate) use foreign_key::check_tied_values;
 pub use foreign_key::{needed_key, own_path, rename_constraints, tie};
+pub(crate) use index::duplicate_indexes;
 use index::forbid_nulls;
 pub use index::{build_index, recompute_key_flags};
 pub(crate) use kept::keep_dropped;

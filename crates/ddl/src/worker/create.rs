@@ -6,7 +6,7 @@ use super::objects::unknown_table;
 use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::job::Stage;
-use crate::schema::{build_table, forget_row_keys};
+use crate::schema::{build_table, duplicate_indexes, forget_row_keys};
 use crate::statement::{CreateTable, TableName};
 
 impl Step<'_> {
@@ -34,6 +34,9 @@ impl Step<'_> {
             };
             return self.note_or_fail(if_not_exists, error);
         }
+        self.job
+            .warnings
+            .extend(duplicate_indexes(&schema.name, &table, |_| true));
         self.names.number(self.txn, &mut table).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;

@@ -139,10 +139,7 @@ impl Step<'_> {
         for key in std::mem::take(&mut table.foreign_keys).own {
             // Rows of either side may have changed since.
             let note = Error::foreign_key_not_recovered(&key.name);
-            self.job.warnings.push(JobWarning {
-                code: note.code,
-                message: note.message,
-            });
+            self.job.warnings.push(JobWarning::of(&note));
         }
         rename_constraints(&mut table, &dropped_as);
         table.auto_inc_id = 0;

@@ -50,10 +50,7 @@ impl Step<'_> {
         self.job.told = true;
         self.job.session = None;
         let note = Error::ddl_postponed(self.job.id);
-        self.job.warnings.push(JobWarning {
-            code: note.code,
-            message: note.message,
-        });
+        self.job.warnings.push(JobWarning::of(&note));
         Ok(())
     }
 }

@@ -1,7 +1,9 @@
 //! One step of a job: reads the schema, changes it and the job, all in the caller's transaction. What is committed is
 //! the whole of what the next step, on whichever node, needs to know.
 
-use ilmenite_catalog::{LockMode, Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
+use ilmenite_catalog::{
+    IndexInfo, LockMode, Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo,
+};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
 use super::names::Names;
@@ -10,7 +12,8 @@ use crate::error::{DdlError, Result};
 use crate::job::{Job, JobState, Stage};
 use crate::schema::{
     SubJob, begin_alter, check_database_name, check_table_name, check_tied_values, copy_table, drop_step,
-    gains_members, goes_through_rows, leaves_clustered_key, publish_alter, rollback_alter, rollback_step,
+    duplicate_indexes, gains_members, goes_through_rows, leaves_clustered_key, publish_alter, rollback_alter,
+    rollback_step,
 };
 use crate::statement::{AlterAction, DdlStatement, JobWarning, NewDatabase, TableName};
 
@@ -262,6 +265,10 @@ impl<'a> Step<'a> {
         for subjob in &self.job.subjobs {
             self.job.warnings.extend(subjob.skipped.clone());
         }
+        let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
+        self.job
+            .warnings
+            .extend(duplicate_indexes(&schema.name, &preview, is_new));
         if self.job.loose_foreign_keys {
             // Rows are taken as they are.
             for key in &mut table.foreign_keys.own {

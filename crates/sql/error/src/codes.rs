@@ -581,6 +581,8 @@ codes! {
         "Drop the foreign key first.";
     foreign_key_not_null(column, name) = 1830 b"HY000" User "Column '{column}' cannot be NOT NULL: needed in a foreign key constraint '{name}' SET NULL",
         "Let the column be NULL, or choose another action.";
+    duplicate_index(name, table) = 1831 b"HY000" User "Duplicate index '{name}' defined on the table '{table}'. This is deprecated and will be disallowed in a future release.",
+        "Drop one of the two: each write pays for both.";
     malformed_packet() = 1835 b"HY000" User "Malformed communication packet.",
         "The client sent what the protocol does not allow: check its version.";
     alter_not_supported(what, instead) = 1845 b"0A000" User "{what} is not supported for this operation. Try {instead}.",

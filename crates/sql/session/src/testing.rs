@@ -151,7 +151,10 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         file,
         ..Captured::default()
     };
-    ctx.warnings.clear();
+    match parsed.reads_diagnostics {
+        true => ctx.warnings.keep(),
+        false => ctx.warnings.clear(),
+    }
     // The same context goes on, so that a test may stop it from outside; one that does so has no text.
     if let Some(statement) = Arc::get_mut(&mut ctx.statement) {
         statement.text = parsed.text.clone();
