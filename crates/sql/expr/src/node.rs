@@ -271,6 +271,13 @@ impl Expr {
         self
     }
 
+    /// So that `eval` gives all digits of a quotient or an average, not only those that its type shows: for who computes on with it.
+    pub fn keep_digits(&mut self) {
+        if self.ty.tp == TypeCode::NewDecimal {
+            self.ty.decimal = -1;
+        }
+    }
+
     /// A constant of a type given.
     pub fn constant(value: Datum, ty: FieldType) -> Expr {
         let ignorable = value == Datum::Null;

@@ -232,6 +232,8 @@ impl Clause {
 pub(crate) struct Selected {
     pub name: String,
     pub expr: Expr,
+    /// It is written as a column's name, not as something that computes the same as a view's column.
+    pub is_column: bool,
 }
 
 /// One SELECT (or the tables of one UPDATE or DELETE) while it is read.

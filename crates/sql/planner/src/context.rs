@@ -158,6 +158,8 @@ pub struct PlanMode {
     pub keep: bool,
     /// Operators tell what else was weighed for them.
     pub weighs: bool,
+    /// A query's values go into variables: quotients and averages come with more digits than they show.
+    pub all_digits: bool,
 }
 
 /// One statement's planning: where it looks things up, and what it met.

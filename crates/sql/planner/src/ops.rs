@@ -55,6 +55,18 @@ pub(crate) fn few_wanted(node: &mut Node) {
     }
 }
 
+/// For who computes on with a query's values, or stores them: in these columns, quotients and averages are not rounded to the digits that
+/// they show. Those that have met in DISTINCT or UNION are.
+pub(crate) fn keep_digits(node: &mut Node, columns: impl Iterator<Item = usize>) {
+    match &mut node.kind {
+        NodeKind::Sort { input, .. } | NodeKind::Limit { input, .. } | NodeKind::Cut { input, .. } => {
+            keep_digits(input, columns);
+        }
+        NodeKind::Project { exprs, .. } => columns.for_each(|at| exprs[at].keep_digits()),
+        _ => {}
+    }
+}
+
 /// The rows of all of them; `None`: there are none to be read.
 pub(crate) fn one_after_another(mut inputs: Vec<Node>) -> Option<Node> {
     if inputs.len() < 2 {

@@ -319,8 +319,13 @@ impl Binder<'_> {
                     let level = self.open_block(None);
                     let names = columns.iter().map(|column| column.name.clone());
                     let selected = names.zip(exprs.iter().cloned());
-                    self.blocks[level].selected =
-                        selected.map(|(name, expr)| Selected { name, expr }).collect();
+                    self.blocks[level].selected = selected
+                        .map(|(name, expr)| Selected {
+                            name,
+                            expr,
+                            is_column: true,
+                        })
+                        .collect();
                     let built = self.expr(level, Clause::OrderBy, ast);
                     self.close_block()?;
                     built?

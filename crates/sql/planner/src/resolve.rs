@@ -18,7 +18,7 @@ use super::condition::same_expr;
 use crate::guard::work;
 use crate::hints::forbids_semi_join;
 use crate::names::BlockScope;
-use crate::ops::few_wanted;
+use crate::ops::{few_wanted, keep_digits};
 use crate::query::Asked;
 use crate::select::is_one_select;
 use crate::{SubqueryPlan, Wanted};
@@ -152,9 +152,9 @@ impl Binder<'_> {
             return Ok(Some(expr));
         }
         let mut column = None;
-        let items = block.selected.iter().map(|item| &item.expr);
-        for item in items.filter(|item| block.is_called(item, name)) {
-            column = one_of(column, item, name, clause)?;
+        let columns = block.selected.iter().filter(|item| item.is_column);
+        for item in columns.filter(|item| block.is_called(&item.expr, name)) {
+            column = one_of(column, &item.expr, name, clause)?;
         }
         Ok(column.cloned())
     }
@@ -230,14 +230,17 @@ impl Binder<'_> {
             Wanted::First(rows) => Some(rows as u64),
             _ => None,
         };
-        let mut plan = self.query_for(
-            query,
-            Some(block),
-            Asked {
-                enough,
-                conditions: &[],
-            },
-        )?;
+        let asked = Asked {
+            enough,
+            conditions: &[],
+        };
+        let mut plan = self.whole_query(query, Some(block), asked)?;
+        // Its one row counts as what computes it does: `AVG(x) = (SELECT AVG(x) …)`.
+        let all_digits = enough.is_some();
+        if all_digits {
+            keep_digits(&mut plan.root, 0..plan.columns.len());
+        }
+        let mut plan = self.as_part(plan);
         if enough.is_some() {
             few_wanted(&mut plan.root);
         }
@@ -256,7 +259,7 @@ impl Binder<'_> {
         let volatile = calls > self.sampled_calls - sampled_before;
         // What draws a sample is planned once, so that it is drawn once.
         let keyed = match calls {
-            0 => self.keyed(level, query, &plan, &carrier.outer),
+            0 => self.keyed(level, query, &plan, &carrier.outer, all_digits),
             _ => None,
         };
         let fixed = !volatile && carrier.outer.is_empty();

@@ -11,6 +11,7 @@ use crate::dml::{
     DeletePlan, InsertPlan, LoadPlan, UpdatePlan, bind_delete, bind_insert, bind_load, bind_update,
 };
 use crate::inputs::visit;
+use crate::ops::keep_digits;
 use crate::query::Asked;
 use crate::{InsertSource, Node, NodeKind, Path, QueryPlan, ResultColumn, SubqueryPlan};
 
@@ -154,7 +155,10 @@ fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedKind> {
     Ok(match statement {
         Statement::Query(query) => {
             let mut binder = Binder::new(env);
-            let plan = Box::new(binder.whole_query(query, None, Asked::default())?);
+            let mut plan = Box::new(binder.whole_query(query, None, Asked::default())?);
+            if env.mode.all_digits {
+                keep_digits(&mut plan.root, 0..plan.columns.len());
+            }
             PlannedKind::Query {
                 plan,
                 subqueries: binder.finish()?,
@@ -172,9 +176,10 @@ fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedKind> {
 pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<Planned> {
     let mut binder = Binder::new(&env);
     let level = binder.open_block(None);
-    let value = binder.expr(level, Clause::Fields, expr)?;
+    let mut value = binder.expr(level, Clause::Fields, expr)?;
     binder.close_block()?;
     let column = ResultColumn::computed("", value.field_type().clone());
+    value.keep_digits();
     let input = Box::new(Node::new(1.0, NodeKind::Dual { width: 0 }));
     let exprs = vec![value];
     let root = Node::new(1.0, NodeKind::Project { input, exprs });

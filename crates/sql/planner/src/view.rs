@@ -244,7 +244,11 @@ impl Binder<'_> {
                 ViewColumn::Column(source, column) => block.column_expr(*source, *column),
                 ViewColumn::Computed(expr) => expr.clone(),
             };
-            block.selected.push(Selected { name, expr });
+            block.selected.push(Selected {
+                name,
+                expr,
+                is_column: true,
+            });
         }
         let mut keys = Vec::with_capacity(items.len());
         for item in items {

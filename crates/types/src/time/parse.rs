@@ -239,19 +239,14 @@ impl Reader<'_> {
     fn delimited(&mut self) -> Option<(Fields, usize, bool)> {
         let mut values = [0u16; 6];
         let (year, year_len) = self.number(4)?;
+        // To MySQL '5-7-9' is of the year 5, and '5.7.9' of 2005.
+        let short_year = year_len == 2 || year_len == 1 && self.peek() == Some(b'.');
         values[0] = year;
         let mut count = 1;
         while count < 3 {
             let separators = self.skip(|b| b.is_ascii_punctuation());
             if separators == 0 {
-                return Some((
-                    Fields {
-                        values,
-                        short_year: year_len <= 2,
-                    },
-                    count,
-                    false,
-                ));
+                return Some((Fields { values, short_year }, count, false));
             }
             values[count] = self.number(2)?.0;
             count += 1;
@@ -273,14 +268,7 @@ impl Reader<'_> {
                 count += rest;
             }
         }
-        Some((
-            Fields {
-                values,
-                short_year: year_len <= 2,
-            },
-            count,
-            had_time,
-        ))
+        Some((Fields { values, short_year }, count, had_time))
     }
 
     /// Hour, minute and second, with or without separators; how many of them there were. A full count lets a

@@ -45,9 +45,10 @@ impl AggregateCall {
         let ty = self.field_type().clone();
         match self.kind {
             AggregateKind::Avg => {
+                let mut average = Expr::new(Op::Arith(ArithOp::Div, NumberKind::Decimal), totals, ty);
                 // Who reads it rounds it, as one of a single step.
-                let unrounded = FieldType { decimal: -1, ..ty };
-                Expr::new(Op::Arith(ArithOp::Div, NumberKind::Decimal), totals, unrounded)
+                average.keep_digits();
+                average
             }
             AggregateKind::Count => {
                 let count = cast::implicit(totals.remove(0), types::int(21));

@@ -147,7 +147,7 @@ impl Expr {
     /// With a decimal's digits as its type shows them.
     fn shown_values<'a>(&'a self, batch: &Batch, rows: &[u32], ctx: &'a EvalContext) -> Result<Values<'a>> {
         let values = self.values(batch, rows, ctx)?;
-        if self.ty.tp != TypeCode::NewDecimal {
+        if self.ty.tp != TypeCode::NewDecimal || self.ty.decimal < 0 {
             return Ok(values);
         }
         let rounded = |datum: Datum| match datum {

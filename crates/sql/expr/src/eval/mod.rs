@@ -93,7 +93,7 @@ impl Expr {
                 ctx.waits.once(self.place(), || self.assigned_variable(name, ctx))
             }
             Op::Assign(name) => ctx.waits.once(self.place(), || {
-                let value = self.args[0].eval(row, ctx)?;
+                let value = self.args[0].eval_exact(row, ctx)?;
                 let variables = ctx.variables.get();
                 let variables = variables.ok_or_else(|| Error::bug("no variables to assign to"))?;
                 variables.set_user_variable(name, UserVariable::new(value.clone(), &self.ty))?;

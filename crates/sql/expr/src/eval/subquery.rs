@@ -67,7 +67,9 @@ pub(super) fn eval(
         }
         SubqueryUse::Row(op) => {
             let rows = runner.rows(id)?;
-            let left = left_values(args, row, ctx)?;
+            // With all digits, as the one row has them.
+            let left = args.iter().map(|arg| arg.eval_exact(row, ctx));
+            let left = left.collect::<Result<Vec<_>>>()?;
             let nothing = vec![Datum::Null; left.len()];
             let right = match &rows[..] {
                 [] => &nothing,

@@ -5,7 +5,7 @@ use ilmenite_types::time::{date_of_day_number, day_number, days_in_month};
 use ilmenite_types::{DateFlags, Datum, Duration, Time, TimeKind, TypeCode};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, of_calendar, pure, t_ascii, t_date, t_formatted, t_int};
+use super::define::{Typed, of_calendar, pure, t_ascii, t_date, t_formatted, t_int, t_short_int};
 use super::fsp::fsp_of_arg;
 use super::time::added;
 use crate::kernel::cast::{self, CastTarget};
@@ -18,25 +18,25 @@ use crate::{types, value};
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_calendar("DATE", 1, 1, t_date, date),
     of_calendar("TIMESTAMP", 1, 2, t_timestamp, timestamp),
-    of_calendar("YEAR", 1, 1, t_int, year),
-    of_calendar("MONTH", 1, 1, t_int, month),
-    of_calendar("DAY", 1, 1, t_int, day),
-    of_calendar("DAYOFMONTH", 1, 1, t_int, day),
-    of_calendar("DAYOFWEEK", 1, 1, t_int, day_of_week),
-    of_calendar("WEEKDAY", 1, 1, t_int, weekday),
-    of_calendar("DAYOFYEAR", 1, 1, t_int, day_of_year),
-    of_calendar("WEEK", 1, 2, t_int, week),
-    of_calendar("WEEKOFYEAR", 1, 1, t_int, week_of_year),
-    of_calendar("YEARWEEK", 1, 2, t_int, year_week),
-    of_calendar("QUARTER", 1, 1, t_int, quarter),
+    of_calendar("YEAR", 1, 1, t_short_int, year),
+    of_calendar("MONTH", 1, 1, t_short_int, month),
+    of_calendar("DAY", 1, 1, t_short_int, day),
+    of_calendar("DAYOFMONTH", 1, 1, t_short_int, day),
+    of_calendar("DAYOFWEEK", 1, 1, t_short_int, day_of_week),
+    of_calendar("WEEKDAY", 1, 1, t_short_int, weekday),
+    of_calendar("DAYOFYEAR", 1, 1, t_short_int, day_of_year),
+    of_calendar("WEEK", 1, 2, t_short_int, week),
+    of_calendar("WEEKOFYEAR", 1, 1, t_short_int, week_of_year),
+    of_calendar("YEARWEEK", 1, 2, t_short_int, year_week),
+    of_calendar("QUARTER", 1, 1, t_short_int, quarter),
     of_calendar("LAST_DAY", 1, 1, t_date, last_day),
     of_calendar("DAYNAME", 1, 1, t_ascii::<9>, day_name),
     of_calendar("MONTHNAME", 1, 1, t_ascii::<9>, month_name),
     of_calendar("DATE_FORMAT", 2, 2, t_formatted, date_format),
     pure("STR_TO_DATE", 2, 2, t_str_to_date, str_to_date),
-    of_calendar("DATEDIFF", 2, 2, t_int, datediff),
+    of_calendar("DATEDIFF", 2, 2, t_short_int, datediff),
     of_calendar("MAKEDATE", 2, 2, t_date, makedate),
-    of_calendar("TO_DAYS", 1, 1, t_int, to_days),
+    of_calendar("TO_DAYS", 1, 1, t_short_int, to_days),
     of_calendar("TO_SECONDS", 1, 1, t_int, to_seconds),
     pure("FROM_DAYS", 1, 1, t_date, from_days),
     pure("PERIOD_ADD", 2, 2, t_int, period_add),

@@ -92,6 +92,11 @@ pub(super) fn t_int(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::int(21), Coercibility::Numeric))
 }
 
+/// Of ten digits at most: FLOOR of a quotient of it is an integer, where that of a longer one is a decimal.
+pub(super) fn t_short_int(_: &mut [Expr], _: &BuildOptions) -> Typed {
+    Ok((types::int(11), Coercibility::Numeric))
+}
+
 pub(super) fn t_uint(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::uint(21), Coercibility::Numeric))
 }

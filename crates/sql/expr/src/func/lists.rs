@@ -4,18 +4,19 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
-use super::define::{MANY, Typed, pure, t_ascii, t_int, t_long_first};
+use super::define::{MANY, Typed, pure, t_ascii, t_int};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
 use crate::typing::cast;
+use crate::typing::collation::string_type;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("EXPORT_SET", 3, 5, t_export_set, export_set),
     pure("INTERVAL", 2, MANY, t_int, interval),
     pure("GET_FORMAT", 2, 2, t_ascii::<17>, get_format),
     pure("NAME_CONST", 2, 2, t_name_const, name_const),
-    pure("SOUNDEX", 1, 1, t_long_first, soundex),
+    pure("SOUNDEX", 1, 1, t_soundex, soundex),
     pure("WEIGHT_STRING", 1, 1, t_weight_string, weight_string),
 ];
 
@@ -97,6 +98,10 @@ fn t_name_const(args: &mut [Expr], _: &BuildOptions) -> Typed {
 
 fn name_const(a: &Args<'_>) -> Result<Datum> {
     Ok(a.datum(1)?.into_owned())
+}
+
+fn t_soundex(args: &mut [Expr], _: &BuildOptions) -> Typed {
+    string_type(&[&args[0]], types::text_length(&args[0].ty).max(4), "function")
 }
 
 /// The first letter, and digits for the sounds of those that follow.

@@ -147,6 +147,9 @@ fn regexp_instr(a: &Args<'_>) -> Result<Datum> {
             ));
         }
     };
+    if s.is_empty() && position > 1 {
+        return int(0);
+    }
     if position != 1 && !(1..=s.chars().count() as i64).contains(&position) {
         return Err(Error::regexp_index_out_of_bounds());
     }

@@ -7,7 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum, TypeCode};
 
 use super::args::{arg, int, text};
-use super::define::{MANY, pure, t_first, t_int, t_sum};
+use super::define::{MANY, pure, t_first, t_short_int, t_sum};
 use super::string_types::{
     t_char, t_concat_ws, t_elt, t_field, t_find_in_set, t_insert, t_make_set, t_pad, t_part, t_quote,
     t_repeat, t_replace, t_space, t_strcmp,
@@ -21,11 +21,11 @@ use crate::{types, value};
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("CONCAT", 1, MANY, t_sum, concat),
     pure("CONCAT_WS", 2, MANY, t_concat_ws, concat_ws),
-    pure("LENGTH", 1, 1, t_int, length),
-    pure("OCTET_LENGTH", 1, 1, t_int, length),
-    pure("BIT_LENGTH", 1, 1, t_int, bit_length),
-    pure("CHAR_LENGTH", 1, 1, t_int, char_length),
-    pure("CHARACTER_LENGTH", 1, 1, t_int, char_length),
+    pure("LENGTH", 1, 1, t_short_int, length),
+    pure("OCTET_LENGTH", 1, 1, t_short_int, length),
+    pure("BIT_LENGTH", 1, 1, t_short_int, bit_length),
+    pure("CHAR_LENGTH", 1, 1, t_short_int, char_length),
+    pure("CHARACTER_LENGTH", 1, 1, t_short_int, char_length),
     pure("UPPER", 1, 1, t_first, upper),
     pure("UCASE", 1, 1, t_first, upper),
     pure("LOWER", 1, 1, t_first, lower),
@@ -43,12 +43,12 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("REPLACE", 3, 3, t_replace, replace),
     pure("REPEAT", 2, 2, t_repeat, repeat),
     pure("REVERSE", 1, 1, t_first, reverse),
-    pure("INSTR", 2, 2, t_int, instr),
-    pure("LOCATE", 2, 3, t_int, locate),
+    pure("INSTR", 2, 2, t_short_int, instr),
+    pure("LOCATE", 2, 3, t_short_int, locate),
     pure("INSERT", 4, 4, t_insert, insert),
     pure("SUBSTRING_INDEX", 3, 3, t_first, substring_index),
-    pure("ASCII", 1, 1, t_int, ascii),
-    pure("ORD", 1, 1, t_int, ord),
+    pure("ASCII", 1, 1, t_short_int, ascii),
+    pure("ORD", 1, 1, t_short_int, ord),
     pure("CHAR", 1, MANY, t_char, char),
     pure("FIELD", 2, MANY, t_field, field),
     pure("FIND_IN_SET", 2, 2, t_find_in_set, find_in_set),

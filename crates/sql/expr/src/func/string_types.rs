@@ -1,6 +1,6 @@
 //! The types of what string functions give. Lengths are the most there can be: tables and keys are made of them.
 
-use super::define::{Typed, count_of, of_connection, t_int, t_sum};
+use super::define::{Typed, count_of, of_connection, t_short_int, t_sum};
 use crate::node::{Coercibility, Expr};
 use crate::options::BuildOptions;
 use crate::types;
@@ -102,7 +102,7 @@ pub(super) fn t_space(args: &mut [Expr], options: &BuildOptions) -> Typed {
 
 pub(super) fn t_find_in_set(args: &mut [Expr], options: &BuildOptions) -> Typed {
     collation::of_operands(&[&args[0], &args[1]], "find_in_set")?;
-    t_int(args, options)
+    t_short_int(args, options)
 }
 
 pub(super) fn t_strcmp(args: &mut [Expr], _: &BuildOptions) -> Typed {

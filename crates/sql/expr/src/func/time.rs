@@ -4,7 +4,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Duration, TimeKind};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, of_connection, pure, t_formatted, t_int};
+use super::define::{Typed, of_connection, pure, t_formatted, t_short_int};
 use super::fsp::{fsp_of, fsp_of_arg};
 use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
@@ -15,17 +15,17 @@ use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("TIME", 1, 1, t_time_of, time),
-    pure("HOUR", 1, 1, t_int, hour),
-    pure("MINUTE", 1, 1, t_int, minute),
-    pure("SECOND", 1, 1, t_int, second),
-    pure("MICROSECOND", 1, 1, t_int, microsecond),
+    pure("HOUR", 1, 1, t_short_int, hour),
+    pure("MINUTE", 1, 1, t_short_int, minute),
+    pure("SECOND", 1, 1, t_short_int, second),
+    pure("MICROSECOND", 1, 1, t_short_int, microsecond),
     pure("TIME_FORMAT", 2, 2, t_time_format, time_format_fn),
     pure("TIMEDIFF", 2, 2, t_timediff, timediff),
     pure("ADDTIME", 2, 2, t_addtime, addtime),
     pure("SUBTIME", 2, 2, t_addtime, subtime),
     pure("MAKETIME", 3, 3, t_maketime, maketime),
     pure("SEC_TO_TIME", 1, 1, t_sec_to_time, sec_to_time),
-    pure("TIME_TO_SEC", 1, 1, t_int, time_to_sec),
+    pure("TIME_TO_SEC", 1, 1, t_short_int, time_to_sec),
 ];
 
 fn t_time_format(args: &mut [Expr], options: &BuildOptions) -> Typed {

@@ -390,6 +390,15 @@ impl Target<'_> {
                 let micros = parsed.duration.micros() / unit * unit;
                 Ok(Datum::Duration(Duration::from_micros(micros, fsp)?))
             }
+            // A number beyond the greatest time is that, whatever its minutes are.
+            Err(_)
+                if !matches!(value, Datum::Bytes(_))
+                    && value::to_f64(value, self.ctx)?.abs() > 8_385_959.0 =>
+            {
+                self.misfit_time("time", value, true)?;
+                let beyond = value::to_f64(value, self.ctx)?.signum() as i64 * i64::MAX;
+                Ok(Datum::Duration(Duration::from_micros_saturating(beyond, fsp).0))
+            }
             Err(_) => {
                 if !matches!(value, Datum::Bytes(text) if text.is_empty()) {
                     self.misfit_time("time", value, false)?;

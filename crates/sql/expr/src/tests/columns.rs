@@ -137,7 +137,7 @@ fn types_are_derived() {
     check("IF(1=i, i, u)", TypeCode::NewDecimal, 20, 0, false);
     check("IFNULL(i, n)", TypeCode::NewDecimal, 22, 2, false);
     check("COALESCE(d, dt)", TypeCode::DateTime, 19, 0, false);
-    check("LENGTH(s)", TypeCode::LongLong, 21, 0, false);
+    check("LENGTH(s)", TypeCode::LongLong, 11, 0, false);
     check("i & 1", TypeCode::LongLong, 21, 0, true);
     check("ROUND(n, 1)", TypeCode::NewDecimal, 10, 1, false);
     check("NULL", TypeCode::Null, 0, 0, false);

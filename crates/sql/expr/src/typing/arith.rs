@@ -4,6 +4,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal};
 
 use super::cast;
+use super::time::is_of_variable;
 use crate::kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
 use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
@@ -31,6 +32,11 @@ pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment:
         _ => kind,
     };
     let ((lw, ls), (rw, rs)) = (types::digits(&l.ty), types::digits(&r.ty));
+    // To MySQL a variable's decimal has thirty digits behind the point. A quotient is where they are not all zeros.
+    let ls = match op == ArithOp::Div && is_of_variable(&l) {
+        true => types::MAX_DECIMAL_SCALE,
+        false => ls,
+    };
     let (l, r) = (as_it_is_now(l, kind), as_it_is_now(r, kind));
     let (lu, ru) = (is_unsigned(&l.ty), is_unsigned(&r.ty));
     let unsigned = match op {

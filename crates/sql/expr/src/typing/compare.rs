@@ -33,7 +33,7 @@ enum Holder {
 }
 
 /// The collation of texts that are compared with one another in one construct: IN, BETWEEN and CASE have one for all of theirs.
-/// JSON has a say in it. `None`: the first side, which the others meet, is a number; or two sides at most are texts, and settle it by
+/// JSON and bits have a say in it. `None`: the first side, which the others meet, is a number; or two sides at most are texts, and settle it by
 /// themselves.
 pub(crate) fn collation_among<'e>(
     sides: impl IntoIterator<Item = &'e Expr>,
@@ -45,8 +45,8 @@ pub(crate) fn collation_among<'e>(
     }
     let mut texts = sides.clone();
     texts.retain(|side| {
-        matches!(types::eval_type(&side.ty), EvalType::String | EvalType::Json)
-            && !types::is_null_type(&side.ty)
+        let is_text = matches!(types::eval_type(&side.ty), EvalType::String | EvalType::Json);
+        side.ty.tp == TypeCode::Bit || is_text && !types::is_null_type(&side.ty)
     });
     match texts.len() {
         0..3 => Ok(None),
@@ -340,6 +340,18 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
             } else {
                 Comparer::Decimal
             })
+        }
+        // As doubles, neighbours beyond 2^53 are equal.
+        EvalType::Int => {
+            let Some(Datum::Double(number)) = known else {
+                return None;
+            };
+            let size = number.abs();
+            if !(2f64.powi(53)..2f64.powi(63)).contains(&size) {
+                return None;
+            }
+            *constant = Expr::constant(Datum::Int(number as i64), types::int(20));
+            Some(Comparer::Int)
         }
         EvalType::Time if !is_text && !constant.ty.is_time() => {
             if let Some(known) = known {

@@ -19,7 +19,9 @@ use crate::binder::{Binder, SourceKind, VisibleColumn};
 use crate::context::{PlanEnv, TableUse};
 use crate::defaults::all_defaults;
 use crate::from::split_name;
+use crate::ops::keep_digits;
 use crate::partitions::{ids_of, named_partitions};
+use crate::query::Asked;
 use crate::{Extent, Privilege};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
@@ -184,13 +186,19 @@ impl NewRow<'_> {
             None => {
                 let mut columns = self.columns.iter();
                 columns.try_for_each(|column| refuse_generated(self.table, *column))?;
-                let plan = binder.query_under(query, None)?;
+                let mut plan = binder.whole_query(query, None, Asked::default())?;
                 if plan.columns.len() != self.columns.len() + read.names.len() {
                     return Err(Error::column_count_mismatch(1));
                 }
                 let types = plan.columns[self.columns.len()..].iter();
                 read.types = types.map(|column| column.field_type.clone()).collect();
-                Ok(InsertSource::Query(Box::new(plan)))
+                // A column of just the digits that are shown gets the same either way, and rounding there would be a note for each row.
+                let takes_other_digits = |at: &usize| {
+                    let to = &self.table.info.columns[self.columns[*at]].field_type;
+                    to.tp != TypeCode::NewDecimal || to.decimal != plan.columns[*at].field_type.decimal
+                };
+                keep_digits(&mut plan.root, (0..self.columns.len()).filter(takes_other_digits));
+                Ok(InsertSource::Query(Box::new(binder.as_part(plan))))
             }
         }
     }

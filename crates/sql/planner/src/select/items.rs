@@ -100,6 +100,7 @@ impl Binder<'_> {
         let new = items[selected.len()..].iter().map(|item| Selected {
             name: item.column.name.clone(),
             expr: item.expr.clone(),
+            is_column: !item.column.original_name.is_empty(),
         });
         selected.extend(new);
     }

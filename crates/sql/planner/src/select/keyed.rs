@@ -9,6 +9,7 @@ use crate::binder::{Binder, FoundByKey, Keying};
 use crate::condition::walk;
 use crate::from::FromTree;
 use crate::guard::work;
+use crate::ops::keep_digits;
 use crate::switches::Optimization;
 use crate::{KeyOfRows, KeyedPlan, Needs, QueryPlan, ResultColumn, cost};
 use ilmenite_error::{Error, Result};
@@ -22,6 +23,7 @@ impl Binder<'_> {
         query: &Query,
         by_row: &QueryPlan,
         outer: &[Expr],
+        all_digits: bool,
     ) -> Option<Box<KeyedPlan>> {
         if outer.is_empty()
             || !self.env.may(Optimization::SubqueryByKey)
@@ -44,10 +46,13 @@ impl Binder<'_> {
         self.views.truncate(views);
         let same_outer = self.close_block().is_ok_and(|carrier| carrier.outer == outer);
         let found = self.keying.take().and_then(|keying| keying.found);
-        let (Ok(plan), Some(found), true) = (plan, found, same_outer) else {
+        let (Ok(mut plan), Some(found), true) = (plan, found, same_outer) else {
             self.subqueries.truncate(before);
             return None;
         };
+        if all_digits {
+            keep_digits(&mut plan.root, 0..found.width);
+        }
         let worth_after = work(&plan.root) / (work(&by_row.root) + cost::RUN);
         Some(Box::new(KeyedPlan {
             plan,

@@ -119,7 +119,7 @@ impl World {
                 self.mode = PlanMode {
                     describing: rest == "describe",
                     keep: rest == "keep",
-                    weighs: false,
+                    ..PlanMode::default()
                 }
             }
             "show" => self.shows_keys = rest == "keys",

@@ -241,6 +241,14 @@ pub(super) fn default_of(
                 .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
                 .map_err(|_| invalid())?,
         ),
+        // FLOAT(M,D) has a range and digits of its own.
+        number @ (Datum::Float(_) | Datum::Double(_)) => {
+            let strict = EvalContext::new(StatementFacts {
+                writes: true,
+                ..StatementFacts::default()
+            });
+            convert_for_column(number, field_type, field_type, column, &strict).map_err(|_| invalid())?
+        }
         other => other,
     };
     let text = datum.to_default(field_type).unwrap_or_default();

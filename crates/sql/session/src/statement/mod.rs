@@ -60,7 +60,7 @@ pub(crate) async fn run_query_or_dml(
     params: &[Datum],
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    let result = run_fresh(ctx, statement, params, sink).await;
+    let result = run_fresh(ctx, statement, params, PlanMode::default(), sink).await;
     ctx.txn.statement_done();
     result
 }
@@ -69,6 +69,7 @@ async fn run_fresh(
     ctx: &mut SessionContext,
     statement: &Statement,
     params: &[Datum],
+    mode: PlanMode,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.txn.set_statement(ctx.statement.text.clone());
@@ -82,7 +83,7 @@ async fn run_fresh(
         .statement(&ctx.vars, access(ctx, statement, &tables))
         .await?;
     let eval = eval_context(ctx, is_dml(statement), params);
-    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
+    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, mode).await?;
     let plan = DigestedPlan::new(planned);
     let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
@@ -98,7 +99,13 @@ pub(crate) async fn run_query_into(
     variables: &[String],
 ) -> Result<StatementOutcome> {
     let mut kept = Kept::default();
-    run_query_or_dml(ctx, statement, params, &mut kept).await?;
+    let mode = PlanMode {
+        all_digits: true,
+        ..PlanMode::default()
+    };
+    let result = run_fresh(ctx, statement, params, mode, &mut kept).await;
+    ctx.txn.statement_done();
+    result?;
     if kept.columns.len() != variables.len() {
         return Err(Error::different_column_counts());
     }

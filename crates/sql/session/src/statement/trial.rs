@@ -47,7 +47,7 @@ impl<'a> Trial<'a> {
         let mode = PlanMode {
             describing: self.has_params,
             keep: self.has_params,
-            weighs: false,
+            ..PlanMode::default()
         };
         let eval = eval_context(self.ctx, is_dml(self.statement), &[]);
         plan(

@@ -523,14 +523,11 @@ async fn a_value_that_equals_several_gives_no_order() {
     let script = "CREATE TABLE t (id INT PRIMARY KEY, a BIGINT, at TIMESTAMP NULL, KEY (a), KEY (at))
         SET time_zone = '+00:00'
         INSERT INTO t VALUES (1, 9007199254740993, '2020-10-25 01:30:00'), (2, 9007199254740992, '2020-10-25 00:30:00')
-        SET time_zone = 'Europe/Berlin'";
+        SET time_zone = 'Europe/Berlin', @near = 9007199254740992e0";
     for sql in script.lines() {
         ok(s, sql).await;
     }
-    for read in [
-        "(a) WHERE a = 9007199254740992e0",
-        "(at) WHERE at = '2020-10-25 02:30:00'",
-    ] {
+    for read in ["(a) WHERE a = @near", "(at) WHERE at = '2020-10-25 02:30:00'"] {
         let sql = format!("SELECT id FROM t FORCE INDEX {read} ORDER BY id");
         assert_eq!(rows(s, &sql).await, ["1", "2"], "{read}");
     }
