@@ -143,6 +143,8 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
                 [] => "done".to_owned(),
                 // FLASHBACK DATABASE always says what it has brought back.
                 [note] if note[2].starts_with("Tables are recovered") => "done".to_owned(),
+                // Several examples are of an index on the same column.
+                [note] if note[1] == "1831" => "done".to_owned(),
                 [first, ..] => format!("warned {}", first[1]),
             },
             Err(Error::Server(error)) => format!("refused {}", error.code),
