@@ -190,6 +190,11 @@ fn text(value: Value, column: &Column) -> Option<String> {
     let is_float = column.column_type() == ColumnType::MYSQL_TYPE_FLOAT;
     // As text it has six digits only.
     let rounded_float = |number: f64| format!("{:.4e}", if number == 0.0 { 0.0 } else { number });
+    // FLOAT(M,D), and what is computed of it. From 31 on the digits are not fixed.
+    let as_shown = |number: f64| match usize::from(column.decimals()) {
+        digits @ ..31 => format!("{number:.digits$}").parse().unwrap_or(number),
+        _ => number,
+    };
     let text = match value {
         Value::NULL => return None,
         Value::Bytes(bytes) => match String::from_utf8(bytes) {
@@ -208,8 +213,8 @@ fn text(value: Value, column: &Column) -> Option<String> {
         },
         Value::Int(number) => number.to_string(),
         Value::UInt(number) => number.to_string(),
-        Value::Float(number) => rounded_float(number.into()),
-        Value::Double(number) => rounded(number),
+        Value::Float(number) => rounded_float(as_shown(number.into())),
+        Value::Double(number) => rounded(as_shown(number)),
         Value::Date(year, month, day, hour, minute, second, micros) => {
             let date = format!("{year:04}-{month:02}-{day:02}");
             match column.column_type() {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::arbiter::{self, Arbiter, Opinion};
-use crate::check::{Case, DATABASE, Difference, Stand};
+use crate::check::{Case, DATABASE, Difference, Stand, Way};
 use crate::client::NO_ANSWER;
 use crate::known::Known;
 use crate::make::Dialect;
@@ -327,14 +327,20 @@ impl Findings {
 
 /// How often the statement names a table, also through views; a CTE counts as one more each time that it is read.
 fn tables_joined(case: &Case) -> usize {
-    let sql = case.subject[0].sql(Style::Plain);
+    let parts = match case.way {
+        Way::Partition | Way::Counted | Way::Deleted => &case.subject[..],
+        _ => &case.subject[..1],
+    };
+    let sql = String::from_iter(parts.iter().map(|part| part.sql(Style::Plain)));
     let through = |view: &Tree| {
         let definition = view.sql(Style::Plain);
         let name = definition.strip_prefix("CREATE VIEW ")?.split(' ').next()?;
         Some(sql.matches(&format!("{name} AS ")).count() * view.tables())
     };
     let ctes = sql.matches(" AS w").count();
-    case.subject[0].tables() + ctes + case.setup.iter().filter_map(through).sum::<usize>()
+    parts.iter().map(Tree::tables).sum::<usize>()
+        + ctes
+        + case.setup.iter().filter_map(through).sum::<usize>()
 }
 
 /// Names without their numbers, and no literals.

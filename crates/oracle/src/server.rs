@@ -131,6 +131,8 @@ impl Server {
             arguments.push("--user=root".to_owned());
         }
         arguments.push(format!("--datadir={}", dir.path().join("data").display()));
+        // As it starts it deletes all temporary tables there, also those of another run.
+        arguments.push(format!("--tmpdir={}", dir.path().display()));
         let arguments_and = |more: &[&str]| {
             let more = more.iter().map(|argument| (*argument).to_owned());
             arguments.iter().cloned().chain(more).collect::<Vec<_>>()
