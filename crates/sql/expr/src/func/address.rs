@@ -10,10 +10,10 @@ use ilmenite_types::Datum;
 use uuid::{Builder, Uuid};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, pure, t_ascii, t_bool, t_uint, volatile};
-use crate::node::{Args, Coercibility, Expr, FuncDef};
+use super::define::{Typed, of_bytes, pure, t_ascii, t_bool, t_uint, volatile};
+use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::{types, value};
+use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("INET_ATON", 1, 1, t_uint, inet_aton),
@@ -33,7 +33,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 
 /// As many as an address or a UUID has.
 fn t_bytes(_: &mut [Expr], _: &BuildOptions) -> Typed {
-    Ok((types::binary(16), Coercibility::Implicit))
+    of_bytes(16)
 }
 
 fn inet_aton(a: &Args<'_>) -> Result<Datum> {

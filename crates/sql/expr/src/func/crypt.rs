@@ -7,8 +7,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, text};
-use super::define::{Typed, pure, volatile};
-use crate::node::{Args, Coercibility, Expr, FuncDef};
+use super::define::{Typed, of_bytes, pure, volatile};
+use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
 
@@ -23,13 +23,13 @@ const BLOCK_BYTES: usize = 16;
 
 fn t_aes(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let flen = types::text_length(&args[0].ty).saturating_add(BLOCK_BYTES as i32);
-    Ok((types::binary(flen), Coercibility::Implicit))
+    of_bytes(flen)
 }
 
 const RANDOM_BYTES_MAX: i64 = 1024;
 
 fn t_random(_: &mut [Expr], _: &BuildOptions) -> Typed {
-    Ok((types::binary(RANDOM_BYTES_MAX as i32), Coercibility::Implicit))
+    of_bytes(RANDOM_BYTES_MAX as i32)
 }
 
 fn random_bytes(a: &Args<'_>) -> Result<Datum> {

@@ -124,7 +124,8 @@ pub(super) fn t_formatted(args: &mut [Expr], options: &BuildOptions) -> Typed {
         Some(Datum::Bytes(format)) => time_format::max_length(format),
         _ => types::text_length(&args[1].ty).saturating_mul(time_format::MAX_GROWTH),
     };
-    of_connection(flen, options)
+    let (ty, coercibility) = of_connection(flen, options)?;
+    Ok((ty, coercibility.min(args[1].coercibility)))
 }
 
 /// The most that an argument says which counts characters or times.
@@ -143,8 +144,12 @@ pub(super) fn t_system(_: &mut [Expr], _: &BuildOptions) -> Typed {
 }
 
 pub(super) fn t_binary(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    let flen = args.first().map_or(255, |a| types::text_length(&a.ty));
-    Ok((types::binary(flen), Coercibility::Implicit))
+    of_bytes(args.first().map_or(255, |a| types::text_length(&a.ty)))
+}
+
+/// Bytes that a function makes give way to a column's collation, as those of a literal do.
+pub(super) fn of_bytes(flen: i32) -> Typed {
+    Ok((types::binary(flen), Coercibility::Coercible))
 }
 
 /// Text as long as the first argument, in its collation.

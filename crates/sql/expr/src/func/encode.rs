@@ -13,10 +13,10 @@ use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::args::{arg, text};
-use super::define::{Typed, count_of, of_connection, pure, t_ascii, t_binary, t_uint};
+use super::define::{Typed, count_of, of_bytes, of_connection, pure, t_ascii, t_binary, t_uint};
 use super::locale::Punctuation;
 use super::math::round_real;
-use crate::node::{Args, Coercibility, Expr, FuncDef};
+use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::{types, value};
 
@@ -66,7 +66,7 @@ fn t_sha2(args: &mut [Expr], options: &BuildOptions) -> Typed {
 }
 
 fn t_blob(_: &mut [Expr], _: &BuildOptions) -> Typed {
-    Ok((types::binary(types::MAX_TEXT), Coercibility::Implicit))
+    of_bytes(types::MAX_TEXT)
 }
 
 fn hex_of(a: &Args<'_>) -> Result<Datum> {
