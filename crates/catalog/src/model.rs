@@ -279,6 +279,13 @@ impl IndexInfo {
         self.condition.is_empty() && !self.multi_valued
     }
 
+    /// Are its first key parts all of the other's, as long and in the same direction?
+    pub fn begins_with(&self, other: &IndexInfo) -> bool {
+        let part = |c: &IndexColumn| (c.offset, c.length, c.descending);
+        let first = self.columns.iter().take(other.columns.len());
+        first.map(part).eq(other.columns.iter().map(part))
+    }
+
     /// Is it complete, and but to be made visible?
     pub fn awaits_publish(&self) -> bool {
         self.state == SchemaState::WriteReorganization && self.building_job.is_none()

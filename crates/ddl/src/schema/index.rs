@@ -109,10 +109,10 @@ pub(crate) fn duplicate_indexes(
     table: &TableInfo,
     is_new: impl Fn(&IndexInfo) -> bool,
 ) -> Vec<JobWarning> {
-    let parts =
-        |of: &IndexInfo| Vec::from_iter(of.columns.iter().map(|c| (c.offset, c.length, c.descending)));
     let is_same = |a: &IndexInfo, b: &IndexInfo| {
-        (a.primary, a.unique, &a.condition) == (b.primary, b.unique, &b.condition) && parts(a) == parts(b)
+        (a.primary, a.unique, &a.condition) == (b.primary, b.unique, &b.condition)
+            && a.begins_with(b)
+            && b.begins_with(a)
     };
     let indexes = Vec::from_iter(
         table

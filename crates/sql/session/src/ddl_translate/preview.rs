@@ -231,13 +231,11 @@ async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Resul
 /// Indexes that another one begins with, where one of the two is new.
 fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
     let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
-    let begins_with = |wider: &IndexInfo, index: &IndexInfo| {
-        let parts =
-            |of: &IndexInfo| Vec::from_iter(of.columns.iter().map(|c| (c.offset, c.length, c.descending)));
+    let stands_for = |wider: &IndexInfo, index: &IndexInfo| {
         let serves = wider.state == SchemaState::Public && !wider.invisible && wider.condition.is_empty();
         // Of two that are the same, the later one is too many.
         let is_more = wider.columns.len() > index.columns.len() || wider.unique || wider.id < index.id;
-        serves && is_more && parts(wider).starts_with(&parts(index))
+        serves && is_more && wider.begins_with(index)
     };
     let found = after
         .indexes
@@ -248,7 +246,7 @@ fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
                 .indexes
                 .iter()
                 .filter(|other| is_new(other) || is_new(index));
-            let wider = others.into_iter().find(|other| begins_with(other, index))?;
+            let wider = others.into_iter().find(|other| stands_for(other, index))?;
             let info = format!("{} begins with the same columns", wider.name);
             Some(PreviewRow::new(
                 format!("index {}", index.name),
