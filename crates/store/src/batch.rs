@@ -60,7 +60,7 @@ impl KvBatch {
 
     /// `push` of a key in parts, each of which is the first so many bytes of a slice. A short part of a longer slice is copied
     /// with what follows it, which takes no call, and cut off.
-    #[inline]
+    #[inline(always)]
     pub fn push_parts(&mut self, key: [(&[u8], usize); 3], value: &[u8]) {
         let start = self.data.len();
         for (bytes, len) in key {

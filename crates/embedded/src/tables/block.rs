@@ -22,6 +22,8 @@ const TOMBSTONES: [u8; 2] = [1, 2];
 const LINE_BYTES: usize = 64;
 /// So many places of a block are fetched ahead, at most.
 const MAX_FETCHED: usize = 48;
+/// So much of a block that is read whole: a longer one is so by one long value, which may not be wanted.
+const MAX_FETCHED_LINES: usize = 192;
 
 /// Start and end within some bytes.
 pub(super) type Span = (usize, usize);
@@ -95,7 +97,7 @@ fn fetch(data: &[u8], places: impl Iterator<Item = usize>) {
 
 #[derive(Clone, Copy)]
 struct Restarts {
-    interval: u8,
+    interval: usize,
     width: usize,
     count: usize,
     at: usize,
@@ -106,7 +108,7 @@ impl Restarts {
         let trailer = &data[data.len() - TRAILER_BYTES..];
         let word = |at: usize| u32::from_le_bytes(std::array::from_fn(|nth| trailer[at + nth])) as usize;
         Restarts {
-            interval: trailer[0],
+            interval: trailer[0].into(),
             width: trailer[1].into(),
             count: word(2),
             at: word(6),
@@ -157,9 +159,10 @@ pub(super) struct Entries {
 #[derive(Clone, Copy, Default)]
 struct Place {
     at: usize,
-    /// The next restart, and the entries until it.
+    /// The next restart, and the entries until it. All fields are words: to copy the padding behind a byte that was just written
+    /// waits for all writes before it.
     restart: usize,
-    left: u8,
+    left: usize,
     /// Where the key of the last one begins.
     shared: usize,
 }
@@ -167,7 +170,7 @@ struct Place {
 impl Place {
     /// The entry here, behind which it then is. `base`: see `Entries`.
     #[inline(always)]
-    fn next(&mut self, data: &[u8], base: SeqNo, restart_interval: u8) -> Option<Item> {
+    fn next(&mut self, data: &[u8], base: SeqNo, restart_interval: usize) -> Option<Item> {
         let kind = data[self.at];
         if kind == END_OF_ENTRIES {
             return None;
@@ -209,6 +212,12 @@ impl Entries {
     #[inline]
     pub(super) fn next(&mut self) -> Option<Item> {
         self.place.next(&self.data, self.base, self.restarts.interval)
+    }
+
+    /// For one who will read all of them: each entry says where the next is, so that each would be waited for.
+    pub(super) fn fetch_all(&self) {
+        let lines = self.data.chunks(LINE_BYTES).take(MAX_FETCHED_LINES);
+        std::hint::black_box(lines.fold(0u8, |bits, line| bits | line[0]));
     }
 
     /// Goes on behind the entries that `take` takes, which is given the block with each. Where the last of them begins: to keep

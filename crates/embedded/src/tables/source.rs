@@ -77,6 +77,7 @@ impl Source {
             from: reach.from.to_vec(),
             table: None,
             entries: None,
+            in_a_row: 0,
         };
         Source::new(Rest::Blocks(Box::new(blocks)), seqno)
     }
@@ -303,6 +304,8 @@ struct Blocks {
     table: Option<OpenTable>,
     /// Of the block that its index gave last.
     entries: Option<Entries>,
+    /// Blocks that were begun since the last was sought.
+    in_a_row: u8,
 }
 
 /// The files that the engine keeps open.
@@ -329,7 +332,7 @@ impl Blocks {
         {
             return entries.seek(to);
         }
-        self.entries = None;
+        (self.entries, self.in_a_row) = (None, 0);
         to.clone_into(&mut self.from);
         let ends_before = |table: &Table| **table.metadata.key_range.max() < *to;
         if self
@@ -376,7 +379,13 @@ impl Blocks {
             if let Some(handle) = open.next_handle(&self.from)? {
                 let block = open.file.block(handle, BlockType::Data, self.long.as_mut())?;
                 let mut entries = Entries::new(block, open.file.table.global_seqno());
-                entries.seek(&self.from);
+                match self.in_a_row {
+                    0 => entries.seek(&self.from),
+                    // A short range may reach into the next.
+                    1 => {}
+                    _ => entries.fetch_all(),
+                }
+                self.in_a_row = self.in_a_row.saturating_add(1);
                 return Ok(Some(entries));
             }
             self.table = None;
