@@ -39,8 +39,7 @@ pub(super) async fn all_of(
     let mut memory = MemoryGuard::new(rt);
     let mut pieces = Vec::new();
     let mut stream = Stream::start(pipeline, None, rt).await?;
-    while let Some(mut batch) = stream.next_batch(rt).await? {
-        batch.compact();
+    while let Some(batch) = stream.next_batch(rt).await? {
         keep(&mut memory, batch.memory_bytes() as u64, rt)?;
         if memory.bytes() > most_bytes {
             return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));

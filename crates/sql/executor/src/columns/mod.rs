@@ -2,7 +2,7 @@
 //!
 //! `suits` says which parts: scans with what filters, joins by hash or by an index, groups and projects their rows. `open` makes a pipeline of
 //! such a part: a source (`scan`: ranges of a table; or rows that are there already) whose pieces, the *morsels*, each worker
-//! takes in turn, and the steps their rows go through (`join`, `lookup`, `semi`; a `runtime_filter` goes the other way, from a join to its source). `stream` runs it and hands over what each morsel gave *in
+//! takes in turn, and the steps their rows go through (`join`, `lookup`, `semi`; a `runtime_filter` goes the other way, from a join to its source). `stream` runs it and hands over what each morsel gave (`parts`) *in
 //! the order of the morsels*, so that the result does not depend on how many worked. `groups` are the groups of one morsel, or of
 //! all: sums of doubles, too, come out the same each time. `by_key` chooses between lookups and a scan once the left rows are `kept`.
 //!
@@ -16,6 +16,7 @@ mod kept;
 mod lookup;
 mod needed;
 mod open;
+mod parts;
 mod runtime_filter;
 mod scan;
 mod semi;

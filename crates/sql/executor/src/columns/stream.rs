@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::groups::{Grouping, Groups};
 use super::join::HashStep;
 use super::lookup::LookupStep;
+use super::parts::{self, Giver, Part, Taker};
 use super::scan::{Reading, TableSource, all};
 use super::semi::SemiStep;
 use crate::profile::{Operator, operator_of};
@@ -97,19 +98,6 @@ enum Morsel {
     Batch(usize),
 }
 
-/// What a morsel gives.
-pub(super) enum Part {
-    Batch(Batch),
-    /// All of its rows, grouped.
-    Groups(Groups),
-    /// Nothing more: who is silent without it has failed.
-    End,
-}
-
-type Parts = mpsc::Sender<Result<Part>>;
-
-/// Parts of one morsel that wait to be taken.
-const PARTS: usize = 4;
 /// Morsels that are at work or wait to be taken, for each worker.
 const MORSELS_AHEAD: usize = 4;
 
@@ -134,16 +122,16 @@ struct Morsels {
     /// None is begun.
     are_all_left: bool,
     /// Where the parts of each come out, in order; `None` once all are begun.
-    begun: Option<mpsc::UnboundedSender<mpsc::Receiver<Result<Part>>>>,
+    begun: Option<mpsc::UnboundedSender<Taker>>,
 }
 
 /// A pipeline at work.
 pub(super) struct Stream {
     work: Arc<Work>,
     workers: Vec<AbortOnDropHandle<()>>,
-    begun: mpsc::UnboundedReceiver<mpsc::Receiver<Result<Part>>>,
+    begun: mpsc::UnboundedReceiver<Taker>,
     /// The morsel whose parts are being taken.
-    current: Option<mpsc::Receiver<Result<Part>>>,
+    current: Option<Taker>,
 }
 
 impl Stream {
@@ -206,7 +194,7 @@ impl Stream {
                 }
                 continue;
             };
-            match current.recv().await {
+            match current.take().await {
                 Some(Ok(Part::End)) => {
                     self.current = None;
                     self.work.ahead.add_permits(1);
@@ -259,14 +247,14 @@ impl Work {
             let done = self.run_morsel(morsel, is_first, statement, &parts).await;
             let failed = done.is_err();
             // Who takes no more parts has gone.
-            if parts.send(done.map(|()| Part::End)).await.is_err() || failed {
+            if parts.give(done.map(|()| Part::End)).await.is_err() || failed {
                 return;
             }
         }
     }
 
     /// With whether it is the first.
-    fn begin_next(&self) -> Option<(Morsel, bool, Parts)> {
+    fn begin_next(&self) -> Option<(Morsel, bool, Giver)> {
         let mut morsels = self.morsels.lock();
         let Some(morsel) = morsels.left.pop_front() else {
             morsels.begun = None;
@@ -274,7 +262,7 @@ impl Work {
             self.ahead.add_permits(1);
             return None;
         };
-        let (parts, taker) = mpsc::channel(PARTS);
+        let (parts, taker) = parts::queue();
         morsels.begun.as_ref()?.send(taker).ok()?;
         Some((morsel, std::mem::take(&mut morsels.are_all_left), parts))
     }
@@ -284,7 +272,7 @@ impl Work {
         morsel: Morsel,
         is_first: bool,
         statement: &StatementContext,
-        parts: &Parts,
+        parts: &Giver,
     ) -> Result<()> {
         let mut out = Out {
             groups: self.grouping.as_ref().map(Groups::new),
@@ -319,7 +307,7 @@ impl Work {
             _ => return Err(Error::bug("a morsel of another source")),
         }
         match out.groups {
-            Some(groups) => send(parts, Part::Groups(groups)).await,
+            Some(groups) => parts.give(Ok(Part::Groups(groups))).await,
             None => Ok(()),
         }
     }
@@ -387,7 +375,9 @@ impl Work {
                 }
                 _ => {
                     out.may_give_up = false;
-                    send(out.parts, Part::Batch(batch)).await
+                    // While it waits it is not to keep all that it was read from.
+                    batch.compact();
+                    out.parts.give(Ok(Part::Batch(batch))).await
                 }
             }
         })
@@ -446,10 +436,5 @@ struct Out<'w> {
     /// No row has been handed over before these: where memory is wanting, the operators of rows can still take over.
     may_give_up: bool,
     statement: &'w StatementContext,
-    parts: &'w Parts,
-}
-
-async fn send(parts: &Parts, part: Part) -> Result<()> {
-    // Whoever took them has gone: so does the worker.
-    parts.send(Ok(part)).await.map_err(|_| Error::query_interrupted())
+    parts: &'w Giver,
 }
