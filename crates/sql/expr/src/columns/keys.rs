@@ -9,6 +9,7 @@ use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum};
 
 use super::int_keys::{IntKeys, NO_KEY};
+use super::short_keys::{FEW_KEYS, ShortKeys};
 use crate::agg::key::{append_group_key, append_int, append_small_decimal, append_text};
 use crate::context::EvalContext;
 use crate::kernel::compare::Comparer;
@@ -79,26 +80,32 @@ impl KeyTable {
                 None => ints.add((0..rows).map(|at| int_at(columns[0], at)), hasher),
             }),
             Keys::Bytes { table, data, ends } => {
-                let mut numbers = Vec::with_capacity(rows);
-                for at in 0..rows {
+                let few = Some(columns).filter(|_| ends.len() <= FEW_KEYS && rows > FEW_KEYS);
+                let mut short = few.and_then(|columns| ShortKeys::of(columns, rows));
+                let mut number_of = |at: usize| -> Result<u32> {
                     let start = data.len();
                     append_key(columns, &self.comparers, at, ctx, data)?;
                     let hash = hash_of(hasher, &data[start..]);
                     let is_same = |(other, number): &(u64, u32)| {
                         *other == hash && data[start..] == data[span(ends, *number)]
                     };
-                    match table.find(hash, is_same) {
-                        Some((_, number)) => {
-                            numbers.push(*number);
-                            data.truncate(start);
-                        }
-                        None => {
-                            let number = ends.len() as u32;
-                            ends.push(data.len());
-                            table.insert_unique(hash, (hash, number), |(hash, _)| *hash);
-                            numbers.push(number);
-                        }
+                    if let Some((_, number)) = table.find(hash, is_same) {
+                        data.truncate(start);
+                        return Ok(*number);
                     }
+                    let number = ends.len() as u32;
+                    ends.push(data.len());
+                    table.insert_unique(hash, (hash, number), |(hash, _)| *hash);
+                    Ok(number)
+                };
+                let mut numbers = Vec::with_capacity(rows);
+                for at in 0..rows {
+                    let mut unknown = NO_KEY;
+                    let number = short.as_mut().map_or(&mut unknown, |short| short.number(at));
+                    if *number == NO_KEY {
+                        *number = number_of(at)?;
+                    }
+                    numbers.push(*number);
                 }
                 Ok(numbers)
             }

@@ -10,6 +10,7 @@ mod case;
 mod condition;
 mod int_keys;
 mod keys;
+mod short_keys;
 mod text;
 
 use std::borrow::Cow;
@@ -59,8 +60,12 @@ impl Batch {
 
     /// Gives strings memory of their own, where they are small parts of something larger.
     pub fn compact(&mut self) {
-        let columns = self.columns.iter_mut().flatten();
-        columns.for_each(|column| Arc::make_mut(column).compact());
+        for column in self.columns.iter_mut().flatten() {
+            // Others may be shared, and would be copied for nothing.
+            if matches!(column.values, ilmenite_types::column::Values::Text(_)) {
+                Arc::make_mut(column).compact();
+            }
+        }
     }
 
     /// Of these rows.

@@ -1,0 +1,115 @@
+//! Keys of a few bytes, as flags, states and codes are. Rows with the same bytes have the same key under every collation, so where there
+//! are few keys most rows need none made: their bytes were seen a moment ago.
+
+use ilmenite_types::Column;
+use ilmenite_types::column::{Texts, Values};
+
+use super::int_keys::NO_KEY;
+
+/// More keys than this drive each other out of their places.
+pub(super) const FEW_KEYS: usize = 128;
+const PLACE_BITS: u32 = 9;
+/// What the length of a text takes, which is that of 15 bytes at most.
+const LENGTH_BITS: usize = 4;
+
+/// The rows of a batch, and the numbers of the keys that were seen last.
+pub(super) struct ShortKeys {
+    /// Each row's values side by side.
+    rows: Vec<u128>,
+    seen: Vec<(u128, u32)>,
+}
+
+impl ShortKeys {
+    /// `None`: the values are neither integers nor texts, some are NULL, or they are too long together.
+    pub(super) fn of(columns: &[&Column], rows: usize) -> Option<ShortKeys> {
+        let (mut packed, mut used) = (vec![0u128; rows], 0);
+        for column in columns {
+            let shift = used;
+            used += match &column.values {
+                Values::Int(_) => 64,
+                Values::Text(texts) => {
+                    let lengths = texts.places.iter().map(|(start, end)| end - start);
+                    8 * lengths.max()? as usize + LENGTH_BITS
+                }
+                _ => return None,
+            };
+            if used > 128 || !column.nulls().is_empty() {
+                return None;
+            }
+            for (at, row) in packed.iter_mut().enumerate() {
+                *row |= match &column.values {
+                    Values::Int(values) => u128::from(values[at] as u64),
+                    Values::Text(texts) => text_as_number(texts, at),
+                    _ => 0,
+                } << shift;
+            }
+        }
+        Some(ShortKeys {
+            rows: packed,
+            seen: vec![(0, NO_KEY); 1 << PLACE_BITS],
+        })
+    }
+
+    /// The number of the row's key, to be read or set: [`NO_KEY`], unless it was set for a row like this one.
+    #[inline]
+    pub(super) fn number(&mut self, at: usize) -> &mut u32 {
+        // Fibonacci hashing.
+        const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+        let row = self.rows[at];
+        let hash = ((row >> 64) as u64).wrapping_mul(FACTOR) ^ row as u64;
+        let seen = &mut self.seen[(hash.wrapping_mul(FACTOR) >> (64 - PLACE_BITS)) as usize];
+        if seen.0 != row {
+            *seen = (row, NO_KEY);
+        }
+        &mut seen.1
+    }
+}
+
+/// Its bytes above its length.
+#[inline]
+fn text_as_number(texts: &Texts, at: usize) -> u128 {
+    let (start, end) = texts.places[at];
+    let len = (end - start) as usize;
+    let bytes = match texts.data[start as usize..].first_chunk::<16>() {
+        // With what follows, which takes no loop, and cut off.
+        Some(chunk) => u128::from_le_bytes(*chunk) & ((1 << (8 * len)) - 1),
+        None => (texts.get(at).iter().rev()).fold(0, |bytes, byte| bytes << 8 | u128::from(*byte)),
+    };
+    bytes << LENGTH_BITS | len as u128
+}
+
+#[cfg(test)]
+mod tests {
+    use ilmenite_types::Datum;
+
+    use super::*;
+
+    fn texts(texts: &[&str]) -> Column {
+        let datum = |text: &&str| Datum::Bytes(text.as_bytes().to_vec().into());
+        Column::of_datums(texts.iter().map(datum).collect())
+    }
+
+    #[test]
+    fn rows_are_alike_only_if_all_their_values_are() {
+        let first = texts(&["a", "ab", "a", "a\0", "", "a", "1234567", "a"]);
+        let second = texts(&["bc", "c", "bc", "bc", "abc", "bc\0", "1234567", "bc"]);
+        let mut keys = ShortKeys::of(&[&first, &second], 8).unwrap();
+        let numbers = (0..8).map(|at| {
+            let number = keys.number(at);
+            *number = (*number).min(at as u32);
+            *number
+        });
+        assert_eq!(Vec::from_iter(numbers), [0, 1, 0, 3, 4, 5, 6, 0]);
+    }
+
+    #[test]
+    fn what_does_not_fit_is_not_cut() {
+        let ints = Column::of_datums(vec![Datum::Int(-1)]);
+        assert!(ShortKeys::of(&[&texts(&["123456789012345"])], 1).is_some());
+        assert!(ShortKeys::of(&[&texts(&["1234567890123456"])], 1).is_none());
+        assert!(ShortKeys::of(&[&ints, &texts(&["1234567"])], 1).is_some());
+        assert!(ShortKeys::of(&[&ints, &texts(&["12345678"])], 1).is_none());
+        let nulls = Column::of_datums(vec![Datum::Int(0), Datum::Null]);
+        assert!(ShortKeys::of(&[&nulls], 2).is_none());
+    }
+}
