@@ -8,6 +8,7 @@ mod limit;
 mod machine;
 mod oltp;
 mod peers;
+mod planning;
 mod process;
 mod report;
 mod results;
@@ -44,6 +45,8 @@ enum Command {
     Limit(limit::LimitArgs),
     /// Ask all systems the queries of TPC-H, and compare times and answers
     Tpch(Box<tpch::TpchArgs>),
+    /// Time the planning of a point read and of joins
+    Planning(planning::PlanningArgs),
     /// Calculate builds far larger than this machine holds, and plot what was measured against rows
     Growth(growth::GrowthArgs),
 }
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
         Command::Changes(args) => block_on(changes::run(&args)),
         Command::Limit(args) => limit::run(&args),
         Command::Tpch(args) => block_on(tpch::run(&args)),
+        Command::Planning(args) => block_on(planning::run(&args)),
         Command::Growth(args) => block_on(growth::run(&args)),
     };
     match result {

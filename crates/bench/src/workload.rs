@@ -24,21 +24,27 @@ pub(crate) enum Index {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Oltp {
     PointSelect,
+    ReadOnly,
     ReadWrite,
     WriteOnly,
     Insert,
+    UpdateIndex,
+    RandomRanges,
 }
 
-const NAMES: [(Workload, &str); 10] = [
+const NAMES: [(Workload, &str); 13] = [
     (Workload::Index(Index::K), "k"),
     (Workload::Index(Index::C), "c"),
     (Workload::Index(Index::Composite), "composite"),
     (Workload::Index(Index::Unique), "unique"),
     (Workload::Index(Index::Three), "three"),
     (Workload::Oltp(Oltp::PointSelect), "point_select"),
+    (Workload::Oltp(Oltp::ReadOnly), "read_only"),
     (Workload::Oltp(Oltp::ReadWrite), "read_write"),
     (Workload::Oltp(Oltp::WriteOnly), "write_only"),
     (Workload::Oltp(Oltp::Insert), "insert"),
+    (Workload::Oltp(Oltp::UpdateIndex), "update_index"),
+    (Workload::Oltp(Oltp::RandomRanges), "random_ranges"),
     (Workload::BulkLoad, "bulk_load"),
 ];
 
@@ -139,7 +145,12 @@ impl Index {
 
 impl Oltp {
     pub(crate) fn script(self) -> String {
-        format!("oltp_{}", Workload::Oltp(self))
+        let family = if self == Oltp::RandomRanges {
+            "select"
+        } else {
+            "oltp"
+        };
+        format!("{family}_{}", Workload::Oltp(self))
     }
 }
 

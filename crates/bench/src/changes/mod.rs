@@ -1,6 +1,7 @@
 //! `bench changes`: what schema changes promise, held against what they do. Nothing is compared with a peer here: each figure
 //! stands beside what was foretold, or beside the same run without a build.
 
+mod analyze;
 mod estimates;
 mod pacing;
 mod soak;
@@ -47,6 +48,8 @@ enum What {
     Soak(soak::SoakArgs),
     /// What 500 open pages of a job cost the server, and a build
     Viewers(viewers::ViewersArgs),
+    /// What ANALYZE of 30 tables costs clients, beside builds
+    Analyze(analyze::AnalyzeArgs),
 }
 
 pub(crate) async fn run(args: &ChangesArgs) -> Result<(), String> {
@@ -71,6 +74,7 @@ pub(crate) async fn run(args: &ChangesArgs) -> Result<(), String> {
             What::Undo(args) => undo::run(&server, args).await,
             What::Soak(args) => soak::run(&server, args).await,
             What::Viewers(args) => viewers::run(&server, args).await,
+            What::Analyze(args) => analyze::run(&server, args).await,
         }
     };
     let result = tokio::select! {

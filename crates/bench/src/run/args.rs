@@ -17,7 +17,8 @@ pub(crate) struct RunArgs {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub runs: u32,
 
-    /// Of k, c, composite, unique, three, point_select, read_write, write_only, insert, bulk_load
+    /// Of k, c, composite, unique, three, point_select, read_only, read_write, write_only, insert, update_index,
+    /// random_ranges, bulk_load
     #[arg(long, value_delimiter = ',', default_value = "k,c,unique,three")]
     pub workloads: Vec<Workload>,
 

@@ -17,7 +17,7 @@ use crate::machine::{self, Machine};
 use crate::peers::{self, Engine, Ilmenite, IlmeniteOptions, MariaDb, Peer};
 use crate::process::{self, say};
 use crate::results::{self, Record, TPCH};
-use crate::stats::Summary;
+use crate::stats::{Summary, spread};
 use crate::workload::rotation;
 use crate::{report, run};
 use answer::Row;
@@ -106,6 +106,9 @@ const QUERIES: [&str; 22] = [
     include_str!("../../tpch/q21.sql"),
     include_str!("../../tpch/q22.sql"),
 ];
+
+/// Reads all rows of `lineitem` and no column of them: what the store of rows allows queries 1 and 6 at most.
+const BARE_SCAN: &str = "SELECT COUNT(*) FROM lineitem USE INDEX (PRIMARY)";
 
 /// The text of a query. Query 11 looks for a share of all that shrinks as the scale grows.
 fn query(number: u8, scale: f64) -> String {
@@ -227,7 +230,30 @@ async fn work(
         }
         say(&format!("query {number} done"));
     }
+    if let Some(ours) = participants.iter_mut().find(|p| p.name == "ilmenite") {
+        for number in numbers(args).into_iter().filter(|number| [1, 6].contains(number)) {
+            let shares =
+                shares_of_scan(&mut *ours.system, &query(number, args.scale), args.runs, limit).await;
+            report::print(&format!(
+                "query {number}, % of the rate of a bare scan: {}",
+                spread(shares)
+            ))?;
+        }
+    }
     Ok(participants)
+}
+
+/// Of pairs that were both answered.
+async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: Duration) -> Vec<f64> {
+    let mut shares = Vec::new();
+    for _ in 0..pairs {
+        if let Outcome::Answered { seconds: bare, .. } = system.ask(BARE_SCAN, limit).await
+            && let Outcome::Answered { seconds, .. } = system.ask(sql, limit).await
+        {
+            shares.push(100.0 * bare / seconds);
+        }
+    }
+    shares
 }
 
 /// MariaDB first: others are held against it.

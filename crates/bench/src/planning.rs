@@ -1,0 +1,116 @@
+//! `bench planning`: how long it takes to plan a point read, and joins of 8 and of 30 tables that have statistics.
+//!
+//! What is timed is EXPLAIN, many in one text, each with other values: so reading the statement and showing its plan count too, and
+//! a round trip next to nothing. Planning alone takes less.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use mysql_async::Conn;
+
+use crate::peers::{self, DATABASE, Engine, Ilmenite, IlmeniteOptions, mysql};
+use crate::run::find_binary;
+use crate::stats::spread;
+use crate::{process, report};
+
+#[derive(Debug, Args)]
+pub(crate) struct PlanningArgs {
+    /// The server to measure [default: `ilmenite` beside this program]
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
+}
+
+const TABLES: usize = 30;
+const ROUNDS: usize = 7;
+/// What a text of statements is to take, about.
+const ROUND: Duration = Duration::from_millis(100);
+
+/// Which tables before it one is joined to.
+#[derive(Debug, Clone, Copy)]
+enum Shape {
+    Chain,
+    Star,
+    Clique,
+}
+
+fn join(shape: Shape, tables: usize, value: usize) -> String {
+    let names: Vec<String> = (0..tables).map(|nth| format!("t{nth}")).collect();
+    let mut conditions = vec![format!("t0.b < {value}")];
+    for nth in 1..tables {
+        let others = match shape {
+            Shape::Chain => nth - 1..nth,
+            Shape::Star => 0..1,
+            Shape::Clique => 0..nth,
+        };
+        conditions.extend(others.map(|other| format!("t{nth}.a = t{other}.id")));
+    }
+    let (names, conditions) = (names.join(", "), conditions.join(" AND "));
+    format!("EXPLAIN SELECT t0.b FROM {names} WHERE {conditions};")
+}
+
+pub(crate) async fn run(args: &PlanningArgs) -> Result<(), String> {
+    let base = process::workshop(None)?;
+    let options = IlmeniteOptions {
+        binary: find_binary(args.binary.as_ref())?,
+        engine: Engine::Embedded,
+        cache_bytes: 1 << 30,
+        budget_bytes: 1 << 30,
+        memory_limit: None,
+        s3_uri: None,
+        variables: Vec::new(),
+    };
+    let server = Ilmenite::start(base.path(), options).await?;
+    let result = tokio::select! {
+        result = measure(&server) => result,
+        why = process::interrupted() => Err(why),
+    };
+    peers::clear(vec![Box::new(server)], base).await;
+    report::print(&result?)
+}
+
+async fn measure(server: &Ilmenite) -> Result<String, String> {
+    let mut conn = server.address()?.connect(Some(DATABASE)).await?;
+    for nth in 0..TABLES {
+        let row = |id: usize| format!("({id}, {}, {})", id * 7 % 1000, id % 100);
+        let rows = Vec::from_iter((0..1000 + 200 * nth).map(row)).join(", ");
+        for sql in [
+            format!("CREATE TABLE t{nth} (id INT PRIMARY KEY, a INT, b INT, KEY (a))"),
+            format!("INSERT INTO t{nth} VALUES {rows}"),
+            format!("ANALYZE TABLE t{nth}"),
+        ] {
+            mysql::run(&mut conn, &sql).await?;
+        }
+    }
+    let point = |value| format!("EXPLAIN SELECT b FROM t0 WHERE id = {value};");
+    let mut lines = vec![
+        vec![
+            "DO 1, for comparison".into(),
+            times_us(&mut conn, |value| format!("DO {value};")).await?,
+        ],
+        vec!["a point read".into(), times_us(&mut conn, point).await?],
+    ];
+    for tables in [8, TABLES] {
+        for shape in [Shape::Chain, Shape::Star, Shape::Clique] {
+            let times = times_us(&mut conn, |value| join(shape, tables, value)).await?;
+            lines.push(vec![format!("{tables} tables, {shape:?}"), times]);
+        }
+    }
+    let header = ["EXPLAIN of".into(), "µs, median (least to most)".into()];
+    Ok(report::table(&header, &lines))
+}
+
+/// `statement`: with a value.
+async fn times_us(conn: &mut Conn, statement: impl Fn(usize) -> String) -> Result<String, String> {
+    let (mut times, mut count, mut values) = (Vec::new(), 1, 1..);
+    // The first two warm up, and find how many to take.
+    for _ in 0..2 + ROUNDS {
+        let text: String = values.by_ref().take(count).map(&statement).collect();
+        let began = Instant::now();
+        mysql::run(conn, &text).await?;
+        let each = began.elapsed().as_secs_f64() / count as f64;
+        times.push(each * 1e6);
+        count = (ROUND.as_secs_f64() / each).ceil().min(200.0) as usize;
+    }
+    Ok(spread(times.split_off(2)))
+}
