@@ -268,19 +268,17 @@ impl ColumnStatistics {
     fn rows_before(&self, value: &[u8]) -> f64 {
         let is_before = |other: &[u8]| value.is_empty() || other < value;
         let nulls = if is_before(&[NULL_FLAG]) { self.nulls } else { 0 };
-        let frequent = self
-            .frequent
+        let frequent = &self.frequent[..self.frequent.partition_point(|of| is_before(&of.value))];
+        let (whole, behind) = self
+            .buckets
+            .split_at(self.buckets.partition_point(|of| is_before(&of.high)));
+        let begun = behind.iter().take_while(|bucket| is_before(&bucket.low));
+        let counted = frequent
             .iter()
-            .take_while(|frequent| is_before(&frequent.value));
-        let buckets = self.buckets.iter().take_while(|bucket| is_before(&bucket.low));
-        nulls as f64
-            + frequent.map(|frequent| frequent.rows as f64).sum::<f64>()
-            + buckets
-                .map(|bucket| match is_before(&bucket.high) {
-                    true => bucket.rows as f64,
-                    false => bucket.rows_before(value),
-                })
-                .sum::<f64>()
+            .map(|of| of.rows)
+            .chain(whole.iter().map(|of| of.rows));
+        counted.fold(nulls, u64::saturating_add) as f64
+            + begun.map(|bucket| bucket.rows_before(value)).sum::<f64>()
     }
 
     /// The least and the greatest value, if there is any.

@@ -67,6 +67,8 @@ pub(super) struct Class {
     /// How they are compared.
     op: Op,
     members: Vec<Member>,
+    /// The bits of their inputs.
+    inputs: u64,
 }
 
 /// A column of a class, one for each input.
@@ -102,6 +104,7 @@ pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<Class> {
             columns: vec![a.clone(), b.clone()],
             op: condition.op.clone(),
             members: Vec::new(),
+            inputs: 0,
         };
         let joins = |class: &mut Class| {
             class.op == condition.op && class.columns.iter().any(|column| column == a || column == b)
@@ -157,6 +160,10 @@ impl Class {
         self.members
             .iter()
             .filter(move |member| member.input & inputs != 0)
+    }
+
+    fn is_between(&self, left: u64, right: u64) -> bool {
+        self.inputs & left != 0 && self.inputs & right != 0
     }
 }
 
@@ -333,6 +340,7 @@ impl Binder<'_> {
             if let (Op::Column { slot, .. }, Some(_)) = (&member.column.op, known) {
                 self.blocks[level].values.push((*slot, values));
             }
+            class.inputs |= member.input;
             class.members.push(Member { values, ..member });
         }
     }
@@ -484,7 +492,10 @@ impl Graph {
     }
 
     pub(super) fn members(&self, set: u64) -> impl Iterator<Item = usize> {
-        (0..self.inputs.len()).filter(move |at| set & (1 << at) != 0)
+        // From bit to bit: this is asked for each of thousands of pairs of sets.
+        let rests = std::iter::successors(Some(set), |rest| Some(rest & rest.wrapping_sub(1)));
+        let lowest = rests.map(|rest| rest.trailing_zeros() as usize);
+        lowest.take_while(|at| *at < self.inputs.len())
     }
 
     pub(super) fn sources(&self, set: u64) -> u64 {
@@ -516,8 +527,7 @@ impl Graph {
     pub(super) fn ties(&self, left: u64, right: u64) -> u64 {
         let bit = |at: usize| 1 << at.min(63);
         let classes = self.classes.iter().enumerate();
-        let classes =
-            classes.filter(|(_, class)| class.of(left).next().is_some() && class.of(right).next().is_some());
+        let classes = classes.filter(|(_, class)| class.is_between(left, right));
         let others = self
             .others
             .iter()
@@ -534,7 +544,7 @@ impl Graph {
     pub(super) fn are_equal(&self, left: u64, right: u64) -> bool {
         let in_order = |(a, b): (u64, u64)| a & !left == 0 && b & !right == 0;
         let mut classes = self.classes.iter();
-        classes.any(|class| class.of(left).next().is_some() && class.of(right).next().is_some())
+        classes.any(|class| class.is_between(left, right))
             || self
                 .others
                 .iter()

@@ -405,14 +405,13 @@ impl Search<'_, '_> {
     fn lookup(&mut self, left: u64, right: u64) -> Result<Option<f64>> {
         let at = right.trailing_zeros() as usize;
         let unit = match &self.sides[at] {
+            _ if !right.is_power_of_two() => return Ok(None),
             Side::Unit(unit) => unit,
-            Side::Rows(_, Some(runs)) if right.count_ones() == 1 && runs.behind & left != 0 => {
-                return Ok(Some(runs.cost));
-            }
+            Side::Rows(_, Some(runs)) if runs.behind & left != 0 => return Ok(Some(runs.cost)),
             _ => return Ok(None),
         };
         let ties = self.graph.ties(left, right);
-        if right.count_ones() > 1 || ties == 0 {
+        if ties == 0 {
             return Ok(None);
         }
         if let Some(known) = self.lookups.get(&(at, ties)) {
