@@ -441,3 +441,26 @@ async fn rows_that_are_grouped_first_go_through_a_join_that_spills() {
     assert_eq!(rows(s, query).await, expected);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn short_keys_make_the_groups_in_columns_that_they_do_by_row() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    numbers(s).await;
+    for sql in [
+        "CREATE TABLE flags (id INT PRIMARY KEY, ci VARCHAR(9) COLLATE utf8mb4_general_ci, raw VARBINARY(20), few INT, many INT)",
+        // Late rows bring a NULL and a long value.
+        "INSERT INTO flags SELECT n, ELT(n % 6 + 1, 'a', 'A', 'ä', 'a ', '', 'b'), \
+         IF(n = 9000, REPEAT('x', 16), ELT(n % 5 + 1, '', x'00', 'a', x'6100', 'a ')), IF(n = 7000, NULL, n % 3 - 1), n % 999 FROM numbers",
+    ] {
+        ok(s, sql).await;
+    }
+    for keys in ["ci", "raw", "ci, raw", "raw, few", "few, many", "many, ci"] {
+        let query = format!("SELECT MIN(id), COUNT(*), SUM(id) FROM flags GROUP BY {keys} ORDER BY 1");
+        ok(s, "SET ilmenite_vectorized_min_rows = 1000000000").await;
+        let expected = rows(s, &query).await;
+        ok(s, "SET ilmenite_vectorized_min_rows = 0").await;
+        assert_eq!(rows(s, &query).await, expected, "{keys}");
+    }
+    node.stop().await;
+}
