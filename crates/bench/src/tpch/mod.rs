@@ -234,26 +234,27 @@ async fn work(
         for number in numbers(args).into_iter().filter(|number| [1, 6].contains(number)) {
             let shares =
                 shares_of_scan(&mut *ours.system, &query(number, args.scale), args.runs, limit).await;
-            report::print(&format!(
-                "query {number}, % of the rate of a bare scan: {}",
-                spread(shares)
-            ))?;
+            report::print(&format!("query {number}, % of the rate of a bare scan: {shares}"))?;
         }
     }
     Ok(participants)
 }
 
-/// Of pairs that were both answered.
-async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: Duration) -> Vec<f64> {
+/// Their spread over so many pairs, or why there is none.
+async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: Duration) -> String {
     let mut shares = Vec::new();
     for _ in 0..pairs {
-        if let Outcome::Answered { seconds: bare, .. } = system.ask(BARE_SCAN, limit).await
-            && let Outcome::Answered { seconds, .. } = system.ask(sql, limit).await
-        {
-            shares.push(100.0 * bare / seconds);
+        let mut times = [0.0; 2];
+        for (time, sql) in times.iter_mut().zip([BARE_SCAN, sql]) {
+            *time = match system.ask(sql, limit).await {
+                Outcome::Answered { seconds, .. } => seconds,
+                Outcome::TooLong => return format!("no answer in {} s", limit.as_secs()),
+                Outcome::Failed(why) => return format!("failed: {why}"),
+            };
         }
+        shares.push(100.0 * times[0] / times[1]);
     }
-    shares
+    spread(shares)
 }
 
 /// MariaDB first: others are held against it.
