@@ -12,8 +12,11 @@ use crate::column::{Shape, get_int, get_uint};
 use crate::memcomparable::{INT_FLAG, UINT_FLAG, read_f64, read_i64};
 use crate::{HandleRef, key};
 use ilmenite_types::column::{Texts, Values};
-use ilmenite_types::decimal::SmallDecimals;
+use ilmenite_types::decimal::{ShortDecimals, SmallDecimals};
 use ilmenite_types::{Column, Result, Time, TimeKind};
+
+/// Cells that are read in one go.
+const AT_ONCE: usize = 32;
 
 /// Rows as a scan gives them, one behind another.
 #[derive(Debug)]
@@ -28,27 +31,50 @@ impl StoredRows {
         StoredRows { data, entries }
     }
 
-    /// Adds what `read` makes of each row, the place of its cell in it, and its own in `data`, as long as the rows have the column
-    /// as their `near`th value and it makes something of them. How many those were.
-    // A function for each loop, which so has the registers.
+    /// Adds what `read` makes of `data` and the place of each row's cell in it, as long as the rows have the column as their `near`th
+    /// value and it makes something of them. How many those were.
+    fn cells_while<T: Copy + Default>(
+        &self,
+        named: &[u32],
+        place: (u8, usize),
+        out: &mut Vec<T>,
+        read: impl Fn(&[u8], Range<usize>) -> Option<T>,
+    ) -> usize {
+        let (mut values, mut left) = ([T::default(); AT_ONCE], named);
+        while let Some(alike @ 1..) = self.alike_cells(left, place, &mut values, &read) {
+            out.extend_from_slice(&values[..alike]);
+            left = &left[alike..];
+        }
+        named.len() - left.len()
+    }
+
+    /// Of some of the first rows, which have one header.
+    // A function for each loop, and one that calls none: so it has the registers.
     #[inline(never)]
-    fn cells_while<T>(
+    fn alike_cells<T>(
         &self,
         named: &[u32],
         (id, near): (u8, usize),
-        out: &mut Vec<T>,
-        read: impl Fn(&[u8], Range<usize>, u32) -> Option<T>,
-    ) -> usize {
+        values: &mut [T; AT_ONCE],
+        read: &impl Fn(&[u8], Range<usize>) -> Option<T>,
+    ) -> Option<usize> {
         let (data, entries) = (&self.data[..], &self.entries[..]);
-        let mut cells = SmallCells::new(id, near);
-        push_while(named, out, |row| {
+        let cells = SmallCells::like(self.value(*named.first()?), id, near)?;
+        let value_of = |row: u32| {
             let (_, mid, end) = *entries.get(row as usize)?;
-            let value = data.get(mid as usize..end as usize)?;
-            read(value, cells.find(value)?, mid)
-        })
+            read(data, cells.find(data, mid, end)?)
+        };
+        let named = &named[..named.len().min(AT_ONCE)];
+        for (nth, row) in named.iter().enumerate() {
+            let Some(value) = value_of(*row) else {
+                return Some(nth);
+            };
+            values[nth] = value;
+        }
+        Some(named.len())
     }
 
-    /// The same for what it makes of their handles.
+    /// Adds what `read` makes of the rows' handles, as long as that is something. How many those were.
     #[inline(never)]
     fn handles_while<T>(&self, named: &[u32], out: &mut Vec<T>, read: impl Fn(&[u8]) -> Option<T>) -> usize {
         let (data, entries) = (&self.data[..], &self.entries[..]);
@@ -129,6 +155,7 @@ impl RowDecoder {
             Shape::Decimal { precision, scale } => SmallDecimals::new(precision, scale),
             _ => None,
         };
+        let decimals = decimals.map(|small| (small, small.short()));
         let mut near = at;
         let mut left = named;
         // Most rows have the column where the row before had it, and are read in a loop that knows of nothing else.
@@ -170,7 +197,7 @@ impl DecoderColumn {
         rows: &StoredRows,
         named: &[u32],
         near: usize,
-        decimals: Option<&SmallDecimals>,
+        decimals: Option<&(SmallDecimals, Option<ShortDecimals>)>,
         out: &mut Values,
     ) -> usize {
         match (self.source, &mut *out) {
@@ -194,28 +221,24 @@ impl DecoderColumn {
         };
         let place = (id, near);
         match (out, decimals) {
-            (Values::Int(out), _) => {
-                rows.cells_while(named, place, out, |row, cell, _| int_in_row(row, cell))
-            }
-            (Values::UInt(out), _) => {
-                rows.cells_while(named, place, out, |row, cell, _| uint_in_row(row, cell))
-            }
+            (Values::Int(out), _) => rows.cells_while(named, place, out, int_in_row),
+            (Values::UInt(out), _) => rows.cells_while(named, place, out, uint_in_row),
             (Values::Double(out), _) => {
-                rows.cells_while(named, place, out, |row, cell, _| read_f64(row.get(cell)?))
+                rows.cells_while(named, place, out, |data, cell| read_f64(data.get(cell)?))
             }
-            (Values::Decimal { unscaled, .. }, Some(decimals)) => {
-                rows.cells_while(named, place, unscaled, |row, cell, _| {
-                    decimals.read(row.get(cell)?)
-                })
+            (Values::Decimal { unscaled, .. }, Some((_, Some(short)))) => {
+                rows.cells_while(named, place, unscaled, |data, cell| short.read(data, cell))
+            }
+            (Values::Decimal { unscaled, .. }, Some((small, None))) => {
+                rows.cells_while(named, place, unscaled, |data, cell| small.read(data.get(cell)?))
             }
             (Values::Time { packed, kind, .. }, _) if *kind != TimeKind::Timestamp => {
-                rows.cells_while(named, place, packed, |row, cell, _| {
-                    uint_in_row(row, cell).filter(|time| Time::is_packed(*time))
+                rows.cells_while(named, place, packed, |data, cell| {
+                    uint_in_row(data, cell).filter(|time| Time::is_packed(*time))
                 })
             }
-            (Values::Text(texts), _) => rows.cells_while(named, place, &mut texts.places, |row, cell, at| {
-                row.get(cell.clone())
-                    .map(|_| (at + cell.start as u32, at + cell.end as u32))
+            (Values::Text(texts), _) => rows.cells_while(named, place, &mut texts.places, |_, cell| {
+                (cell.start <= cell.end).then_some((cell.start as u32, cell.end as u32))
             }),
             _ => 0,
         }

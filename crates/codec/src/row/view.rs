@@ -146,50 +146,62 @@ impl<'a> RowView<'a> {
     }
 }
 
-/// Finds a column in row after row whose ids take one byte, as long as it is the same of their values.
+/// Finds a column in rows whose ids take one byte, as long as they have the same header and it is the same of their values.
+#[derive(Clone, Copy)]
 pub(super) struct SmallCells {
-    id: u8,
-    nth: usize,
-    /// The header of the row before, and what follows from it: where the end of the value before the column's is told, and where
-    /// the data begin.
     header: u64,
-    ends: usize,
-    data: usize,
+    id: u8,
+    /// Where in a row the id is, where it has been told where the column's value ends, and where the data begin. So short that adding
+    /// them to a place cannot overflow.
+    id_at: u32,
+    told_at: u32,
+    data_at: u32,
+    /// Of the end of the value before: none where there is none.
+    start_mask: u32,
+}
+
+/// The header of a row, as the high bytes of a number.
+#[inline(always)]
+fn header_of(row: &[u8]) -> Option<u64> {
+    // A row with a value is longer than this.
+    Some(u64::from_le_bytes(*row.first_chunk::<8>()?) << (64 - 8 * HEADER_LEN))
 }
 
 impl SmallCells {
-    pub(super) fn new(id: u8, nth: usize) -> SmallCells {
-        SmallCells {
+    /// For rows like this one, and their `nth` value.
+    #[inline(always)]
+    pub(super) fn like(row: &[u8], id: u8, nth: usize) -> Option<SmallCells> {
+        let header = header_of(row)?;
+        let [.., version, flags, values, more_values, nulls, more_nulls] = header.to_le_bytes();
+        let values = u32::from(u16::from_le_bytes([values, more_values]));
+        let ends = HEADER_LEN as u32 + values + u32::from(u16::from_le_bytes([nulls, more_nulls]));
+        let nth = u32::from(u16::try_from(nth).ok()?);
+        let cells = SmallCells {
+            header,
             id,
-            nth,
-            // No row's.
-            header: u64::MAX,
-            ends: 0,
-            data: 0,
-        }
+            id_at: HEADER_LEN as u32 + nth,
+            told_at: ends + 2 * nth + 2,
+            data_at: ends + 2 * values,
+            start_mask: if nth == 0 { 0 } else { 0xffff },
+        };
+        // These follow from the others; said here, they are not asked again for each row.
+        let is_within = cells.id_at < cells.told_at && cells.told_at >= 8;
+        (version == VERSION && flags & FLAG_LARGE == 0 && nth < values && is_within).then_some(cells)
     }
 
-    /// Where the column's value lies, if it is the `nth` of the row. In a damaged row that may be beyond its end, or backward.
+    /// Where the column's value lies in `data`, of the row from `start` to `end`. In a damaged row that may be backward.
     #[inline(always)]
-    pub(super) fn find(&mut self, row: &[u8]) -> Option<Range<usize>> {
-        // A row with a value is longer than this.
-        let header = u64::from_le_bytes(*row.first_chunk::<8>()?) & (u64::MAX >> (64 - 8 * HEADER_LEN));
-        if header != self.header {
-            let (values, nulls) = (usize::from((header >> 16) as u16), (header >> 32) as usize);
-            let is_small = header as u8 == VERSION && (header >> 8) as u8 & FLAG_LARGE == 0;
-            if !is_small || self.nth >= values {
-                return None;
-            }
-            let ends = HEADER_LEN + values + nulls;
-            (self.header, self.ends, self.data) = (header, ends + 2 * self.nth - 2, ends + 2 * values);
-        }
-        if *row.get(HEADER_LEN + self.nth)? != self.id {
+    pub(super) fn find(&self, data: &[u8], start: u32, end: u32) -> Option<Range<usize>> {
+        let start = start as usize;
+        let head = data.get(start..start + self.told_at as usize)?;
+        if header_of(head)? != self.header || *head.get(self.id_at as usize)? != self.id {
             return None;
         }
-        // Its end, and that of the one before, if there is one.
-        let both = u32::from_le_bytes(*row.get(self.ends..)?.first_chunk::<4>()?) as usize;
-        let start = if self.nth == 0 { 0 } else { both & 0xffff };
-        Some(self.data + start..self.data + (both >> 16))
+        // Its end, and that of the one before.
+        let both = u32::from_le_bytes(*head.last_chunk::<4>()?);
+        let from = start + self.data_at as usize;
+        let cell = from + (both & self.start_mask) as usize..from + (both >> 16) as usize;
+        (cell.end <= end as usize).then_some(cell)
     }
 }
 

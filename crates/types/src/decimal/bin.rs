@@ -4,6 +4,8 @@
 //! to as few bytes as hold it. The first bit is flipped, and a negative number is inverted throughout, so that
 //! numbers of one (precision, scale) sort as their bytes.
 
+use std::ops::Range;
+
 use ethnum::{I256, U256};
 
 use super::convert::{DIGITS_LEN, digits};
@@ -96,48 +98,6 @@ pub struct SmallDecimals {
     front: usize,
     whole: usize,
     end: usize,
-    /// Of numbers that fit 64 bits: the bytes of a cell, and its groups, which are three at most.
-    short: Option<(usize, [Group; 3])>,
-}
-
-/// Where in a cell a group of digits is: in the four bytes from `at` on, above `shift` bits.
-#[derive(Debug, Clone, Copy)]
-struct Group {
-    at: usize,
-    shift: usize,
-    mask: u32,
-    /// The bit that is flipped, of the first.
-    flipped: u32,
-    /// 10 to the power of its digits.
-    base: u32,
-}
-
-impl Group {
-    /// Of no digits.
-    const NONE: Group = Group {
-        at: 0,
-        shift: 0,
-        mask: 0,
-        flipped: 0,
-        base: 1,
-    };
-
-    /// The bytes of a cell whose groups have so many digits each, and the groups. `None`: it has fewer than four.
-    fn all(digits: impl Iterator<Item = usize>) -> Option<(usize, [Group; 3])> {
-        let (mut groups, mut end) = ([Group::NONE; 3], 2usize);
-        for (nth, digits) in digits.filter(|digits| *digits > 0).enumerate() {
-            let size = GROUP_BYTES[digits];
-            end += size;
-            *groups.get_mut(nth)? = Group {
-                at: end.max(4) - 4,
-                shift: 8 * (end.max(4) - end),
-                mask: u32::MAX >> (32 - 8 * size),
-                flipped: if nth == 0 { 0x80 << (8 * (size - 1)) } else { 0 },
-                base: POWERS[digits],
-            };
-        }
-        (end >= 4).then_some((end, groups))
-    }
 }
 
 impl SmallDecimals {
@@ -147,18 +107,33 @@ impl SmallDecimals {
             .ok()
             .filter(|_| precision <= SMALL_PRECISION)?;
         let (int, frac) = (usize::from(precision - scale), usize::from(scale));
-        let (front, whole, end) = (int % GROUP, int / GROUP + frac / GROUP, frac % GROUP);
-        let digits = [front]
-            .into_iter()
-            .chain(std::iter::repeat_n(GROUP, whole))
-            .chain([end]);
         Some(SmallDecimals {
             precision,
             scale,
-            front,
-            whole,
-            end,
-            short: Group::all(digits).filter(|_| precision <= 18),
+            front: int % GROUP,
+            whole: int / GROUP + frac / GROUP,
+            end: frac % GROUP,
+        })
+    }
+
+    /// `None` where the numbers may not fit 64 bits.
+    pub fn short(&self) -> Option<ShortDecimals> {
+        let whole = std::iter::repeat_n(GROUP, self.whole);
+        let digits = [self.front].into_iter().chain(whole).chain([self.end]);
+        let mut digits = digits.filter(|digits| *digits > 0);
+        let digits: [usize; 3] = std::array::from_fn(|_| digits.next().unwrap_or(0));
+        let [first, second, third] = digits.map(|digits| GROUP_BYTES[digits]);
+        let up = |bytes: usize| 1u64.checked_shl(64 - 8 * bytes as u32).unwrap_or(0);
+        (self.precision <= SHORT_PRECISION).then(|| ShortDecimals {
+            head: u64::from(u16::from_be_bytes([self.precision, self.scale])),
+            first_end: (BYTES_BEFORE + 2 + first) as u8,
+            end: (BYTES_BEFORE + 2 + first + second + third) as u8,
+            first_up: up(2 + first),
+            rest_up: up(second + third),
+            groups: digits.map(|digits| Group {
+                span: 1 << (8 * GROUP_BYTES[digits]),
+                base: POWERS[digits].into(),
+            }),
         })
     }
 
@@ -172,26 +147,10 @@ impl SmallDecimals {
             return None;
         }
         let negative = body.first()? & 0x80 == 0;
-        let unscaled = match &self.short {
-            Some((len, groups)) if cell.len() == *len => {
-                let inverted = if negative { u32::MAX } else { 0 };
-                let mut small = 0u64;
-                for group in groups {
-                    let word = u32::from_be_bytes(*cell.get(group.at..)?.first_chunk::<4>()?) ^ inverted;
-                    let number = ((word >> group.shift) ^ group.flipped) & group.mask;
-                    if number >= group.base {
-                        return None;
-                    }
-                    small = small * u64::from(group.base) + u64::from(number);
-                }
-                i128::from(small)
-            }
-            _ => self.magnitude(body, negative)?,
-        };
+        let unscaled = self.magnitude(body, negative)?;
         Some(if negative { -unscaled } else { unscaled })
     }
 
-    /// Of however many groups.
     fn magnitude(&self, body: &[u8], negative: bool) -> Option<i128> {
         let mut rest = body;
         let mut group = |digits: usize| -> Option<i128> {
@@ -220,6 +179,68 @@ impl SmallDecimals {
     }
 }
 
+/// Reads the cells of one column whose numbers fit 64 bits, without a branch that depends on them. They have three groups at most.
+///
+/// Bytes are moved by multiplying: a shift by what is not known when compiling takes three times as long on x86-64.
+#[derive(Debug, Clone, Copy)]
+pub struct ShortDecimals {
+    /// Precision and scale, as a cell begins.
+    head: u64,
+    /// Where the first group ends, and the last, from [`BYTES_BEFORE`] a cell on.
+    first_end: u8,
+    end: u8,
+    /// What brings the bytes up to the first of these ends to the top of a word; and those behind it.
+    first_up: u64,
+    rest_up: u64,
+    groups: [Group; 3],
+}
+
+/// With so many the shortest cell fills a word.
+const BYTES_BEFORE: usize = 5;
+
+#[derive(Debug, Clone, Copy)]
+struct Group {
+    /// 256 to the power of its bytes, and 10 to that of its digits.
+    span: u64,
+    base: u64,
+}
+
+impl Group {
+    /// Its number, from the top of a word; and the word without it.
+    #[inline(always)]
+    fn take(&self, word: u64) -> Option<(u64, u64)> {
+        let moved = u128::from(word) * u128::from(self.span);
+        let number = (moved >> 64) as u64;
+        (number < self.base).then_some((number, moved as u64))
+    }
+}
+
+impl ShortDecimals {
+    /// As [`SmallDecimals::read`], of a cell that has five bytes or more before it in `row`.
+    #[inline(always)]
+    pub fn read(&self, row: &[u8], cell: Range<usize>) -> Option<i128> {
+        // As long for every cell: what lies within it need not be asked each time.
+        let bytes = row
+            .get(cell.start.checked_sub(BYTES_BEFORE)?..)?
+            .get(..usize::from(self.end))?;
+        let before = |end: u8| Some(u64::from_be_bytes(*bytes.get(..end.into())?.last_chunk::<8>()?));
+        let first = before(self.first_end)?.wrapping_mul(self.first_up);
+        let rest = before(self.end)?.wrapping_mul(self.rest_up);
+        if first >> 48 != self.head || cell.start - BYTES_BEFORE + bytes.len() != cell.end {
+            return None;
+        }
+        let first = first << 16;
+        // All ones of a negative number.
+        let sign = !(first as i64 >> 63);
+        let [of_first, of_second, of_third] = &self.groups;
+        let (first, _) = of_first.take((first ^ sign as u64) & (u64::MAX >> 1))?;
+        let (second, rest) = of_second.take(rest ^ sign as u64)?;
+        let (third, _) = of_third.take(rest)?;
+        let magnitude = (first * of_second.base + second) * of_third.base + third;
+        Some((i128::from(magnitude) ^ i128::from(sign)) - i128::from(sign))
+    }
+}
+
 /// 10 to the power of a group's length.
 const POWERS: [u32; GROUP + 1] = [
     1,
@@ -236,6 +257,8 @@ const POWERS: [u32; GROUP + 1] = [
 
 /// Numbers of so many digits fit 128 bits.
 const SMALL_PRECISION: u8 = 38;
+/// And of so many 64.
+const SHORT_PRECISION: u8 = 19;
 
 fn corrupt(detail: &str) -> Error {
     Error::Corrupt {

@@ -215,15 +215,21 @@ proptest! {
     }
 
     #[test]
-    fn short_cells_of_every_shape_are_read_alike(digits in any::<i64>()) {
-        for precision in 1u8..=18 {
-            let unscaled = i128::from(digits) % 10i128.pow(precision.into());
+    fn short_cells_of_every_shape_are_read_alike(digits in any::<i128>(), before in any::<[u8; 5]>(), damage in any::<(usize, u8)>()) {
+        for precision in 1u8..=19 {
+            let unscaled = digits % 10i128.pow(precision.into());
             for scale in 0..=precision {
-                let mut cell = Vec::new();
-                Decimal::try_from((unscaled, scale)).unwrap().encode(precision, scale, &mut cell).unwrap();
-                prop_assert_eq!(SmallDecimals::new(precision, scale).unwrap().read(&cell), Some(unscaled));
+                let small = SmallDecimals::new(precision, scale).unwrap();
+                let (short, mut row) = (small.short().unwrap(), before.to_vec());
+                Decimal::try_from((unscaled, scale)).unwrap().encode(precision, scale, &mut row).unwrap();
+                let end = row.len();
+                prop_assert_eq!(short.read(&row, 5..end), Some(unscaled));
+                prop_assert_eq!(short.read(&row, 5..end - 1), None);
+                row[5 + damage.0 % (end - 5)] = damage.1;
+                prop_assert_eq!(short.read(&row, 5..end), small.read(&row[5..]));
             }
         }
+        prop_assert!(SmallDecimals::new(20, 0).unwrap().short().is_none());
     }
 
     #[test]

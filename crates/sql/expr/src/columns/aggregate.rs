@@ -225,10 +225,11 @@ fn add_up(
 ) -> bool {
     let (of_column, largest) = match &column.values {
         Of::Decimal { unscaled, scale } => {
+            // Of a negative number the inverse, which is one less than its magnitude.
             let bits = unscaled
                 .iter()
-                .fold(0u128, |bits, value| bits | value.unsigned_abs());
-            (*scale, bits)
+                .fold(0, |bits, value| bits | (value ^ (value >> 127)));
+            (*scale, bits as u128 + 1)
         }
         Of::Int(_) | Of::UInt(_) => (0, u128::from(u64::MAX)),
         _ => return false,
@@ -241,28 +242,27 @@ fn add_up(
         Some(both) if *scale == of_column => *bound = both,
         _ => return false,
     }
-    let nulls = column.nulls();
-    let mut add = |at: usize, value: i128| {
-        if !nulls.get(at).is_some_and(|null| *null) {
-            let (sum, count) = &mut sums[groups[at] as usize];
-            *sum += value;
-            *count += 1;
-        }
-    };
     match &column.values {
-        Of::Decimal { unscaled, .. } => unscaled
-            .iter()
-            .enumerate()
-            .for_each(|(at, value)| add(at, *value)),
-        Of::Int(values) => values
-            .iter()
-            .enumerate()
-            .for_each(|(at, value)| add(at, (*value).into())),
-        Of::UInt(values) => values
-            .iter()
-            .enumerate()
-            .for_each(|(at, value)| add(at, (*value).into())),
+        Of::Decimal { unscaled, .. } => add_each(sums, groups, unscaled, column.nulls()),
+        Of::Int(values) => add_each(sums, groups, values, column.nulls()),
+        Of::UInt(values) => add_each(sums, groups, values, column.nulls()),
         _ => {}
     }
     true
+}
+
+// By itself, so that the loop has the registers.
+#[inline(never)]
+fn add_each<T: Copy + Into<i128>>(sums: &mut [(i128, u64)], groups: &[u32], values: &[T], nulls: &[bool]) {
+    let add = |(group, value): (&u32, &T)| {
+        let (sum, count) = &mut sums[*group as usize];
+        *sum += (*value).into();
+        *count += 1;
+    };
+    let rows = groups.iter().zip(values);
+    if nulls.is_empty() {
+        return rows.for_each(add);
+    }
+    let given = rows.zip(nulls).filter(|(_, null)| !**null);
+    given.map(|(row, _)| row).for_each(add);
 }

@@ -81,7 +81,7 @@ impl KeyTable {
             }),
             Keys::Bytes { table, data, ends } => {
                 let few = Some(columns).filter(|_| ends.len() <= FEW_KEYS && rows > FEW_KEYS);
-                let mut short = few.and_then(|columns| ShortKeys::of(columns, rows));
+                let short = few.and_then(|columns| ShortKeys::of(columns, rows));
                 let mut number_of = |at: usize| -> Result<u32> {
                     let start = data.len();
                     append_key(columns, &self.comparers, at, ctx, data)?;
@@ -98,14 +98,12 @@ impl KeyTable {
                     table.insert_unique(hash, (hash, number), |(hash, _)| *hash);
                     Ok(number)
                 };
+                if let Some(short) = short {
+                    return short.numbers(&mut number_of);
+                }
                 let mut numbers = Vec::with_capacity(rows);
                 for at in 0..rows {
-                    let mut unknown = NO_KEY;
-                    let number = short.as_mut().map_or(&mut unknown, |short| short.number(at));
-                    if *number == NO_KEY {
-                        *number = number_of(at)?;
-                    }
-                    numbers.push(*number);
+                    numbers.push(number_of(at)?);
                 }
                 Ok(numbers)
             }

@@ -1,6 +1,7 @@
 //! Keys of a few bytes, as flags, states and codes are. Rows with the same bytes have the same key under every collation, so where there
 //! are few keys most rows need none made: their bytes were seen a moment ago.
 
+use ilmenite_error::Result;
 use ilmenite_types::Column;
 use ilmenite_types::column::{Texts, Values};
 
@@ -36,12 +37,21 @@ impl ShortKeys {
             if used > 128 || !column.nulls().is_empty() {
                 return None;
             }
-            for (at, row) in packed.iter_mut().enumerate() {
-                *row |= match &column.values {
-                    Values::Int(values) => u128::from(values[at] as u64),
-                    Values::Text(texts) => text_as_number(texts, at),
-                    _ => 0,
-                } << shift;
+            // Multiplying is quicker than a shift by what is not known when compiling.
+            let (up, rows) = (1u128 << shift, packed.iter_mut());
+            match &column.values {
+                Values::Int(values) => {
+                    for (row, value) in rows.zip(values) {
+                        *row |= u128::from(*value as u64) * up;
+                    }
+                }
+                Values::Text(Texts { data, places }) => {
+                    let data = &data[..];
+                    for (row, place) in rows.zip(places) {
+                        *row |= text_as_number(data, *place) * up;
+                    }
+                }
+                _ => {}
             }
         }
         Some(ShortKeys {
@@ -50,30 +60,41 @@ impl ShortKeys {
         })
     }
 
-    /// The number of the row's key, to be read or set: [`NO_KEY`], unless it was set for a row like this one.
-    #[inline]
-    pub(super) fn number(&mut self, at: usize) -> &mut u32 {
+    /// The number of each row's key. `number_of` is asked for those rows that are like none seen a moment ago.
+    pub(super) fn numbers(mut self, number_of: &mut dyn FnMut(usize) -> Result<u32>) -> Result<Vec<u32>> {
         // Fibonacci hashing.
         const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
-        let row = self.rows[at];
-        let hash = ((row >> 64) as u64).wrapping_mul(FACTOR) ^ row as u64;
-        let seen = &mut self.seen[(hash.wrapping_mul(FACTOR) >> (64 - PLACE_BITS)) as usize];
-        if seen.0 != row {
-            *seen = (row, NO_KEY);
+        let mut numbers = vec![NO_KEY; self.rows.len()];
+        for (at, (row, number)) in self.rows.iter().zip(&mut numbers).enumerate() {
+            let hash = ((row >> 64) as u64).wrapping_mul(FACTOR) ^ *row as u64;
+            let seen = &mut self.seen[(hash.wrapping_mul(FACTOR) >> (64 - PLACE_BITS)) as usize];
+            if seen.0 != *row || seen.1 == NO_KEY {
+                *seen = (*row, number_of(at)?);
+            }
+            *number = seen.1;
         }
-        &mut seen.1
+        Ok(numbers)
     }
 }
 
+/// All bits of so many low bytes.
+const LOW_BYTES: [u128; 16] = {
+    let (mut masks, mut len) = ([0; 16], 0);
+    while len < 16 {
+        masks[len] = (1 << (8 * len)) - 1;
+        len += 1;
+    }
+    masks
+};
+
 /// Its bytes above its length.
 #[inline]
-fn text_as_number(texts: &Texts, at: usize) -> u128 {
-    let (start, end) = texts.places[at];
-    let len = (end - start) as usize;
-    let bytes = match texts.data[start as usize..].first_chunk::<16>() {
+fn text_as_number(data: &[u8], (start, end): (u32, u32)) -> u128 {
+    let (text, len) = (&data[start as usize..], (end - start) as usize);
+    let bytes = match text.first_chunk::<16>() {
         // With what follows, which takes no loop, and cut off.
-        Some(chunk) => u128::from_le_bytes(*chunk) & ((1 << (8 * len)) - 1),
-        None => (texts.get(at).iter().rev()).fold(0, |bytes, byte| bytes << 8 | u128::from(*byte)),
+        Some(chunk) => u128::from_le_bytes(*chunk) & LOW_BYTES[len % 16],
+        None => (text[..len].iter().rev()).fold(0, |bytes, byte| bytes << 8 | u128::from(*byte)),
     };
     bytes << LENGTH_BITS | len as u128
 }
@@ -93,13 +114,9 @@ mod tests {
     fn rows_are_alike_only_if_all_their_values_are() {
         let first = texts(&["a", "ab", "a", "a\0", "", "a", "1234567", "a"]);
         let second = texts(&["bc", "c", "bc", "bc", "abc", "bc\0", "1234567", "bc"]);
-        let mut keys = ShortKeys::of(&[&first, &second], 8).unwrap();
-        let numbers = (0..8).map(|at| {
-            let number = keys.number(at);
-            *number = (*number).min(at as u32);
-            *number
-        });
-        assert_eq!(Vec::from_iter(numbers), [0, 1, 0, 3, 4, 5, 6, 0]);
+        let keys = ShortKeys::of(&[&first, &second], 8).unwrap();
+        let numbers = keys.numbers(&mut |at| Ok(at as u32)).unwrap();
+        assert_eq!(numbers, [0, 1, 0, 3, 4, 5, 6, 0]);
     }
 
     #[test]
