@@ -181,7 +181,7 @@ impl TableStatistics {
         for range in ranges {
             known += match range.point {
                 true => column.rows_of(range.start),
-                false => column.rows_before(range.end) - column.rows_before(range.start),
+                false => column.rows_between(range.start, range.end),
             };
             beyond += column.reach(&range);
         }
@@ -264,21 +264,23 @@ impl ColumnStatistics {
         }
     }
 
-    /// Rows with lesser values; an empty `value` is behind all.
-    fn rows_before(&self, value: &[u8]) -> f64 {
-        let is_before = |other: &[u8]| value.is_empty() || other < value;
-        let nulls = if is_before(&[NULL_FLAG]) { self.nulls } else { 0 };
-        let frequent = &self.frequent[..self.frequent.partition_point(|of| is_before(&of.value))];
-        let (whole, behind) = self
-            .buckets
-            .split_at(self.buckets.partition_point(|of| is_before(&of.high)));
-        let begun = behind.iter().take_while(|bucket| is_before(&bucket.low));
-        let counted = frequent
-            .iter()
-            .map(|of| of.rows)
-            .chain(whole.iter().map(|of| of.rows));
-        counted.fold(nulls, u64::saturating_add) as f64
-            + begun.map(|bucket| bucket.rows_before(value)).sum::<f64>()
+    /// Rows with values from `start` to before `end`; an empty one is behind all.
+    fn rows_between(&self, start: &[u8], end: &[u8]) -> f64 {
+        // What lies before a value: NULLs, how many frequent values, how many whole buckets, and rows of the next.
+        let before = |value: &[u8]| {
+            let is_before = |other: &[u8]| value.is_empty() || other < value;
+            let nulls = if is_before(&[NULL_FLAG]) { self.nulls } else { 0 };
+            let frequent = self.frequent.partition_point(|of| is_before(&of.value));
+            let whole = self.buckets.partition_point(|of| is_before(&of.high));
+            let begun = self.buckets.get(whole).filter(|bucket| is_before(&bucket.low));
+            let rows = nulls as f64 + begun.map_or(0.0, |bucket| bucket.rows_before(value));
+            (frequent, whole, rows)
+        };
+        let (from, to) = (before(start), before(end));
+        let frequent = self.frequent.get(from.0..to.0).unwrap_or_default().iter();
+        let whole = self.buckets.get(from.1..to.1).unwrap_or_default().iter();
+        let counted = frequent.map(|of| of.rows).chain(whole.map(|of| of.rows));
+        counted.fold(0, u64::saturating_add) as f64 + to.2 - from.2
     }
 
     /// The least and the greatest value, if there is any.

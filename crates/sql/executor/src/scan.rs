@@ -94,7 +94,7 @@ impl<'p> TableAccess<'p> {
         Ok(row)
     }
 
-    /// An index entry as a row, as far as it goes, and its row's key.
+    /// An index entry as a row, as far as it goes; and its row's key, if the row is to be fetched, locked or written.
     fn read_entry(
         &mut self,
         entries: &EntryReader,
@@ -107,7 +107,10 @@ impl<'p> TableAccess<'p> {
         let handle = entries
             .decoder
             .decode(key, value, Some(zone), &mut self.scratch)?;
-        let row_key: Bytes = entries.decoder.row_key(key, value, handle.as_ref())?.into();
+        let row_key = match self.covering() && self.scan.key_slot.is_none() {
+            true => Bytes::new(),
+            false => entries.decoder.row_key(key, value, handle.as_ref())?.into(),
+        };
         let mut row = row_over(left, self.scan.width);
         for (slot, value) in entries.slots.iter().zip(self.scratch.drain(..)) {
             row[*slot] = value;

@@ -195,6 +195,7 @@ impl Binder<'_> {
             skip: None,
             scan_rows: choice.scan_rows,
             table_rows: (!is_asked_for).then_some(table.rows),
+            statistics: table.statistics_of_use().map(|known| (known.clone(), table.rows)),
             readers,
         })
     }
@@ -398,10 +399,10 @@ impl<'a> Access<'a> {
                     continue;
                 };
                 // A TIMESTAMP's local time may stand for two moments: the condition is looked at again.
-                let exact = exact && whole && union.len() == 1 && ty.tp != TypeCode::Timestamp;
+                let exact = exact && whole && ty.tp != TypeCode::Timestamp;
                 used[at] |= exact && certain;
                 counted[at] = true;
-                tied |= exact && pinned(&union).is_some();
+                tied |= exact && pinned(&union) == Some(1);
                 all.push(union);
             }
             if all.is_empty() {

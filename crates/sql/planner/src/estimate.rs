@@ -1,11 +1,12 @@
 //! How many rows of a table conditions leave, by what is known of its values. Without statistics `cost` guesses.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
-use ilmenite_catalog::ColumnId;
+use ilmenite_catalog::{ColumnId, ColumnInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::decode_record_handle;
-use ilmenite_expr::{CmpOp, Expr, Op};
+use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
 use ilmenite_stats::{ColumnStatistics, KeptRow, TableStatistics, ValueRange};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
@@ -19,6 +20,34 @@ use crate::{Slot, TableUse, cost, keys};
 /// Of a table that has grown more since, statistics say little: those of an empty one nothing.
 const MOST_GROWTH: f64 = 10.0;
 
+impl TableUse {
+    pub(crate) fn statistics_of_use(&self) -> Option<&Arc<TableStatistics>> {
+        let statistics = self.statistics.as_ref();
+        statistics.filter(|statistics| self.rows <= statistics.rows as f64 * MOST_GROWTH)
+    }
+}
+
+/// How much of a table that has `rows` by now lies within a bound, whose values are known. Whoever reads the rows computes these
+/// again, and is told then what is wrong with them: here that gives `None`.
+pub(crate) fn part_within(
+    (statistics, rows): (&TableStatistics, f64),
+    info: &ColumnInfo,
+    bound: &ColumnBound,
+    eval: &EvalContext,
+) -> Option<f64> {
+    let column = statistics.column(info.id).filter(|column| column.has_values())?;
+    let warnings = eval.warnings.mark();
+    let spans = keys::values_within(info, bound, eval);
+    eval.warnings.back_to(&warnings);
+    let spans = spans.ok()?;
+    let ranges = spans.iter().map(|span| ValueRange {
+        start: &span.start,
+        end: &span.end,
+        point: span.point,
+    });
+    Some(statistics.part_within(column, ranges, rows))
+}
+
 /// A table of which something is known.
 pub(crate) struct Estimate<'a> {
     source: &'a Source,
@@ -30,12 +59,10 @@ pub(crate) struct Estimate<'a> {
 impl<'a> Estimate<'a> {
     pub(crate) fn new(source: &'a Source, env: &'a PlanEnv<'a>) -> Option<Self> {
         let table = source.table()?;
-        let statistics = table.statistics.as_deref()?;
-        let is_of_use = table.rows <= statistics.rows as f64 * MOST_GROWTH;
-        is_of_use.then_some(Estimate {
+        Some(Estimate {
             source,
             table,
-            statistics,
+            statistics: table.statistics_of_use()?,
             env,
         })
     }
@@ -303,22 +330,13 @@ impl<'a> Estimate<'a> {
         unknown.chain(known).product()
     }
 
-    /// By values that are known now. Whoever reads the rows computes them again, and is told then what is wrong with them.
+    /// By values that are known now.
     fn part_known(&self, bound: &ColumnBound, column: &ColumnStatistics) -> f64 {
         let (info, eval) = (&self.table.info.columns[bound.column], &self.env.eval);
-        let warnings = eval.warnings.mark();
-        let spans = keys::values_within(info, bound, eval);
-        eval.warnings.back_to(&warnings);
-        let Ok(spans) = spans else {
+        part_within((self.statistics, self.table.rows), info, bound, eval).unwrap_or_else(|| {
             let unknown = bound.all.iter().map(|union| self.part_unknown(union, column));
-            return unknown.product();
-        };
-        let ranges = spans.iter().map(|span| ValueRange {
-            start: &span.start,
-            end: &span.end,
-            point: span.point,
-        });
-        self.statistics.part_within(column, ranges, self.table.rows)
+            unknown.product()
+        })
     }
 
     /// Of values that are not known yet: of a row of another table, or of `?` in a plan that is kept.

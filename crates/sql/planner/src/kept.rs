@@ -7,6 +7,7 @@ use ilmenite_codec::key::RECORD_PREFIX_LEN;
 use ilmenite_expr::{EvalContext, Expr};
 
 use crate::condition::is_fixed;
+use crate::estimate::part_within;
 use crate::{BytesRange, Path, Planned, TableScan};
 
 /// To plan for a table takes a tenth of the time of reading so many of its rows, about.
@@ -23,7 +24,7 @@ impl Planned {
                 .clone()
                 .filter(|scan| scan.filter.is_empty())
                 .filter_map(|scan| scan.limit);
-            let by_key = scan.clone().filter_map(|scan| scan.rows_at_most(eval?));
+            let by_key = scan.clone().filter_map(|scan| scan.rows_in_ranges(eval?));
             rows += limit
                 .map(|limit| limit as f64)
                 .chain(by_key)
@@ -35,20 +36,32 @@ impl Planned {
 }
 
 impl TableScan {
-    /// How many rows there can be in its ranges, where these are of an integer primary key and depend on no row.
-    pub fn rows_at_most(&self, eval: &EvalContext) -> Option<f64> {
-        let Path::Table { bounds, .. } = &self.path else {
-            return None;
-        };
-        let is_known = |value: &Expr| is_fixed(value) && !value.has_outer() && !value.may_wait();
-        if !self.table.pk_is_handle || !self.bound_exprs().into_iter().all(is_known) {
+    /// How many rows its ranges have with the values of `eval`, where they depend on no row: at most, if they are of an integer primary
+    /// key; else about, by statistics, and by the column that leaves the fewest.
+    pub fn rows_in_ranges(&self, eval: &EvalContext) -> Option<f64> {
+        let is_known =
+            |value: &Expr| is_fixed(value) && !value.has_outer() && !value.may_wait() && !value.may_be_long();
+        if !self.bound_exprs().into_iter().all(is_known) {
             return None;
         }
-        // Whoever reads the rows computes the values again, and is told then what is wrong with them.
-        let warnings = eval.warnings.mark();
-        let ranges = self.readers.keys.ranges(bounds, &[], eval);
-        eval.warnings.back_to(&warnings);
-        ranges.ok()?.iter().map(handles_within).sum()
+        let bounds = self.path.bounds();
+        if self.table.pk_is_handle && matches!(self.path, Path::Table { .. }) {
+            // Whoever reads the rows computes the values again, and is told then what is wrong with them.
+            let warnings = eval.warnings.mark();
+            let ranges = self.readers.keys.ranges(bounds, &[], eval);
+            eval.warnings.back_to(&warnings);
+            return ranges.ok()?.iter().map(handles_within).sum();
+        }
+        let (statistics, rows) = self.statistics.as_ref()?;
+        let parts = bounds.iter().filter_map(|bound| {
+            part_within(
+                (statistics, *rows),
+                &self.table.columns[bound.column],
+                bound,
+                eval,
+            )
+        });
+        Some(rows * parts.reduce(f64::min)?)
     }
 }
 

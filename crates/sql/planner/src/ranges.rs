@@ -392,7 +392,8 @@ impl Column<'_> {
             }
             union.push(Interval::point(item, comparer, false));
         }
-        Some(Matched { union, exact: false })
+        let exact = comparers.iter().all(|comparer| is_exact(comparer, self.ty));
+        Some(Matched { union, exact })
     }
 
     /// By the pattern of now. A plan that is kept is right for any other, and reads the whole index for one that begins with `%`.
@@ -414,11 +415,12 @@ impl Column<'_> {
 
     /// Of each branch any one part bounds it: a point rather than a range, and to a range the others give the end that it lacks.
     fn any_of(&self, branches: &[Expr]) -> Option<Matched> {
-        let mut union = Vec::new();
+        let (mut union, mut exact) = (Vec::new(), true);
         for branch in branches {
             let mut parts = Vec::new();
             split_and(branch.clone(), &mut parts);
             let mut matched = Vec::from_iter(parts.iter().filter_map(|part| self.matched(part)));
+            exact &= parts.len() == 1 && matched.iter().all(|part| part.exact);
             let points = matched.iter().position(|part| pinned(&part.union).is_some());
             let mut rest = matched.drain(points.unwrap_or(0)..);
             let mut best = rest.next()?.union;
@@ -432,7 +434,7 @@ impl Column<'_> {
             }
             union.extend(best);
         }
-        Some(Matched { union, exact: false })
+        Some(Matched { union, exact })
     }
 }
 

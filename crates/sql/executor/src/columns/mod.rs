@@ -69,8 +69,11 @@ impl Columns<'_> {
         let has_written = rt.view.txn.is_some_and(|txn| !txn.is_read_only());
         let are_few = |rows: f64| rows < rt.env.settings.columns_min_rows as f64;
         // A plan that is kept has only guessed what `id BETWEEN ? AND ?` reads.
-        let at_most = || suits::only_scan(self.node)?.rows_at_most(&rt.eval);
-        has_written || are_few(self.read_rows) || at_most().is_some_and(are_few)
+        let by_values = || {
+            let scan = suits::only_scan(self.node)?;
+            Some(suits::cost_rows(scan, scan.rows_in_ranges(&rt.eval)?))
+        };
+        has_written || are_few(self.read_rows) || by_values().is_some_and(are_few)
     }
 }
 

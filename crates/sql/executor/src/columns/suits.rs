@@ -40,7 +40,7 @@ fn rows_of(node: &Node) -> Option<f64> {
         return None;
     }
     match &node.kind {
-        NodeKind::Table(scan) => is_plain(scan).then(|| cost_rows(scan)),
+        NodeKind::Table(scan) => is_plain(scan).then(|| cost_rows(scan, scan.scan_rows)),
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
             rows_of(input)
         }
@@ -58,7 +58,7 @@ fn rows_of(node: &Node) -> Option<f64> {
                     (!keys.is_empty()).then(|| left.max(right))
                 }
                 (JoinMethod::Index, NodeKind::Table(scan)) => {
-                    let lookups = join.left.rows * (LOOKUP_ROWS + cost_rows(scan));
+                    let lookups = join.left.rows * (LOOKUP_ROWS + cost_rows(scan, scan.scan_rows));
                     (!join.few_wanted && is_read_plainly(scan)).then(|| left.max(lookups))
                 }
                 _ => None,
@@ -69,11 +69,11 @@ fn rows_of(node: &Node) -> Option<f64> {
     }
 }
 
-/// As long as reading so many rows one after another, about, reading this takes.
-fn cost_rows(scan: &TableScan) -> f64 {
+/// As long as reading so many rows one after another, about, it takes to read `rows` by the scan's path.
+pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     match scan.path {
-        Path::Index { covering: false, .. } => LOOKUP_ROWS * scan.scan_rows,
-        _ => scan.scan_rows,
+        Path::Index { covering: false, .. } => LOOKUP_ROWS * rows,
+        _ => rows,
     }
 }
 

@@ -95,5 +95,6 @@ pub(super) fn scan_of_entries(table: &TableUse, alias: &str, path: Path, entries
         skip: None,
         scan_rows: entries,
         table_rows: None,
+        statistics: None,
     })
 }

@@ -75,6 +75,7 @@ impl TableScan {
             skip: None,
             scan_rows: rows,
             table_rows: Some(rows),
+            statistics: None,
         })
     }
 }

@@ -7,6 +7,8 @@ mod first;
 
 use std::collections::BTreeMap;
 
+use ahash::AHashMap;
+
 use super::by_row::Runs;
 use super::graph::{Graph, Input, classes};
 use super::method::Sides;
@@ -50,7 +52,7 @@ struct Way {
 
 /// What a search has found, by sets of inputs.
 struct Found {
-    ways: BTreeMap<u64, Way>,
+    ways: AHashMap<u64, Way>,
     /// Of the sets that all is joined from, where the plan is to tell.
     candidates: BTreeMap<u64, Vec<Candidate>>,
 }
@@ -63,7 +65,7 @@ struct Search<'s, 'a> {
     level: usize,
     sides: &'s [Side],
     graph: &'s Graph,
-    ways: BTreeMap<u64, Way>,
+    ways: AHashMap<u64, Way>,
     /// How much of the rows is wanted.
     part: f64,
     /// The source whose rows the joined ones are to come in the order of, as a bit; none: no order.
@@ -123,7 +125,7 @@ impl Binder<'_> {
             level,
             sides: &sides,
             graph: &graph,
-            ways: BTreeMap::new(),
+            ways: AHashMap::new(),
             part: 1.0,
             leading: 0,
             goes_by_hints: true,
@@ -288,8 +290,9 @@ impl Search<'_, '_> {
                 .ways
                 .keys()
                 .filter(|part| **part & set == **part && **part != set);
-            let mut weighed = Vec::new();
-            for left in parts.copied().collect::<Vec<_>>() {
+            let (mut parts, mut weighed) = (Vec::from_iter(parts.copied()), Vec::new());
+            parts.sort_unstable();
+            for left in parts {
                 let (of_left, of_right) = (graph.sources(left), graph.sources(set & !left));
                 let ways = self.ways_to_join(left, set & !left, chosen.rows)?;
                 weighed.extend(ways.into_iter().flatten().map(|way| Candidate {
@@ -438,15 +441,26 @@ impl Search<'_, '_> {
         }
     }
 
+    /// No way to join two sets has a lower price: for most of them that is more than a way that is known already.
+    fn least_price(&self, left: u64, right: u64) -> f64 {
+        let outer = self.ways.get(&left).map_or(0.0, |way| self.price(way));
+        // A single input may be looked up in instead.
+        let kept = self.ways.get(&right).filter(|_| !right.is_power_of_two());
+        outer + kept.map_or(0.0, |way| way.cost)
+    }
+
     fn every_way(&mut self) -> Result<u64> {
         let all = self.all();
         for set in 1..=all {
             let rows = self.graph.rows(set);
             // All parts of it but itself and none.
-            let mut left = (set - 1) & set;
+            let (mut left, mut best) = ((set - 1) & set, f64::INFINITY);
             while left != 0 {
-                let way = self.join(left, set & !left, rows)?;
-                self.keep(set, way);
+                if self.least_price(left, set & !left) <= best {
+                    let way = self.join(left, set & !left, rows)?;
+                    best = way.iter().fold(best, |best, way| best.min(self.price(way)));
+                    self.keep(set, way);
+                }
                 left = (left - 1) & set;
             }
         }

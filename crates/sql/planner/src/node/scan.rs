@@ -1,7 +1,10 @@
 //! Reading one table: by which key, within which bounds.
 
+use std::sync::Arc;
+
 use ilmenite_catalog::{IndexId, TableRef};
 use ilmenite_expr::Expr;
+use ilmenite_stats::TableStatistics;
 
 use super::Slot;
 use crate::partitions::PartitionedScan;
@@ -42,6 +45,8 @@ pub struct TableScan {
     pub scan_rows: f64,
     /// Of the whole table. `None`: the path is asked for, and no join may read all of the table in its place.
     pub table_rows: Option<f64>,
+    /// What is known of the table's values, and how many rows it has by now.
+    pub(crate) statistics: Option<(Arc<TableStatistics>, f64)>,
     pub readers: Readers,
 }
 

@@ -215,8 +215,12 @@ async fn a_kept_plan_that_would_read_much_gives_way_to_one_for_the_values() {
     assert_eq!(again(s, &statement, &mut kept, &values).await, ["1"]);
     assert_eq!(keys_read(s), ["b"], "a filter that is left out");
 
-    // How few rows a range of the integer key has is known without planning, and a LIMIT tells it, too.
+    // How few rows ranges have is known without planning: of the integer key for certain, of others by statistics. A LIMIT tells it, too.
     for (text, is_kept_for_many) in [
+        (
+            "SELECT COUNT(a) FROM t WHERE a BETWEEN 0 AND ? OR a BETWEEN 0 AND ? OR a > 9990",
+            false,
+        ),
         ("SELECT c FROM t WHERE id >= -5 AND id <= ? + ?", false),
         (
             "SELECT c FROM t WHERE id >= -5 AND id <= ? + ? ORDER BY id LIMIT 3",

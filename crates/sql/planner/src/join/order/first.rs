@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ahash::AHashMap;
+
 use ilmenite_error::Result;
 
 use super::{ALL_WAYS, Found, Search, Side, Way};
@@ -67,7 +69,7 @@ impl Search<'_, '_> {
         for behind in fronts {
             let mut search = Search {
                 part: (limit as f64 / whole.rows.max(1.0)).min(1.0),
-                ways: BTreeMap::new(),
+                ways: AHashMap::new(),
                 lookups: BTreeMap::new(),
                 ..*self
             };
