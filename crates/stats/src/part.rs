@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use datasketches::hll::{HllSketch, HllType, HllUnion};
-use ilmenite_base::off_the_runtime;
+use ilmenite_base::{background, off_the_runtime};
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::memcomparable::NULL_FLAG;
@@ -30,6 +30,8 @@ const MAX_BYTES: usize = 1 << 20;
 pub(crate) const SLACK: usize = 2;
 /// However many parts there are, each has room for so many rows: they may be of very different sizes.
 const LEAST_SAMPLES: usize = 10_000;
+/// Comparisons of some ten microseconds.
+const COMPARED_AT_ONCE: u64 = 1 << 10;
 /// Stands for NULL among the hashes of values.
 const NULL_HASH: u64 = 1;
 
@@ -197,7 +199,7 @@ impl Part {
     /// Rows as they are stored, each under the key of a record.
     pub fn add(&mut self, rows: &KvBatch) -> Result<()> {
         for (at, (key, row)) in rows.iter().enumerate() {
-            ilmenite_base::background::at(at);
+            background::at(at);
             self.add_row(key, row)?;
         }
         Ok(())
@@ -391,7 +393,14 @@ fn sorted<'v>(values: impl Iterator<Item = &'v [u8]>) -> Vec<&'v [u8]> {
         (u128::from_be_bytes(head), value)
     };
     let mut values: Vec<(u128, &[u8])> = values.map(with_head).collect();
-    values.sort_unstable();
+    let mut compared = 0;
+    values.sort_unstable_by(|a, b| {
+        compared += 1;
+        if compared % COMPARED_AT_ONCE == 0 {
+            background::let_others_run();
+        }
+        a.cmp(b)
+    });
     values.iter().map(|(_, value)| *value).collect()
 }
 

@@ -113,7 +113,7 @@ pub(crate) async fn run(
 }
 
 /// A check that was told to stop says why in the statement's words.
-pub(crate) fn stopped(ctx: &SessionContext, error: ilmenite_table::Error) -> Error {
+fn stopped(ctx: &SessionContext, error: ilmenite_table::Error) -> Error {
     ctx.statement.check().err().unwrap_or_else(|| error.into())
 }
 

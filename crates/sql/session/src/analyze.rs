@@ -1,6 +1,7 @@
 //! ANALYZE TABLE; DROP, LOCK and UNLOCK STATS; FLUSH STATS_DELTA.
 
 use ilmenite_base::lanes::{self, Lane};
+use ilmenite_base::processors;
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
@@ -10,8 +11,8 @@ use ilmenite_stats::written::{self, Written};
 use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES, TableStatistics, is_gathered};
 use ilmenite_types::TypeCode;
 
-use crate::admin::{find_table, stopped};
-use crate::auto_analyze::{gather_on_all_nodes, keep_gathered};
+use crate::admin::find_table;
+use crate::auto_analyze::{self, keep_gathered};
 use crate::context::SessionContext;
 use crate::steering::Question;
 
@@ -117,20 +118,13 @@ async fn gather(
         memory_bytes: memory.bytes(),
         cancel: ctx.statement.cancel.clone(),
     };
-    // Whoever reads a whole table leaves the threads of short statements, and so do those it starts.
+    // Pieces that come from other nodes are added up here.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     let statement = ctx.statement.clone();
     let seen = move |rows: u64| statement.progress.set_rows(rows);
-    let survey = gathering.survey().await.map_err(|error| stopped(ctx, error))?;
-    match gather_on_all_nodes(&ctx.engine, &gathering, &survey, &seen).await {
-        Ok(Some(found)) => Ok(found),
-        Ok(None) => gathering
-            .run(survey, seen)
-            .await
-            .map_err(|error| stopped(ctx, error)),
-        Err(error) => Err(ctx.statement.check().err().unwrap_or(error)),
-    }
+    let found = auto_analyze::gather(&ctx.engine, gathering, processors::count(), seen).await;
+    found.map_err(|error| ctx.statement.check().err().unwrap_or(error))
 }
 
 /// The table does not count as analysed by this.

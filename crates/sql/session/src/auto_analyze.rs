@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ilmenite_base::background::{self, Priority};
+use ilmenite_base::background::Background;
 use ilmenite_base::memory::{Held, Tracker};
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{TableId, TableRef};
@@ -21,8 +21,6 @@ const POLL: Duration = Duration::from_secs(5);
 const LEAST_ROWS: u64 = 1_000;
 /// So little is given however full the process is.
 const LEAST_MEMORY_BYTES: u64 = 2 << 20;
-/// Added to the server's own priority, as for builds.
-const NICENESS: i32 = 10;
 const DAY_MINUTES: i64 = 24 * 60;
 
 pub(crate) async fn run(engine: Weak<Engine>, stop: CancellationToken) {
@@ -130,13 +128,7 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
         memory_bytes: memory.bytes(),
         cancel: stop.clone(),
     };
-    let gathered = async move {
-        let survey = gathering.survey().await?;
-        match gather_on_all_nodes(engine, &gathering, &survey, &|_| {}).await? {
-            Some(found) => Ok(found),
-            None => gather_aside(gathering, survey).await,
-        }
-    };
+    let gathered = gather(engine, gathering, 1, |_| {});
     let kept = keep_gathered(engine, table.id, gathered).await;
     // A table that was changed meanwhile is due as before.
     if kept.as_ref().is_err_and(|e| e.code != code::table_changed) && !stop.is_cancelled() {
@@ -180,25 +172,19 @@ pub(crate) async fn gather_on_all_nodes(
     Box::pin(engine.analyses.gather(gathering, survey, seen)).await
 }
 
-async fn gather_aside(gathering: Gathering, survey: Survey) -> Result<TableStatistics> {
-    let (say, said) = tokio::sync::oneshot::channel();
-    let priority = Priority::lower(NICENESS);
-    let work = move || {
-        priority.take();
-        background::enter();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let found = match runtime {
-            Ok(runtime) => runtime
-                .block_on(gathering.run(survey, |_| {}))
-                .map_err(Error::from),
-            Err(error) => Err(Error::other(ErrorClass::Resource, error.to_string())),
-        };
-        // Who does not wait any more does not want it.
-        let _gone = say.send(found);
-    };
-    let failed =
-        |error: String| Error::other(ErrorClass::Resource, format!("a thread for statistics: {error}"));
-    let thread = std::thread::Builder::new().name("analyze".into());
-    thread.spawn(work).map_err(|error| failed(error.to_string()))?;
-    said.await.map_err(|_| failed("it panicked".into()))?
+/// Reads the table on all nodes, or else on so many threads of this one that leave the processor to statements.
+pub(crate) async fn gather(
+    engine: &Engine,
+    gathering: Gathering,
+    threads: usize,
+    seen: impl Fn(u64) + Send + Sync + 'static,
+) -> Result<TableStatistics> {
+    let survey = gathering.survey().await?;
+    if let Some(found) = gather_on_all_nodes(engine, &gathering, &survey, &seen).await? {
+        return Ok(found);
+    }
+    let background = Background::new("analyze", threads)
+        .map_err(|error| Error::other(ErrorClass::Resource, format!("threads for statistics: {error}")))?;
+    let found = background.start(gathering.run(survey, seen)).await;
+    Ok(found.map_err(|error| Error::bug(format!("gathering statistics failed: {error}")))??)
 }
