@@ -1,13 +1,14 @@
 //! `bench planning`: how long it takes to plan a point read, and joins of 8 and of 30 tables that have statistics.
 //!
-//! What is timed is EXPLAIN, many in one text, each with other values: so reading the statement and showing its plan count too, and
-//! a round trip next to nothing. Planning alone takes less.
+//! Each is explained many times, each time with other values, so that no plan is kept. The server's summary of statements tells what
+//! of that was planning.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
 
 use crate::peers::{self, DATABASE, Engine, Ilmenite, IlmeniteOptions, mysql};
 use crate::run::find_binary;
@@ -83,34 +84,45 @@ async fn measure(server: &Ilmenite) -> Result<String, String> {
         }
     }
     let point = |value| format!("EXPLAIN SELECT b FROM t0 WHERE id = {value};");
-    let mut lines = vec![
-        vec![
-            "DO 1, for comparison".into(),
-            times_us(&mut conn, |value| format!("DO {value};")).await?,
-        ],
-        vec!["a point read".into(), times_us(&mut conn, point).await?],
-    ];
+    let mut lines = vec![line(&mut conn, "a point read".into(), point).await?];
     for tables in [8, TABLES] {
         for shape in [Shape::Chain, Shape::Star, Shape::Clique] {
-            let times = times_us(&mut conn, |value| join(shape, tables, value)).await?;
-            lines.push(vec![format!("{tables} tables, {shape:?}"), times]);
+            let name = format!("{tables} tables, {shape:?}");
+            lines.push(line(&mut conn, name, |value| join(shape, tables, value)).await?);
         }
     }
-    let header = ["EXPLAIN of".into(), "µs, median (least to most)".into()];
-    Ok(report::table(&header, &lines))
+    let header = ["µs, median (least to most)", "planning", "all of EXPLAIN"];
+    Ok(report::table(&header.map(String::from), &lines))
 }
 
 /// `statement`: with a value.
-async fn times_us(conn: &mut Conn, statement: impl Fn(usize) -> String) -> Result<String, String> {
-    let (mut times, mut count, mut values) = (Vec::new(), 1, 1..);
+async fn line(
+    conn: &mut Conn,
+    name: String,
+    statement: impl Fn(usize) -> String,
+) -> Result<Vec<String>, String> {
+    let (mut planning, mut whole, mut count, mut values) = (Vec::new(), Vec::new(), 1, 1..);
     // The first two warm up, and find how many to take.
     for _ in 0..2 + ROUNDS {
         let text: String = values.by_ref().take(count).map(&statement).collect();
-        let began = Instant::now();
+        let (before, began) = (planning_us(conn).await?, Instant::now());
         mysql::run(conn, &text).await?;
         let each = began.elapsed().as_secs_f64() / count as f64;
-        times.push(each * 1e6);
+        whole.push(each * 1e6);
+        planning.push((planning_us(conn).await? - before) / count as f64);
         count = (ROUND.as_secs_f64() / each).ceil().min(200.0) as usize;
     }
-    Ok(spread(times.split_off(2)))
+    Ok(vec![
+        name,
+        spread(planning.split_off(2)),
+        spread(whole.split_off(2)),
+    ])
+}
+
+/// Of all EXPLAINs so far.
+async fn planning_us(conn: &mut Conn) -> Result<f64, String> {
+    let sql = "SELECT COALESCE(SUM(EXEC_COUNT * AVG_COMPILE_LATENCY), 0) / 1e3 FROM information_schema.statements_summary \
+               WHERE DIGEST_TEXT LIKE 'explain %'";
+    let sum = conn.query_first(sql).await.map_err(|e| format!("{sql}: {e}"))?;
+    sum.ok_or_else(|| format!("{sql}: no row"))
 }

@@ -75,6 +75,16 @@ async fn statements_that_differ_in_values_are_counted_as_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn planning_is_counted_for_the_statement_that_is_planned() {
+    let (_server, mut conn) = with_table().await;
+    run(&mut conn, "SELECT SLEEP(0.2) FROM t WHERE b = 1").await;
+    run(&mut conn, "COMMIT").await;
+    let share = "AVG_COMPILE_LATENCY BETWEEN 1 AND AVG_LATENCY - 2e8";
+    assert_eq!(summary(&mut conn, share, "select sleep%").await, [["1"]]);
+    assert_eq!(summary(&mut conn, "AVG_COMPILE_LATENCY", "commit").await, [["0"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_plan_shows_in_the_summary_and_the_slow_log() {
     let (server, mut conn) = with_table().await;
     run(&mut conn, "SET ilmenite_slow_statement_ms = 10").await;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use ilmenite_base::memory::Tracker;
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
@@ -57,6 +58,8 @@ pub(crate) struct SessionContext {
     pub statement: Arc<StatementContext>,
     /// By which the statement ran, until it has been counted.
     pub plan: Option<Arc<DigestedPlan>>,
+    /// How long it has been planned.
+    pub planning_nanos: AtomicU64,
     /// Of the statement that is planned next: by it a binding is found.
     pub digest: u64,
     /// What the client holds: from one statement to the next (variables, prepared statements), and while one runs.
@@ -104,6 +107,7 @@ impl SessionContext {
             client_found_rows: false,
             tls: None,
             plan: None,
+            planning_nanos: AtomicU64::new(0),
             digest: 0,
             statement: Arc::new(StatementContext::new(Arc::from(""), memory.clone())),
             memory,
@@ -142,6 +146,7 @@ impl SessionContext {
     /// Also for commands that are no statements: that the last one was stopped must not stop them.
     pub(crate) fn renew_statement(&mut self, text: Arc<str>) {
         self.statement = Arc::new(StatementContext::new(text, self.memory.clone()));
+        *self.planning_nanos.get_mut() = 0;
     }
 
     /// As after connecting; the transaction must be over.

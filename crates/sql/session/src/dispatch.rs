@@ -225,6 +225,7 @@ impl Session {
                 nanos,
                 min_nanos: nanos,
                 max_nanos: nanos,
+                planning_nanos: ctx.planning_nanos.load(Ordering::Relaxed),
                 affected_rows: outcome.map_or(0, |outcome| outcome.affected),
                 result_rows: outcome.and_then(|outcome| outcome.rows_sent).unwrap_or(0),
                 last_ms: ctx.statement.now.as_millisecond() as u64 + nanos / 1_000_000,

@@ -55,6 +55,7 @@ pub(super) const SUMMARY: &[Definition] = of_node_and_cluster!(
      MAX_LATENCY bigint unsigned
      MIN_LATENCY bigint unsigned
      AVG_LATENCY bigint unsigned
+     AVG_COMPILE_LATENCY bigint unsigned
      AVG_RESULT_ROWS bigint unsigned
      AVG_AFFECTED_ROWS double
      FIRST_SEEN timestamp
@@ -171,6 +172,7 @@ fn summary_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<Executio
             Datum::UInt(totals.max_nanos),
             Datum::UInt(totals.min_nanos),
             Datum::UInt(totals.nanos / count),
+            Datum::UInt(totals.planning_nanos / count),
             Datum::UInt(totals.result_rows / count),
             Datum::Double(totals.affected_rows as f64 / count as f64),
             timestamp(ctx, sample.at_ms),

@@ -1,5 +1,8 @@
 //! A statement's plan, as the session asks for it.
 
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LONG_BYTES, compute_aside};
 use ilmenite_expr::EvalContext;
@@ -45,11 +48,12 @@ pub(super) async fn plan(
         return Err(Error::table_changed());
     }
     let plan_of = |statement: &Statement| {
-        let view = PlanView::new(ctx, tables);
-        ilmenite_planner::plan(
-            PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode),
-            statement,
-        )
+        let (began, view) = (Instant::now(), PlanView::new(ctx, tables));
+        let env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);
+        let planned = ilmenite_planner::plan(env, statement);
+        let nanos = began.elapsed().as_nanos() as u64;
+        ctx.planning_nanos.fetch_add(nanos, Ordering::Relaxed);
+        planned
     };
     let plan = || {
         let bindings = ctx.engine.bindings.load();

@@ -43,6 +43,9 @@ pub(crate) struct Totals {
     pub nanos: u64,
     pub min_nanos: u64,
     pub max_nanos: u64,
+    /// Of `nanos`. Older nodes do not tell.
+    #[serde(default)]
+    pub planning_nanos: u64,
     pub affected_rows: u64,
     pub result_rows: u64,
     pub last_ms: u64,
@@ -58,6 +61,7 @@ pub(super) struct Counters {
     /// With all bits flipped: so it begins at 0 and rises, as the others do.
     min_nanos: AtomicU64,
     max_nanos: AtomicU64,
+    planning_nanos: AtomicU64,
     affected_rows: AtomicU64,
     result_rows: AtomicU64,
     last_ms: AtomicU64,
@@ -84,6 +88,7 @@ impl Counters {
         add(&self.errors, more.errors);
         add(&self.warnings, more.warnings);
         add(&self.nanos, more.nanos);
+        add(&self.planning_nanos, more.planning_nanos);
         add(&self.affected_rows, more.affected_rows);
         add(&self.result_rows, more.result_rows);
         add(&self.count, more.count);
@@ -97,6 +102,7 @@ impl Counters {
             nanos: self.nanos.load(Relaxed),
             min_nanos: !self.min_nanos.load(Relaxed),
             max_nanos: self.max_nanos.load(Relaxed),
+            planning_nanos: self.planning_nanos.load(Relaxed),
             affected_rows: self.affected_rows.load(Relaxed),
             result_rows: self.result_rows.load(Relaxed),
             last_ms: self.last_ms.load(Relaxed),
