@@ -46,7 +46,7 @@ pub use metrics::{Op, RequestStats, object_retries, register_metrics};
 pub use plan::{Decision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
 pub use reader::read_footer;
 pub use retry::{RetryEvent, RetryObserver};
-pub use run::{Bucket, MAX_BUCKETS, RunMeta};
+pub use run::{Bucket, MAX_BUCKETS, RunMeta, common_prefix_len};
 pub use sorter::{RunSorter, SortOutput, SortedEntries, SortedRun, SorterOptions};
 pub use storage::ObjectStorage;
 pub use writer::{RunSetWriter, TARGET_RUN_BYTES, WriterOptions};

@@ -161,14 +161,15 @@ pub(crate) fn separator(before: &[u8], key: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&key[..(common + 1).min(key.len())])
 }
 
+/// How many of their first bytes are equal.
 #[inline]
-pub(crate) fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
+pub fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     let len = a.len().min(b.len());
     let mut at = 0;
-    while at + 8 <= len {
-        let (x, y) = (&a[at..at + 8], &b[at..at + 8]);
-        if x != y {
-            break;
+    while let (Some(x), Some(y)) = (a[at..].first_chunk(), b[at..].first_chunk()) {
+        let differing = u64::from_le_bytes(*x) ^ u64::from_le_bytes(*y);
+        if differing != 0 {
+            return at + differing.trailing_zeros() as usize / 8;
         }
         at += 8;
     }

@@ -1,9 +1,16 @@
 //! How many different values the first columns of an index have: counted while its entries go by in their order, where that costs next
 //! to nothing. So an index becomes public with what the planner asks of it first.
 
+use ilmenite_base::background;
 use ilmenite_catalog::IndexInfo;
-use ilmenite_codec::memcomparable::skip_one;
+use ilmenite_codec::key::INDEX_PREFIX_LEN;
+use ilmenite_codec::memcomparable::{BYTES_FLAG, INT_FLAG, UINT_FLAG, skip_one};
+use ilmenite_sort::common_prefix_len;
+use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
+
+/// Of an integer in a key, with its flag.
+const NUMBER_BYTES: usize = 9;
 
 /// Of a range of entries. Ranges that lie next to each other add up.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,35 +32,59 @@ impl KeyColumns {
         index.has_each_row().then(|| KeyColumns(columns.collect()))
     }
 
-    /// How many of the first columns have the same values in both keys.
-    fn shared(&self, a: &[u8], b: &[u8]) -> usize {
-        let common = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-        let mut end = 0;
-        let is_shared = |descending: &&bool| {
-            let rest = a.get(end..).unwrap_or_default();
-            let length = match **descending {
-                true => skip_one(&rest.iter().map(|byte| !byte).collect::<Vec<u8>>()),
-                false => skip_one(rest),
+    /// How many of the first columns have the same values in both keys. `inverse`: for those of a descending one.
+    #[inline]
+    fn shared(&self, a: &[u8], b: &[u8], inverse: &mut Vec<u8>) -> usize {
+        let (common, mut end, mut shared) = (common_prefix_len(a, b), 0, 0);
+        while shared < self.0.len() && end < common {
+            let descending = self.0[shared];
+            end += match if descending { !a[end] } else { a[end] } {
+                INT_FLAG | UINT_FLAG => NUMBER_BYTES,
+                // No string is shorter: most differ before their ends have to be looked for.
+                BYTES_FLAG if end + NUMBER_BYTES > common => NUMBER_BYTES,
+                _ => value_bytes(&a[end..], descending, inverse),
             };
-            end += length.unwrap_or(usize::MAX - end);
-            end <= common
-        };
-        self.0.iter().take_while(is_shared).count()
+            shared += usize::from(end <= common);
+        }
+        shared
     }
 }
 
+/// Of the first value of a key; more than the key has, if there is none.
+fn value_bytes(key: &[u8], descending: bool, inverse: &mut Vec<u8>) -> usize {
+    inverse.clear();
+    if descending {
+        inverse.extend(key.iter().map(|byte| !byte));
+    }
+    skip_one(if descending { inverse } else { key }).unwrap_or(key.len() + 1)
+}
+
 impl Distinct {
-    /// One more entry, behind the last.
-    pub(crate) fn add(&mut self, columns: &KeyColumns, key: &[u8]) {
+    /// More entries, behind the last.
+    pub(crate) fn add(&mut self, columns: &KeyColumns, entries: &KvBatch) {
+        if entries.is_empty() {
+            return;
+        }
+        let key_at = |at: usize| &entries.key(at)[INDEX_PREFIX_LEN..];
         if self.counts.is_empty() {
             self.counts = vec![1; columns.0.len()];
-            self.first = key.to_vec();
-        } else {
-            let same = columns.shared(&self.last, key);
-            self.counts[same..].iter_mut().for_each(|count| *count += 1);
+            (self.first, self.last) = (key_at(0).to_vec(), key_at(0).to_vec());
         }
-        self.last.clear();
-        self.last.extend_from_slice(key);
+        // How many entries have so many columns in common with the one before.
+        let (mut sharing, mut inverse) = (vec![0; columns.0.len() + 1], Vec::new());
+        let mut last = &self.last[..];
+        for at in 0..entries.len() {
+            background::at(at);
+            let key = key_at(at);
+            sharing[columns.shared(last, key, &mut inverse)] += 1;
+            last = key;
+        }
+        self.last = last.to_vec();
+        let mut differing = 0;
+        for (count, sharing) in self.counts.iter_mut().zip(sharing) {
+            differing += sharing;
+            *count += differing;
+        }
     }
 
     /// Of all ranges of an index.
@@ -67,7 +98,7 @@ impl Distinct {
                 continue;
             }
             // A value that goes on in the next range is one.
-            let same = columns.shared(&sum.last, &range.first);
+            let same = columns.shared(&sum.last, &range.first, &mut Vec::new());
             for (at, (count, more)) in sum.counts.iter_mut().zip(&range.counts).enumerate() {
                 *count += more - u64::from(at < same);
             }
@@ -80,36 +111,54 @@ impl Distinct {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ilmenite_codec::memcomparable::{INT_FLAG, i64_bytes};
+    use ilmenite_codec::memcomparable::{NULL_FLAG, encode_bytes, i64_bytes};
 
-    /// The second column descends; then the row's handle.
-    fn key(a: i64, b: i64, handle: i64) -> Vec<u8> {
-        let part = |n| [&[INT_FLAG][..], &i64_bytes(n)].concat();
-        let inverted = part(b).iter().map(|byte| !byte).collect();
-        [part(a), inverted, part(handle)].concat()
+    fn int(number: i64) -> Vec<u8> {
+        [&[INT_FLAG][..], &i64_bytes(number)].concat()
+    }
+
+    fn text(text: &str) -> Vec<u8> {
+        let mut value = vec![BYTES_FLAG];
+        encode_bytes(text.as_bytes(), &mut value);
+        value
     }
 
     #[test]
     fn values_are_counted_once_however_entries_are_divided() {
-        let columns = KeyColumns(vec![false, true]);
+        let columns = KeyColumns(vec![false, true, false]);
+        let texts = ["", "a", "b", "12345678", "123456789", "12345678a"].map(text);
+        let values = [&texts[..], &[vec![NULL_FLAG]]].concat();
         let mut keys = Vec::new();
-        for a in 0..10 {
-            for b in [3, 2, 1] {
-                keys.extend((0..4).map(|handle| key(a, b, handle)));
+        for a in &values {
+            for b in [
+                int(1),
+                int(2),
+                text("123456789"),
+                text("12345678a"),
+                vec![NULL_FLAG],
+            ] {
+                let b: Vec<u8> = b.iter().map(|byte| !byte).collect();
+                // Each twice: the row's handle comes last.
+                let key = |n: i64| [&[0; INDEX_PREFIX_LEN][..], a, &b, &int(n / 2), &int(n)].concat();
+                keys.extend((0..6).map(key));
             }
         }
-        assert!(keys.is_sorted());
-        for size in [1, 5, 7, 12, 120] {
+        keys.sort();
+        for size in [1, 5, 7, 12, 210] {
             let ranges: Vec<Distinct> = keys
                 .chunks(size)
                 .map(|range| {
                     let mut distinct = Distinct::default();
-                    range.iter().for_each(|key| distinct.add(&columns, key));
+                    for keys in range.chunks(4).chain([&[][..]]) {
+                        let mut batch = KvBatch::new();
+                        keys.iter().for_each(|key| batch.push(key, b""));
+                        distinct.add(&columns, &batch);
+                    }
                     distinct
                 })
                 .collect();
             let backwards = ranges.iter().rev().collect();
-            assert_eq!(Distinct::sum(&columns, backwards).counts, [10, 30], "{size}");
+            assert_eq!(Distinct::sum(&columns, backwards).counts, [7, 35, 105], "{size}");
         }
         assert_eq!(Distinct::sum(&columns, Vec::new()), Distinct::default());
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::{background, clock};
+use ilmenite_base::clock;
 use ilmenite_catalog::IndexId;
-use ilmenite_codec::key::{INDEX_PREFIX_LEN, partition_prefix_len};
+use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_sort::{Merge, MergeOptions, ObjectStorage, Op, RetryEvent, RetryObserver};
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch};
 use ilmenite_task::{Bottleneck, Progress, RetryStatus, SubtaskContext, SubtaskHandle, TaskError};
@@ -256,10 +256,7 @@ impl<'a> Ingesting<'a> {
         context.report.waiting_for(Bottleneck::Store, written).await?;
         self.entries += batch.len() as u64;
         if let Some(columns) = &self.columns {
-            for (at, (key, _)) in batch.iter().enumerate() {
-                background::at(at);
-                self.distinct.add(columns, &key[INDEX_PREFIX_LEN..]);
-            }
+            self.distinct.add(columns, batch);
         }
         Ok(())
     }
