@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use ilmenite_planner::Recursive;
 use ilmenite_types::Datum;
 
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, row_bytes};
+use super::cte::{Keeper, KeptReader, KeptRows};
+use super::runtime::{Executor, MemoryGuard, Runtime, build};
 use super::simple::group_key;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -16,10 +17,10 @@ pub(crate) struct RecursiveExecutor<'p> {
     node: &'p Recursive,
     current: Box<dyn Executor + 'p>,
     steps: u64,
-    /// What the current step gave.
-    given: Vec<Row>,
-    /// Of that, and of what it reads.
-    memory: [Option<MemoryGuard>; 2],
+    /// What the current step gave, if anything.
+    given: Option<Keeper>,
+    /// And what it reads.
+    working: Option<Arc<KeptRows>>,
     /// Rows that came, where they are to come once.
     seen: AHashSet<Vec<u8>>,
     seen_memory: Option<MemoryGuard>,
@@ -31,8 +32,8 @@ impl<'p> RecursiveExecutor<'p> {
             node,
             current: build(&node.seeds)?,
             steps: 0,
-            given: Vec::new(),
-            memory: [None, None],
+            given: None,
+            working: None,
             seen: AHashSet::new(),
             seen_memory: None,
         })
@@ -40,16 +41,16 @@ impl<'p> RecursiveExecutor<'p> {
 
     /// Begins the step over what the last one gave; `false` when that was nothing.
     fn step(&mut self, rt: &Runtime<'_>) -> Result<bool> {
-        if self.given.is_empty() {
+        let Some(given) = self.given.take() else {
             return Ok(false);
-        }
+        };
         self.steps += 1;
         if self.steps > rt.env.settings.cte_max_recursion_depth {
             return Err(Error::cte_without_end(self.steps));
         }
-        let rows = Arc::new(std::mem::take(&mut self.given));
-        rt.subqueries.set_working(self.node.subquery, rows);
-        self.memory = [None, self.memory[0].take()];
+        let rows = Arc::new(given.finish()?);
+        rt.subqueries.set_working(self.node.subquery, &rows);
+        self.working = Some(rows);
         self.current = build(&self.node.step)?;
         Ok(true)
     }
@@ -104,9 +105,8 @@ impl Executor for RecursiveExecutor<'_> {
             self.without_signs(out)?;
             self.only_new(out, rt)?;
             if !out.is_empty() {
-                let memory = self.memory[0].get_or_insert_with(|| MemoryGuard::new(rt));
-                memory.grow(out.iter().map(|row| row_bytes(row)).sum())?;
-                self.given.extend_from_slice(out);
+                let given = self.given.get_or_insert_with(|| Keeper::new(rt));
+                given.keep(out.clone(), rt).await?;
                 return Ok(true);
             }
         }
@@ -116,23 +116,20 @@ impl Executor for RecursiveExecutor<'_> {
 /// Within such a CTE, its own name.
 pub(crate) struct Working {
     subquery: usize,
-    read: usize,
+    reader: KeptReader,
 }
 
 impl Working {
     pub(crate) fn new(subquery: usize) -> Self {
-        Working { subquery, read: 0 }
+        let reader = KeptReader::default();
+        Working { subquery, reader }
     }
 }
 
 #[async_trait]
 impl Executor for Working {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
-        out.clear();
-        let rows = rt.subqueries.working(self.subquery)?;
-        let end = rows.len().min(self.read + BATCH_ROWS);
-        out.extend_from_slice(&rows[self.read..end]);
-        self.read = end;
-        Ok(!out.is_empty())
+        let kept = rt.subqueries.working(self.subquery)?;
+        self.reader.next(&kept, rt, out).await
     }
 }

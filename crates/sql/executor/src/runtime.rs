@@ -3,7 +3,7 @@
 mod guard;
 mod runs;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -283,8 +283,8 @@ pub(crate) struct SubqueryRunner<'a> {
     kept: Vec<OnceCell<KeptRows>>,
     keyed: Vec<(Keyed, OfNothing)>,
     on_demand: Vec<OnDemand>,
-    /// Of those that read themselves: what their last step gave.
-    working: Mutex<Vec<(usize, Arc<Vec<Row>>)>>,
+    /// Of those that read themselves: what their last step gave, as long as they run.
+    working: Mutex<Vec<(usize, Weak<KeptRows>)>>,
 }
 
 impl<'a> SubqueryRunner<'a> {
@@ -350,17 +350,17 @@ impl<'a> SubqueryRunner<'a> {
         self.members(rt, id).await.map(Some)
     }
 
-    pub(crate) fn set_working(&self, id: usize, rows: Arc<Vec<Row>>) {
+    pub(crate) fn set_working(&self, id: usize, rows: &Arc<KeptRows>) {
         let mut working = self.working.lock();
         working.retain(|(other, _)| *other != id);
-        working.push((id, rows));
+        working.push((id, Arc::downgrade(rows)));
     }
 
-    pub(crate) fn working(&self, id: usize) -> Result<Arc<Vec<Row>>> {
+    pub(crate) fn working(&self, id: usize) -> Result<Arc<KeptRows>> {
         let working = self.working.lock();
         let found = working.iter().find(|(other, _)| *other == id);
         found
-            .map(|(_, rows)| rows.clone())
+            .and_then(|(_, rows)| rows.upgrade())
             .ok_or_else(|| Error::bug("a recursive CTE read outside of itself"))
     }
 

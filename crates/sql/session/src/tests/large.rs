@@ -1,9 +1,11 @@
 //! What is right for a few rows, beyond the sizes at which another way is taken.
 
-use super::{numbers, ok, rows};
-use crate::testing::Node;
+use std::time::{Duration, Instant};
 
-/// F274, F276, F281, F291. A window function once gave no rows at all where its partition took an eighth of the quota, or 16 MiB.
+use super::{numbers, ok, rows};
+use crate::testing::{Node, run};
+
+/// F274, F276, F281, F291, F292. A window function once gave no rows at all where its partition took an eighth of the quota, or 16 MiB.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_quota_changes_no_answer() {
     let node = Node::open().await;
@@ -57,6 +59,10 @@ async fn the_quota_changes_no_answer() {
             "SELECT n AS x FROM numbers WHERE n >= ALL (SELECT n - 1 FROM numbers)",
             2,
         ),
+        (
+            "WITH RECURSIVE r (x, step) AS (SELECT n, 0 FROM numbers UNION ALL SELECT x * 2, step + 1 FROM r WHERE step < 2) SELECT x FROM r",
+            30_000,
+        ),
     ];
     for (query, count) in sets
         .into_iter()
@@ -72,6 +78,57 @@ async fn the_quota_changes_no_answer() {
             matches!(&answers[..], [one] if one.starts_with(&format!("{count}|"))),
             "{query}: {answers:?}"
         );
+    }
+    node.stop().await;
+}
+
+/// F275. From some moment on whoever asks next is refused, be it a worker or the statement that takes their rows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn memory_that_ends_at_any_moment_leaves_nobody_waiting() {
+    const MOMENTS: u32 = 10;
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    numbers(ctx).await;
+    ok(
+        ctx,
+        "SET ilmenite_vectorized_min_rows = 0, tidb_executor_concurrency = 4",
+    )
+    .await;
+    for query in [
+        "SELECT COUNT(*), SUM(c) FROM (SELECT COUNT(*) c FROM numbers GROUP BY n % 7000) q",
+        "SELECT COUNT(*), SUM(b.n) FROM numbers a JOIN numbers b ON a.n % 5000 = b.n + 0",
+        "SELECT COUNT(DISTINCT b.n) FROM numbers a JOIN numbers b ON b.n = a.n DIV 2",
+        "SELECT COUNT(*) FROM numbers WHERE n + 0 IN (SELECT n * 2 FROM numbers)",
+        "SELECT SUM(x) FROM (SELECT n * RANK() OVER (ORDER BY -n) x FROM numbers WHERE n % 9 > 0) q",
+    ] {
+        let began = Instant::now();
+        let (expected, took) = (ok(ctx, query).await.text(), began.elapsed());
+        let (memory, mut refused) = (ctx.statement.memory.clone(), 0);
+        let held = memory.used_bytes();
+        for moment in 0..MOMENTS {
+            let tracker = memory.clone();
+            let ending = std::thread::spawn(move || {
+                std::thread::sleep(took * moment / MOMENTS);
+                tracker.set_quota(1);
+            });
+            let answer = tokio::time::timeout(Duration::from_secs(60), run(ctx, query)).await;
+            match answer.unwrap_or_else(|_| panic!("{query} hangs")) {
+                Ok(answer) => assert_eq!(answer.text(), expected, "{query}"),
+                Err(error) => {
+                    assert_eq!(error.code, 8175, "{query}: {error}");
+                    refused += 1;
+                }
+            }
+            ending.join().unwrap();
+            memory.set_quota(1 << 30);
+            // Workers end a moment after their statement.
+            let began = Instant::now();
+            while memory.used_bytes() > held {
+                assert!(began.elapsed() < Duration::from_secs(60), "{query} keeps memory");
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        }
+        assert!(refused > 0, "{query}");
     }
     node.stop().await;
 }
