@@ -185,6 +185,14 @@ pub(crate) async fn gather(
     }
     let background = Background::new("analyze", threads)
         .map_err(|error| Error::other(ErrorClass::Resource, format!("threads for statistics: {error}")))?;
-    let found = background.start(gathering.run(survey, seen)).await;
+    let (background, cancel) = (Arc::new(background), gathering.cancel.clone());
+    let threads = background.clone();
+    let found = background.start(async move {
+        let _threads = threads;
+        gathering.run(survey, seen).await
+    });
+    // Sorting the sample does not look, and takes long where background threads are held back: it is left to end by itself.
+    let found = cancel.run_until_cancelled(found).await;
+    let found = found.ok_or(ilmenite_store::Error::Cancelled)?;
     Ok(found.map_err(|error| Error::bug(format!("gathering statistics failed: {error}")))??)
 }
