@@ -130,6 +130,12 @@ pub struct NodePace {
     pub p99_micros: u64,
     /// What builds may have of the time, in thousandths; 0: nothing is said of that.
     pub share: u32,
+    /// They are at work, with a share that statements may feel.
+    #[serde(default)]
+    pub hinders: bool,
+    /// `p99_micros` without any builds, where that misses the target; otherwise 0.
+    #[serde(default)]
+    pub anyway_micros: u64,
 }
 
 impl NodeInfo {

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::pacing::{ALL, Governor, Latencies, Load};
+use ilmenite_base::pacing::{ALL, Governor, Latencies, Load, Work};
 use ilmenite_base::processors::{self, Busy};
 use ilmenite_base::{background, memory};
-use ilmenite_catalog::{Catalog, NodeHealth, NodeInfo, NodePace};
+use ilmenite_catalog::{Catalog, NodeHealth, NodePace};
 use ilmenite_sort::MemoryBudget;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -96,7 +96,7 @@ impl Pacer {
     /// Statements are measured with or without a target: a build's history shows how they fared beside it.
     pub(crate) async fn run(&self, stop: CancellationToken) {
         let (mut meter, mut governor, mut busy) = (Meter::default(), Governor::default(), Busy::from_now());
-        let (mut own, mut has_worked, mut held_to) = (Load::Idle, false, ALL);
+        let (mut own, mut has_worked, mut hinders, mut held_to) = (Load::Idle, false, false, ALL);
         loop {
             let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
             tokio::select! {
@@ -114,9 +114,17 @@ impl Pacer {
             if let Some(load) = judged {
                 own = load;
                 match pace.target_p99 {
-                    Some(target) => governor.judge(self.of_all_nodes(own).await, target, has_worked),
+                    Some(target) => {
+                        let others = self.of_others().await;
+                        let work = Work {
+                            is_here: has_worked,
+                            hinders_elsewhere: others.iter().flatten().any(|pace| pace.hinders),
+                        };
+                        governor.judge(worst(own, others.as_deref()), target, work);
+                    }
                     None => governor = Governor::default(),
                 }
+                hinders = has_worked && governor.hinders() && pace.target_p99.is_some();
                 has_worked = false;
             }
             let borne = pace.target_p99.map_or(ALL, |_| governor.share());
@@ -124,29 +132,41 @@ impl Pacer {
             if std::mem::replace(&mut held_to, share) != share {
                 background::hold_to(share);
             }
-            self.show(own, share, pace.target_p99);
+            let micros = |time: Duration| time.as_micros() as u64;
+            let shown = NodePace {
+                p99_micros: match own {
+                    Load::P99(p99) => micros(p99),
+                    _ => 0,
+                },
+                share,
+                hinders,
+                anyway_micros: governor.p99_anyway().map_or(0, micros),
+            };
+            self.show(shown, pace.target_p99);
         }
     }
 
-    async fn of_all_nodes(&self, own: Load) -> Load {
+    /// `None`: they cannot be heard.
+    async fn of_others(&self) -> Option<Vec<NodePace>> {
         let catalog = &self.catalog;
         // A store that this node has to itself has no others' statements.
-        let others = match catalog.is_alone() {
-            true => Ok(Vec::new()),
-            false => match tokio::time::timeout(PATIENCE, catalog.live_nodes()).await {
-                Ok(Ok(nodes)) => Ok(nodes),
-                _ => Err(()),
-            },
-        };
-        worst(own, others, catalog.node_id())
+        if catalog.is_alone() {
+            return Some(Vec::new());
+        }
+        let nodes = tokio::time::timeout(PATIENCE, catalog.live_nodes())
+            .await
+            .ok()?
+            .ok()?;
+        let others = nodes.iter().filter(|node| node.id != catalog.node_id());
+        Some(others.map(|node| node.pace).collect())
     }
 
-    fn show(&self, own: Load, share: u32, target: Option<Duration>) {
-        let (shown, pace) = (self.catalog.node_info().pace, pace(own, share));
+    fn show(&self, pace: NodePace, target: Option<Duration>) {
+        let shown = self.catalog.node_info().pace;
         let is_over = |pace: NodePace| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
         let has_changed = shown.share > 0 && pace.share.abs_diff(shown.share) > NEWS;
-        self.catalog
-            .show_pace(pace, is_over(pace) != is_over(shown) || has_changed);
+        let is_news = has_changed || is_over(pace) != is_over(shown) || pace.hinders != shown.hinders;
+        self.catalog.show_pace(pace, is_news);
     }
 
     fn note_health(&self, busy: Option<f64>) {
@@ -184,8 +204,12 @@ impl Pacer {
         if share >= pace.max_percent * ALL / 100 {
             return by_hand;
         }
+        let anyway = match paces.iter().map(|pace| pace.anyway_micros).max()? {
+            0 => String::new(),
+            micros => format!(" ({:.2} ms without builds)", micros as f64 / 1000.0),
+        };
         Some(format!(
-            "held to {} %: p99 of statements {:.2} ms, target {} ms",
+            "held to {} %: p99 of statements {:.2} ms{anyway}, target {} ms",
             share * 100 / ALL,
             p99_micros as f64 / 1000.0,
             target.as_micros() as f64 / 1000.0
@@ -257,21 +281,12 @@ impl Demand {
     }
 }
 
-fn pace(own: Load, share: u32) -> NodePace {
-    let p99_micros = match own {
-        Load::P99(p99) => p99.as_micros() as u64,
-        _ => 0,
-    };
-    NodePace { p99_micros, share }
-}
-
 /// Of all nodes: what is done here may keep the others' statements waiting, in the store.
-fn worst(own: Load, others: std::result::Result<Vec<NodeInfo>, ()>, own_id: &str) -> Load {
-    let Ok(others) = others else {
+fn worst(own: Load, others: Option<&[NodePace]>) -> Load {
+    let Some(others) = others else {
         return Load::Unknown;
     };
-    let others = others.iter().filter(|node| node.id != own_id);
-    let slowest = others.map(|node| node.pace.p99_micros).max().unwrap_or(0);
+    let slowest = others.iter().map(|pace| pace.p99_micros).max().unwrap_or(0);
     let slowest = Duration::from_micros(slowest);
     match own {
         Load::P99(own) => Load::P99(own.max(slowest)),
