@@ -1,9 +1,11 @@
 //! Clients beside a build, and the same clients without one, in turns. A shared machine gives twice as much in one minute as in the
 //! next, so each round has all that it is compared with: the build alone, the rate of clients, and these before and after the build.
 
-use std::time::Duration;
+use std::sync::mpsc::{self, TryRecvError};
+use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use ilmenite_base::background;
 use mysql_async::prelude::Queryable;
 
 use super::table::Table;
@@ -47,6 +49,8 @@ struct Round {
     without: Phase,
     with: Phase,
     built: Watched,
+    /// See `beside_a_loop`. `None`: clients leave it no processor.
+    limit: Option<(Phase, f64)>,
 }
 
 pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, String> {
@@ -85,7 +89,19 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
                 spread(rounds.iter().filter_map(|round| round.built.eta_at_half())),
             ),
         ];
-        lines.extend(figures.map(|(name, figure)| vec![format!("{load:?}: {name}"), figure]));
+        let line = |(name, figure): (&str, String)| vec![format!("{load:?}: {name}"), figure];
+        lines.extend(figures.map(line));
+        let limits = || {
+            rounds
+                .iter()
+                .filter_map(|round| Some((round.limit?, round.without)))
+        };
+        if limits().next().is_some() {
+            let p99s = spread(limits().map(|((with, _), without)| with.p99_ms / without.p99_ms));
+            lines.push(line(("p99 beside a loop that only computes, ×", p99s)));
+            let shares = spread(limits().map(|((_, share), _)| share));
+            lines.push(line(("processors that the loop got", shares)));
+        }
     }
     let header = [
         format!("{} rows", report::thousands(args.rows)),
@@ -116,6 +132,10 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
     table.drop_indexes(Index::K).await?;
     // Or removing the index would count for the time without a build.
     table.settle().await;
+    let limit = match load {
+        Load::Half => Some(beside_a_loop(table, rate).await?),
+        Load::All => None,
+    };
     let after = table.work_for(WITHOUT, rate).await?;
     let without = Phase {
         transactions_per_s: before.transactions_per_s.midpoint(after.transactions_per_s),
@@ -131,7 +151,32 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
         without,
         with,
         built,
+        limit,
     })
+}
+
+/// The least that a build could do to clients: a thread that is placed and takes turns as its threads do, and only computes. No memory,
+/// no disk, no lock. With how they fared, the share of one processor that it got.
+async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(Phase, f64), String> {
+    background::start_steward();
+    let (stop, stops) = mpsc::channel::<()>();
+    let computing = std::thread::spawn(move || {
+        background::enter();
+        let began = Instant::now();
+        while stops.try_recv() == Err(TryRecvError::Empty) {
+            (0..10_000_u64).for_each(|n| _ = std::hint::black_box(n));
+            // The server's are not counted in this process.
+            background::note_statement();
+            background::let_others_run();
+        }
+        let told = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+        let nanos: f64 = told.split(' ').next()?.parse().ok()?;
+        Some(nanos / began.elapsed().as_nanos() as f64)
+    });
+    let phase = table.work_for(WITHOUT, rate).await;
+    drop(stop);
+    let share = computing.join().ok().flatten();
+    Ok((phase?, share.ok_or("this system does not tell a thread's time")?))
 }
 
 /// What an operator would set the target by: of each second the worst node's, and of those the median.
