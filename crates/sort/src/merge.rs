@@ -29,8 +29,8 @@ pub struct MergeOptions {
 /// A run in the tree.
 struct Slot {
     reader: Option<RunReader>,
-    /// The 8 bytes of the reader's key past what all keys share.
-    word: u64,
+    /// The 16 bytes of the reader's key past what all keys share. Of the entries of several indexes, 8 would be alike too often.
+    word: u128,
 }
 
 /// A run that is being opened before its turn.
@@ -99,6 +99,12 @@ impl Merge {
                 budget: budget as u64,
             });
         };
+        // Requests to a disk of our own cost less than the memory does that longer ones would touch.
+        let read = if storage.is_scratch() {
+            ReadOptions::LEAST
+        } else {
+            read
+        };
         let common = match (
             runs.iter().map(|run| &run.min_key).min(),
             runs.iter().map(|run| &run.max_key).max(),
@@ -140,7 +146,7 @@ impl Merge {
     pub async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
         let detects = self.filter.detects();
-        let mut steps = 0usize;
+        let (mut steps, mut last_word) = (0usize, None);
         while batch.is_empty() || batch.bytes() < self.batch_bytes {
             if self.wants_opening() {
                 self.open_due().await?;
@@ -159,7 +165,8 @@ impl Merge {
             };
             let (key, value) = (reader.key(), reader.value());
             let mut passes = true;
-            if detects {
+            let word = self.slots[winner].word;
+            if detects && last_word.replace(word).is_none_or(|last| last == word) {
                 let before = match batch.len().checked_sub(1) {
                     Some(index) => Some((&batch.key(index)[self.key_prefix.len()..], batch.value(index))),
                     None => self.last.as_ref().map(|(key, value)| (&key[..], &value[..])),
@@ -216,7 +223,7 @@ impl Merge {
             return Ok(());
         };
         if reader.advance_in_block()? || reader.next_block().await? {
-            slot.word = reader.key_word(self.common);
+            slot.word = reader.key_words(self.common);
         } else {
             slot.reader = None;
             self.open -= 1;
@@ -288,7 +295,7 @@ impl Merge {
             return Ok(());
         };
         let slot = Slot {
-            word: reader.key_word(self.common),
+            word: reader.key_words(self.common),
             reader: Some(reader),
         };
         match self.slots.iter().position(|slot| slot.reader.is_none()) {

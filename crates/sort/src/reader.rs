@@ -90,7 +90,7 @@ pub(crate) struct ReadOptions {
 impl ReadOptions {
     pub(crate) const MIN_REQUEST_BYTES: usize = 1 << 20;
     const MAX_AHEAD: usize = 2;
-    const LEAST: ReadOptions = ReadOptions {
+    pub(crate) const LEAST: ReadOptions = ReadOptions {
         request_bytes: Self::MIN_REQUEST_BYTES,
         ahead: 1,
     };
@@ -260,8 +260,9 @@ impl RunReader {
     }
 
     #[inline]
-    pub(crate) fn key_word(&self, at: usize) -> u64 {
-        key_word(self.key(), at)
+    pub(crate) fn key_words(&self, at: usize) -> u128 {
+        let key = self.key();
+        (u128::from(key_word(key, at)) << u64::BITS) | u128::from(key_word(key, at + 8))
     }
 
     /// Goes to the next entry if it is in the block at hand. `false`: the block is used up, call `next_block`.
@@ -281,7 +282,9 @@ impl RunReader {
     /// Whether the current key is at or after the end of the range; if so, ends the reader.
     #[inline]
     fn past_end(&mut self) -> bool {
-        if self.end.is_empty() || self.key() < &self.end[..] {
+        // The next block begins before the end.
+        let is_in_last_block = self.fetched_blocks.start == self.blocks.len();
+        if !is_in_last_block || self.end.is_empty() || self.key() < &self.end[..] {
             return false;
         }
         self.finish();

@@ -227,6 +227,7 @@ impl Text<'_> {
     }
 
     /// Takes whichever of the `ends` stands next.
+    #[inline]
     fn takes_any(&mut self, ends: &[Vec<u8>]) -> Option<bool> {
         for end in ends {
             if self.takes(end)? {
@@ -237,6 +238,7 @@ impl Text<'_> {
     }
 
     /// Takes `end` where it stands next.
+    #[inline(always)]
     fn takes(&mut self, end: &[u8]) -> Option<bool> {
         let rest = &self.bytes[self.at..];
         if let (Some(next), Some(first)) = (rest.first(), end.first())
@@ -284,12 +286,15 @@ impl Format {
             }
         } else {
             while fields.len() < count && !ended {
-                let Some(field) = self.field(text)? else {
-                    ended = true;
-                    break;
-                };
-                fields.push(field.0);
-                ended = field.1;
+                let start = text.at;
+                if let Some(last) = self.plain_field(text, &mut fields) {
+                    ended = last;
+                    continue;
+                }
+                text.at = start;
+                let field = self.field(text)?;
+                ended = field.as_ref().is_none_or(|(_, last)| *last);
+                fields.extend(field.map(|(value, _)| value));
             }
             if fields.is_empty() {
                 return Some(None);
@@ -299,8 +304,10 @@ impl Format {
         Some(Some(Record { fields, cut }))
     }
 
-    /// A field that is as it stands there, as most are. `None`: it is another, or that is not known yet.
-    fn plain_field(&self, text: &mut Text<'_>) -> Option<Field> {
+    /// Adds a field that is as it stands there, as most are; whether the record ends with it. `None`: it is another, or that is not
+    /// known yet. The value is made where it stays: to hand it on took longer than to find it.
+    #[inline]
+    fn plain_field(&self, text: &mut Text<'_>, fields: &mut Vec<Datum>) -> Option<bool> {
         let quote = self.quote.filter(|quote| text.bytes.get(text.at) == Some(quote));
         let start = text.at + usize::from(quote.is_some());
         let rest = &text.bytes[start..];
@@ -314,18 +321,18 @@ impl Format {
         }?;
         text.at = start + length + usize::from(quote.is_some());
         let last = text.takes_any(&self.line_ends)?;
-        let value =
-            (last || text.takes(&self.field_end)?).then(|| text.bytes.slice(start..start + length))?;
-        Some((self.value(value, quote.is_some(), false), last))
+        if !last && !text.takes(&self.field_end)? {
+            return None;
+        }
+        match self.is_null(&rest[..length], quote.is_some(), false) {
+            true => fields.push(Datum::Null),
+            false => fields.push(Datum::Bytes(text.bytes.slice(start..start + length))),
+        }
+        Some(last)
     }
 
     /// One field; `Some(None)` where the file ends.
     fn field(&self, text: &mut Text<'_>) -> Option<Option<Field>> {
-        let start = text.at;
-        if let Some(field) = self.plain_field(text) {
-            return Some(Some(field));
-        }
-        text.at = start;
         let mut value = Vec::new();
         let Some(first) = text.get()? else {
             return Some(None);
@@ -387,18 +394,21 @@ impl Format {
 
     fn finish(&self, value: Vec<u8>, quoted: bool, null: bool, last: bool) -> Field {
         let value = Bytes::from(value).slice(usize::from(quoted)..);
-        (self.value(value, quoted, null), last)
+        match self.is_null(&value, quoted, null) {
+            true => (Datum::Null, last),
+            false => (Datum::Bytes(value), last),
+        }
     }
 
     /// `null`: an escaped N was among the bytes.
-    fn value(&self, value: Bytes, quoted: bool, null: bool) -> Datum {
+    #[inline]
+    fn is_null(&self, value: &[u8], quoted: bool, null: bool) -> bool {
         let escaped = null && value.len() == 1;
-        let is_null = match &self.null {
-            Some(is_null) => (is_null == b"\\N" && escaped) || (!quoted && value == *is_null),
+        match &self.null {
+            Some(is_null) => (is_null == b"\\N" && escaped) || (!quoted && value == is_null),
             // Where fields may be quoted, the bare word is NULL.
-            None => escaped || (self.quote.is_some() && !quoted && value == b"NULL"[..]),
-        };
-        if is_null { Datum::Null } else { Datum::Bytes(value) }
+            None => escaped || (self.quote.is_some() && !quoted && value == b"NULL"),
+        }
     }
 
     /// The bytes of fields of fixed width, and whether their line ended with them.
