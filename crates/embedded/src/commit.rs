@@ -35,9 +35,14 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         max_commit_ts,
         durability,
         at_once: _,
+        publishes,
     } = request;
     let bytes = check_sizes(core.options.max_transaction_bytes, &mutations, &preconditions)?;
-    let staged = StagedCommit::begin(&core.keyspaces, start_ts);
+    let staged = match (StagedCommit::begin(&core.keyspaces, start_ts), publishes) {
+        (own, None) => own,
+        (None, Some(ts)) => Some(StagedCommit::of_pending(&core.keyspaces, ts)?),
+        (Some(_), Some(_)) => return Err(Error::Bug("a large transaction publishes an ingest".into())),
+    };
     if mutations.is_empty() && preconditions.is_empty() && staged.is_none() {
         core.transactions.end(start_ts);
         return core.oracle.timestamp();
@@ -73,6 +78,7 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         applied: Box::new(move |transactions, commit_ts| {
             transactions.locks.stamp(start_ts, commit_ts);
             transactions.end(start_ts);
+            publishes.into_iter().for_each(|ts| transactions.end(ts));
             // These were held until now.
             drop::<CommitLocks>(locks);
         }),

@@ -81,6 +81,8 @@ struct State {
     left: usize,
     /// Ingests under way.
     ingests: usize,
+    /// Of these, those that wait for compactions themselves.
+    waiting: usize,
 }
 
 impl Turns {
@@ -91,15 +93,22 @@ impl Turns {
 
     fn at_once(left: usize) -> Arc<Self> {
         Arc::new(Turns {
-            state: Mutex::new(State { left, ingests: 0 }),
+            state: Mutex::new(State {
+                left,
+                ingests: 0,
+                waiting: 0,
+            }),
             wake: Condvar::new(),
         })
     }
 
     fn wait(self: &Arc<Self>) -> Turn {
         let mut state = self.state.lock();
-        self.wake
-            .wait_while_for(&mut state, |state| state.ingests > 0, INGESTS_FIRST);
+        self.wake.wait_while_for(
+            &mut state,
+            |state| state.ingests > 0 && state.waiting == 0,
+            INGESTS_FIRST,
+        );
         self.wake.wait_while(&mut state, |state| state.left == 0);
         state.left -= 1;
         Turn(self.clone())
@@ -110,6 +119,13 @@ impl Turns {
         self.state.lock().ingests += 1;
         IngestFirst(self.clone())
     }
+
+    /// As long as it lives, compactions do not wait for ingests.
+    pub(crate) fn hurry(self: &Arc<Self>) -> Hurry {
+        self.state.lock().waiting += 1;
+        self.wake.notify_all();
+        Hurry(self.clone())
+    }
 }
 
 /// Of a compaction that merges.
@@ -119,6 +135,14 @@ impl Drop for Turn {
     fn drop(&mut self) {
         self.0.state.lock().left += 1;
         self.0.wake.notify_all();
+    }
+}
+
+pub(crate) struct Hurry(Arc<Turns>);
+
+impl Drop for Hurry {
+    fn drop(&mut self) {
+        self.0.state.lock().waiting -= 1;
     }
 }
 
@@ -177,8 +201,10 @@ mod tests {
         };
         let first = start();
         assert!(waits(&first));
-        drop(ingest);
+        let (began, hurry) = (std::time::Instant::now(), turns.hurry());
         let _first = first.join().unwrap();
+        assert!(began.elapsed() < INGESTS_FIRST / 2);
+        drop((hurry, ingest));
         let second = turns.wait();
         let third = start();
         assert!(waits(&third));

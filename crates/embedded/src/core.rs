@@ -15,6 +15,7 @@ use crate::oracle::Oracle;
 use crate::preallocate::Preallocation;
 use crate::shutdown::Shutdown;
 use crate::space::{self, Purpose};
+use crate::staged::pending::Pending;
 use crate::transactions::Transactions;
 use crate::watermark::Batches;
 use ilmenite_store::{Result, Timestamp};
@@ -25,6 +26,7 @@ pub(crate) struct Core {
     pub keyspaces: Arc<Keyspaces>,
     pub oracle: Oracle,
     pub transactions: Transactions,
+    pub pending: Pending,
     pub gc: Gc,
     pub queue: Queue,
     pub batches: Batches,

@@ -7,9 +7,10 @@ mod write_out;
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fjall::{PersistMode, UserKey, UserValue};
+use fjall::{AbstractTree, PersistMode, UserKey, UserValue};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -20,12 +21,16 @@ use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::metrics::METRICS;
 use crate::space::Purpose;
+use crate::staged::pending;
 use ilmenite_base::background;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
-use write_out::WriteOut;
+use write_out::{MANY_RUNS, WriteOut};
 
 /// Batches on their way to the writer, besides the one it works on.
 const QUEUED_BATCHES: usize = 2;
+/// Who waits for the engine to merge small tables looks so often whether it has, but not for ever.
+pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const MERGE_PAUSES: usize = 500;
 
 enum Message {
     Batch(KvBatch),
@@ -54,6 +59,8 @@ pub(crate) struct EmbeddedIngest {
     purpose: Purpose,
     /// What the thread that writes keeps to its end, however this ends.
     keeps: Option<Arc<()>>,
+    /// Its timestamp is pending.
+    is_pending: bool,
     summary: IngestSummary,
     /// A write failed, or was given up half-way.
     broken: bool,
@@ -94,6 +101,7 @@ impl EmbeddedIngest {
             encoded: false,
             purpose: Purpose::Data,
             keeps: None,
+            is_pending: false,
             summary: IngestSummary::default(),
             broken: false,
         })
@@ -113,6 +121,30 @@ impl EmbeddedIngest {
             keeps: Some(writing),
             ..EmbeddedIngest::new(core, range, ts)?
         })
+    }
+
+    /// `writing`: what `Pending::join` has given.
+    pub(crate) fn pending(self, writing: Option<Arc<()>>) -> Self {
+        EmbeddedIngest {
+            is_pending: writing.is_some(),
+            keeps: writing,
+            ..self
+        }
+    }
+
+    /// Others write to the keyspace, and what they have written becomes a table with each ingest: with many of those, which overlap,
+    /// the engine would hold them up.
+    async fn wait_for_merges(&self, prefix: &[u8]) {
+        let keyspaces = &self.core.keyspaces;
+        let is_behind = || {
+            let keyspace = keyspaces.lookup(prefix);
+            keyspace.is_some_and(|keyspace| keyspace.inner.tree.l0_run_count() >= MANY_RUNS)
+        };
+        let mut hurry = None;
+        for _ in (0..MERGE_PAUSES).take_while(|_| is_behind()) {
+            hurry.get_or_insert_with(|| keyspaces.compactions.hurry());
+            tokio::time::sleep(MERGE_PAUSE).await;
+        }
     }
 
     /// Order, range, sizes, and that all keys belong to the partition `prefix`.
@@ -215,9 +247,16 @@ impl Ingest for EmbeddedIngest {
             None => {
                 let prefix = self.core.keyspaces.partition_of(batch.key(0)).to_vec();
                 self.check(batch, &prefix)?;
+                if self.is_pending {
+                    pending::check_partition(&self.core, self.ts, &prefix)?;
+                }
                 self.start(prefix)?
             }
         };
+        if self.is_pending {
+            let (first, last) = (batch.key(0), batch.key(batch.len() - 1));
+            self.core.pending.note_span(self.ts, &writer.prefix, first, last);
+        }
         self.last_key.clear();
         self.last_key.extend_from_slice(batch.key(batch.len() - 1));
         self.summary.entries += batch.len() as u64;
@@ -242,6 +281,9 @@ impl Ingest for EmbeddedIngest {
         let Some(writer) = self.writer.take() else {
             return Ok(self.summary);
         };
+        if self.is_pending {
+            self.wait_for_merges(&writer.prefix).await;
+        }
         let (done, outcome) = oneshot::channel();
         if writer.messages.send(Message::Finish(done)).await.is_err() {
             return Err(writer.failure());

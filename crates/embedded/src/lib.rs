@@ -29,7 +29,7 @@
 //! `regions` says how much that is, and where to cut it.
 //!
 //! **A transaction too large for memory** (`staged`) puts its writes down as it goes, in the way of an ingest, at timestamps
-//! that readers pass by until it has committed.
+//! that readers pass by until it has committed. So do ingests into ranges that are in use (`staged::pending`).
 //!
 //! **What goes.** `gc`: the safe point is the oldest timestamp anybody may read at; it waits for holds (`gc_holds`), ingests
 //! and transactions; `sweep` removes what nobody can see any more. `maintenance` does that from time to time.

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::metrics::METRICS;
-use ilmenite_store::{Error, Result, Timestamp};
+use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 use guards::Reserved;
 use stamps::Stamps;
@@ -290,6 +290,15 @@ impl LockTable {
             .get(&start_ts)
             .map(|held| held.keys.keys().cloned().collect())
             .unwrap_or_default()
+    }
+
+    /// The keys of `range` that anybody holds. One that is held all through the call is among them.
+    pub(crate) fn keys_in(&self, range: &KeyRange) -> Vec<Bytes> {
+        let mut keys = Vec::new();
+        for shard in &self.shards {
+            keys.extend(shard.lock().keys().filter(|key| range.contains(key)).cloned());
+        }
+        keys
     }
 
     /// All waits there are.

@@ -75,6 +75,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     let core = Core {
         oracle,
         transactions: Transactions::new(locks),
+        pending: Default::default(),
         gc: Gc::new(
             options.gc_life_time,
             options.max_transaction_age,
@@ -94,6 +95,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     };
     gc_holds::load(&core)?;
     staged::load(&core.keyspaces, Timestamp::MAX)?;
+    staged::pending::resume(&core)?;
     twophase::load(&core)?;
     Ok(core)
 }

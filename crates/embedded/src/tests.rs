@@ -16,6 +16,7 @@ mod concurrent;
 mod faults;
 mod gc;
 mod model;
+mod pending;
 mod staged;
 
 /// Keys of tests: `p` and one letter name a partition, e.g. `pA…`; its keys all have one length, so none is a prefix of

@@ -93,6 +93,63 @@ async fn an_import_goes_on_after_kill_9_at_any_moment() {
     .await;
 }
 
+/// Inserts rows from `-from` downward until its connection is lost. Returns the first that was not acknowledged.
+async fn insert_until_lost(mut conn: Conn, from: usize) -> usize {
+    for id in from.. {
+        match conn
+            .query_drop(format!(
+                "INSERT INTO i VALUES (-{id}, 'own {id}', {}, '')",
+                id % 97
+            ))
+            .await
+        {
+            Ok(()) => tokio::time::sleep(Duration::from_millis(2)).await,
+            Err(mysql_async::Error::Server(error)) => panic!("the writer is refused: {error}"),
+            Err(_) => return id,
+        }
+    }
+    from
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_in_place_goes_on_after_kill_9_and_no_write_beside_it_is_lost() {
+    let mut rng = StdRng::seed_from_u64(seed("in place"));
+    let mut server = Server::with_small_slots().await;
+    let mut conn = server.connect().await;
+    let import = prepare(&server, &mut conn).await;
+    let mut typical = None;
+    for round in 0..5 {
+        create(&mut conn).await;
+        run(&mut conn, "INSERT INTO i (id) VALUES (-1)").await;
+        let writer = tokio::spawn(insert_until_lost(server.connect().await, 2));
+        let began = std::time::Instant::now();
+        run(&mut conn, &import).await;
+        if let Some(typical) = typical {
+            tokio::time::sleep(Duration::mul_f64(typical, rng.random_range(0.3..1.0))).await;
+        } else {
+            job::wait_for_all(&mut conn, 120).await;
+            typical = Some(began.elapsed());
+        }
+        server.kill();
+        let lost = writer.await.expect("no panic");
+        server.restart().await;
+        conn = server.connect().await;
+        let seen = value(&mut conn, "SELECT COUNT(*) FROM i WHERE id >= 0").await;
+        assert!(
+            seen == "0" || seen == ROWS.to_string(),
+            "round {round}: {seen} rows"
+        );
+        let jobs = job::wait_for_all(&mut conn, 120).await;
+        println!("round {round}: {seen} rows after the kill, and {lost} of the writer's");
+        assert_eq!(jobs[0].state, "synced", "round {round}: {:?}", jobs[0]);
+        admin_check(&mut conn, "i").await;
+        let acknowledged = format!("SELECT COUNT(*) + 1 FROM i WHERE id BETWEEN 1 - {lost} AND -1");
+        assert_eq!(value(&mut conn, &acknowledged).await, lost.to_string());
+        run(&mut conn, "DELETE FROM i WHERE id < 0").await;
+        check_all_there(&mut conn).await;
+    }
+}
+
 async fn wait_for_ingest(server: &Server, id: i64) {
     wait_until(60, "rows are ingested", async || {
         let mut conn = server.connect().await;

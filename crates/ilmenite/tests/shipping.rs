@@ -11,7 +11,7 @@ use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use support::s3::S3;
-use support::{Server, admin_check, binary, code, output, rows, run, seed, wait_until, within};
+use support::{Server, admin_check, binary, code, job, output, rows, run, seed, wait_until, within};
 
 const SLOTS: u64 = 100;
 const LEASE_MS: &str = "4000";
@@ -111,6 +111,48 @@ async fn wait_for_checkpoint(server: &Server) {
     let now_ms = wall_ms();
     let has_passed = || async { checkpoint_ms(&mut server.connect().await).await > now_ms };
     wait_until(90, "the log is shipped", has_passed).await;
+}
+
+/// The server drops what the attempt that was paused has ingested; in the log it stays.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_store_has_the_rows_of_an_import_that_was_paused_once() {
+    const ROWS: usize = 100_000;
+    let log = tempfile::tempdir().unwrap();
+    let uri = format!("file://{}", log.path().display());
+    let server = Server::with_args(&["--ship-to", &uri]).await;
+    let (conn, file) = (&mut server.connect().await, server.dir().join("rows.csv"));
+    let text: String = (0..ROWS).map(|n| format!("{n},{n:0>100}\n")).collect();
+    std::fs::write(&file, text).unwrap();
+    run(conn, "CREATE TABLE t (n INT, pad TEXT, UNIQUE KEY (n))").await;
+    run(conn, "INSERT INTO t VALUES (-1, '')").await;
+    wait_for_checkpoint(&server).await;
+    let import = format!("IMPORT INTO t FROM 'file://{}' WITH detached", file.display());
+    let id: i64 = rows(conn, &import).await[0][0].parse().unwrap();
+    let has_read = |job: &job::Job| job.row_count > 0 || job.is_over();
+    job::wait_for(conn, id, 60, "rows are read", has_read).await;
+    // On a fast machine it may be over.
+    drop(conn.query_drop(format!("ADMIN PAUSE DDL JOBS {id}")).await);
+    job::wait_for(conn, id, 60, "it rests", |job| {
+        job.state == "paused" || job.is_over()
+    })
+    .await;
+    drop(conn.query_drop(format!("ADMIN RESUME DDL JOBS {id}")).await);
+    job::wait_for_all(conn, 120).await;
+    wait_for_checkpoint(&server).await;
+
+    let (mut copy, mut command) = (Server::stopped(None, &[]), binary());
+    command
+        .args(["restore-store", &uri, "--store"])
+        .arg(copy.data_dir());
+    let (status, said) = output(command, 300).await;
+    assert_eq!(status, Some(0), "{said}");
+    copy.restart().await;
+    let conn = &mut copy.connect().await;
+    assert_eq!(
+        rows(conn, "SELECT COUNT(pad) - 1 FROM t").await,
+        [[ROWS.to_string()]]
+    );
+    admin_check(conn, "t").await;
 }
 
 async fn moments(count: u32, seed: u64) {

@@ -95,6 +95,21 @@ pub async fn begin_with(
     txn.put(key(table), encode(&written)?, Check::None)
 }
 
+/// So many rows are written with `txn`.
+pub async fn add(txn: &mut Transaction, table: TableId, rows: u64) -> Result<()> {
+    change_in(txn, table, |written| written.rows += rows).await
+}
+
+async fn change_in(txn: &mut Transaction, table: TableId, change: impl Fn(&mut Written)) -> Result<()> {
+    let mut written = match txn.get(&key(table)).await? {
+        // What is damaged is counted anew.
+        Some(raw) => decode(&key(table), &raw).unwrap_or_default(),
+        None => Written::default(),
+    };
+    change(&mut written);
+    txn.put(key(table), encode(&written)?, Check::Unchanged)
+}
+
 /// Changes what the store has of a table.
 pub async fn update(
     store: &StoreRef,
@@ -103,17 +118,7 @@ pub async fn update(
     change: impl Fn(&mut Written) + Clone + Send + Sync + 'static,
 ) -> Result<()> {
     run_txn(store, options, |txn| {
-        let change = change.clone();
-        Box::pin(async move {
-            let mut written = match txn.get(&key(table)).await? {
-                // What is damaged is counted anew.
-                Some(raw) => decode(&key(table), &raw).unwrap_or_default(),
-                None => Written::default(),
-            };
-            change(&mut written);
-            txn.put(key(table), encode(&written)?, Check::Unchanged)?;
-            Ok::<_, ilmenite_store::Error>(())
-        })
+        Box::pin(change_in(txn, table, change.clone()))
     })
     .await
 }

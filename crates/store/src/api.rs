@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, KvBatch, Result};
+use crate::{Error, KvBatch, PendingIngests, Result};
 
 /// A point in the store's time, TiDB's form: milliseconds since 1970 << 18 | counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -218,6 +218,8 @@ pub struct CommitRequest {
     /// Whoever waits for the commit began to wait before the transaction began. So nothing that was acknowledged to him before
     /// is later than `start_ts`, and the commit need not be either.
     pub at_once: bool,
+    /// What was ingested at this pending timestamp is committed with it: see [`PendingIngests`]. After an error it is still pending.
+    pub publishes: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone)]
@@ -416,9 +418,14 @@ pub trait Store: Send + Sync + 'static {
     }
 
     /// Opens a bulk write of `range` at commit timestamp `ts`, one of `ingest_timestamp`. Readers at `ts` or later see the pairs appear at
-    /// `finish`, so the range must not be readable yet. Versions newer than `ts` stay in front. The same pairs at
+    /// `finish`, so the range must not be readable yet, or `ts` be pending. Versions newer than `ts` stay in front. The same pairs at
     /// the same `ts` again change nothing.
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>>;
+
+    /// `None`: the engine cannot keep what is ingested from readers.
+    fn pending_ingests(&self) -> Option<&dyn PendingIngests> {
+        None
+    }
 
     /// Removes every version of every key in `range`, for good and not transactionally: only for ranges that no
     /// reader or writer can reach any more. Idempotent.

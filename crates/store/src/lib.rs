@@ -1,4 +1,4 @@
-//! The transactional, versioned key-value store as a contract: what an engine does ([`Store`]), transactions over any
+//! The transactional, versioned key-value store as a contract: what an engine does ([`Store`], and some [`PendingIngests`]), transactions over any
 //! engine ([`Transaction`]), durable rows and their conditional changes ([`rows`]), the versions of their formats
 //! ([`format`](format/index.html)), the rules every engine is tested by (`conformance`), and their meaning in memory, for
 //! models and simulations (`memory`).
@@ -17,6 +17,7 @@ mod error;
 pub mod format;
 #[cfg(feature = "testing")]
 pub mod memory;
+mod pending;
 mod ranges;
 pub mod rows;
 mod txn;
@@ -25,5 +26,6 @@ pub use api::*;
 pub use batch::KvBatch;
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
+pub use pending::{Clash, PendingIngests, ReadBack};
 pub use ranges::read_first_ranges;
 pub use txn::{CommitOptions, Savepoint, Transaction, TxnMode, run_txn};

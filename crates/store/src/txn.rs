@@ -101,6 +101,7 @@ pub struct Transaction {
     locked_row: Option<LockedRow>,
     /// What is written there never leaves the transaction.
     private: Vec<KeyRange>,
+    publishes: Option<Timestamp>,
     ended: bool,
 }
 
@@ -123,6 +124,7 @@ impl Transaction {
             large: Large::default(),
             locked_row: None,
             private: Vec::new(),
+            publishes: None,
             ended: false,
         })
     }
@@ -480,6 +482,11 @@ impl Transaction {
         });
     }
 
+    /// See `CommitRequest::publishes`.
+    pub fn publish(&mut self, pending_ts: Timestamp) {
+        self.publishes = Some(pending_ts);
+    }
+
     /// All or nothing, see `Store::commit`. On any error the transaction is rolled back.
     pub async fn commit(mut self, options: CommitOptions) -> Result<Timestamp> {
         self.before_commit().await?;
@@ -497,6 +504,7 @@ impl Transaction {
             max_commit_ts: options.max_commit_ts,
             durability: options.durability,
             at_once: self.large.of_one_statement,
+            publishes: self.publishes,
         };
         let commit_ts = self.store.commit(request).await?;
         self.ended = true;

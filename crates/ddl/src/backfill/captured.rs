@@ -24,6 +24,11 @@ const RULES: u32 = FieldFlags::NOT_NULL
 /// Of a row id, those that count the rows of one subtask. Its ordinal is above them.
 const ROW_BITS: u32 = 40;
 
+/// So many subtasks give their rows no greater id.
+pub(crate) fn last_captured_id(subtasks: usize) -> u64 {
+    (subtasks as u64) << ROW_BITS
+}
+
 /// The columns of `filled` with their types, and nothing else of it. `None`: the import keeps no rows.
 pub(crate) fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option<TableInfo> {
     let (name, id) = import.conflicts_name().zip(import.found.conflicts_id)?;

@@ -160,7 +160,12 @@ impl Backfill {
     async fn verify_facts(&self, meta: &BuildMeta) -> Result<VerifyFacts, TaskError> {
         let ts = self.store().timestamp().await.map_err(store_error)?;
         let mut sides = Vec::new();
-        if meta.verify == Verify::Full {
+        if meta.is_in_place() {
+            for range in self.pending_ingests()?.ranges(meta.snapshot) {
+                let regions = self.store().regions(&range).await.map_err(store_error)?;
+                sides.push((Some(COPIES), range, regions.into_iter().map(Piece::of).collect()));
+            }
+        } else if meta.verify == Verify::Full {
             // What an import has made of its rows is known.
             let rows = meta.ids_read().into_iter().filter(|_| meta.import.is_none());
             let range = |(start, end): (Vec<u8>, Vec<u8>)| KeyRange::new(start, end);

@@ -3,7 +3,7 @@
 //!
 //! The sort would have found two rows with one key, and a subtask that is run again may number its rows otherwise. Here neither is
 //! noticed before the store is read back and held against all that was made; then the import begins anew and sorts everything. So this
-//! is done only with full verification, and only on a store that no other process has: no attempt that was given up can write behind
+//! is done only with full verification, and only on a store that no other process has or follows: no attempt that was given up can write behind
 //! the verification's back.
 
 use std::collections::BTreeMap;

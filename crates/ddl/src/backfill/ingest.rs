@@ -185,6 +185,13 @@ impl<'a> Ingesting<'a> {
         range: KeyRange,
     ) -> Result<Self, TaskError> {
         let (settings, _) = engine.settings(meta.job_id).await?;
+        if meta.is_in_place() {
+            let (pending, prefixes) = (engine.pending_ingests()?, meta.prefixes_filled());
+            pending
+                .open(meta.snapshot, &prefixes)
+                .await
+                .map_err(store_error)?;
+        }
         let mut ingest = engine
             .store()
             .ingest(range, meta.snapshot)

@@ -1,10 +1,11 @@
 //! What is written into the rows of a build's tasks: what the build is about, what each subtask is to do and what it made,
 //! and why one failed. All of it is JSON, for any node to read.
 
+use bytes::Bytes;
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableInfo};
 use ilmenite_codec::IndexEncoder;
-use ilmenite_codec::key::decode_table_id;
+use ilmenite_codec::key::{decode_table_id, index_prefix, record_prefix};
 use ilmenite_sort::{DuplicatePolicy, PlannedRange, RunMeta};
 use ilmenite_store::{EntryDigest, KeyRange, Timestamp};
 use ilmenite_table::{Copier, Extension, IndexCodec, ranges_only_in, whole_tables};
@@ -51,7 +52,7 @@ pub(crate) struct BuildMeta {
     pub snapshot: Timestamp,
     pub use_cloud_storage: bool,
     pub verify: Verify,
-    /// The table has no rows, and these files are to be its, with those of the table whose place it takes.
+    /// The rows of these files are to be the table's; unless they are added in place, with those of the table whose place it takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<Box<ImportInto>>,
     /// About how many there are; 0: not known.
@@ -89,6 +90,23 @@ impl BuildMeta {
             index_ids: vec![COPIES, AS_READ],
             ..self
         }
+    }
+
+    /// Does it add rows to a table that is in use?
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.import.as_ref().is_some_and(|import| import.found.in_place)
+    }
+
+    /// What the keys begin with that an import makes: of rows, and of each index.
+    pub(crate) fn prefixes_filled(&self) -> Vec<Bytes> {
+        let captured = self.import.as_ref().and_then(|import| import.found.conflicts_id);
+        let of_rows = self.table.physical_ids().chain(captured);
+        let mut prefixes: Vec<Vec<u8>> = of_rows.map(|id| record_prefix(id).to_vec()).collect();
+        for index in self.table.maintained_indexes() {
+            let tables = self.table.ids_of_index(index).into_iter();
+            prefixes.extend(tables.map(|id| index_prefix(id, index.id).to_vec()));
+        }
+        prefixes.into_iter().map(Bytes::from).collect()
     }
 
     pub(crate) fn finds_conflicts(&self) -> bool {
@@ -195,7 +213,7 @@ impl BuildMeta {
             true => self.table.id,
             false => self.rows_id(),
         };
-        ilmenite_codec::key::index_prefix(table, id).to_vec()
+        index_prefix(table, id).to_vec()
     }
 
     /// Encoders of these indexes' entries from stored rows.
@@ -285,6 +303,9 @@ pub(crate) struct FinishOutput {
     /// Read from the index; otherwise made of the table's rows.
     pub of_index: bool,
     pub digests: Vec<(IndexId, EntryDigest)>,
+    /// Of an import in place: others have been at its keys, and it has not looked further.
+    #[serde(default)]
+    pub met_writers: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

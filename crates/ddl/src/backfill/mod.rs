@@ -55,7 +55,7 @@ use std::time::Duration;
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::Catalog;
 use ilmenite_sort::{MemoryBudget, MemoryGrant, ObjectStorage};
-use ilmenite_store::StoreRef;
+use ilmenite_store::{PendingIngests, StoreRef};
 use ilmenite_table::Limiter;
 use ilmenite_task::{Bottleneck, SubtaskContext, TaskError};
 use parking_lot::Mutex;
@@ -176,6 +176,12 @@ impl Backfill {
 
     pub(crate) fn store(&self) -> &StoreRef {
         &self.config.store
+    }
+
+    /// For an import in place.
+    pub(crate) fn pending_ingests(&self) -> Result<&dyn PendingIngests> {
+        let lacking = || DdlError::permanent("the import was begun in place, which this store cannot do");
+        self.config.store.pending_ingests().ok_or_else(lacking)
     }
 
     pub(crate) fn catalog(&self) -> &Catalog {

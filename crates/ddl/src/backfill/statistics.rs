@@ -21,7 +21,8 @@ const LEAST_MEMORY_BYTES: u64 = 512 << 10;
 /// What a subtask that reads takes for gathering; 0: it gathers nothing.
 pub(super) fn memory_bytes(meta: &BuildMeta, spare_bytes: u64) -> u64 {
     let bytes = (spare_bytes / MEMORY_SHARE).min(SAMPLE_BYTES / 2);
-    match meta.import.is_some() && !meta.finds_conflicts() && bytes >= LEAST_MEMORY_BYTES {
+    let sees_all_rows = meta.import.is_some() && !meta.is_in_place();
+    match sees_all_rows && !meta.finds_conflicts() && bytes >= LEAST_MEMORY_BYTES {
         true => bytes,
         false => 0,
     }

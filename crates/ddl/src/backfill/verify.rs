@@ -1,12 +1,14 @@
 //! A subtask of verify: adds up what the rows of a range ought to have in the indexes, or what is in a range of one.
 
-use ilmenite_store::KvBatch;
+use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
+use ilmenite_store::{Clash, EntryDigest, KvBatch};
 use ilmenite_table::RangeDigest;
 use ilmenite_task::{Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
-use super::meta::{BuildMeta, COPIES, FinishOutput, VerifyPart, parse, value};
+use super::conflict::add_duplicates;
+use super::meta::{BuildMeta, COPIES, FinishOutput, VerifyPart, cancelled, parse, store_error, value};
 use crate::error::DdlError;
 
 pub(super) async fn run(
@@ -15,6 +17,9 @@ pub(super) async fn run(
     meta: &BuildMeta,
 ) -> Result<Value, TaskError> {
     let part: VerifyPart = parse(&context.subtask.meta)?;
+    if meta.is_in_place() {
+        return Ok(value(&read_back(engine, context, meta, part).await?)?);
+    }
     let meta = &meta.clone().of_range(&part.range);
     let (_, batch_rows) = engine.settings(meta.job_id).await?;
     let mut progress = Progress {
@@ -58,5 +63,64 @@ pub(super) async fn run(
     Ok(value(&FinishOutput {
         of_index: part.index_id.is_some(),
         digests,
+        met_writers: false,
     })?)
+}
+
+/// What an import has ingested in place. Errors: 1062, where a row has one of its keys and nothing else is to come of that.
+async fn read_back(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+    part: VerifyPart,
+) -> Result<FinishOutput, TaskError> {
+    let opened = engine.pending_ingests()?.read_back(part.range, meta.snapshot);
+    let opened = context.cancel.run_until_cancelled(opened).await;
+    let mut ingested = opened.ok_or_else(cancelled)?.map_err(store_error)?;
+    let (mut batch, mut clashes, mut digest) = (KvBatch::new(), Vec::new(), EntryDigest::default());
+    while clashes.is_empty()
+        && ingested
+            .next_batch(&mut batch, &mut clashes)
+            .await
+            .map_err(store_error)?
+    {
+        if context.cancel.is_cancelled() {
+            return Err(cancelled());
+        }
+        batch.iter().for_each(|(key, value)| digest.add(key, value));
+        context.progress(Progress {
+            rows: digest.entries,
+            bytes: digest.bytes,
+            rows_expected: part.rows,
+            ..Progress::default()
+        });
+        // The store is within the process, and always ready.
+        tokio::task::yield_now().await;
+    }
+    let met_writers = !clashes.is_empty();
+    let duplicate = |clash: Clash| {
+        Some(Duplicate {
+            key: clash.key,
+            first: clash.committed?,
+            second: clash.ingested,
+        })
+    };
+    let samples = clashes.into_iter().filter_map(duplicate);
+    let duplicates = Duplicates {
+        samples: samples.take(MAX_DUPLICATE_SAMPLES).collect(),
+        ..Duplicates::default()
+    };
+    let resolves = meta.import.as_ref().is_some_and(|import| import.resolves());
+    let mut failure = None;
+    if !duplicates.samples.is_empty() && !resolves {
+        add_duplicates(meta, COPIES, &duplicates, &mut failure)?;
+    }
+    match failure {
+        Some(failure) => Err(failure.into()),
+        None => Ok(FinishOutput {
+            of_index: true,
+            digests: vec![(COPIES, digest)],
+            met_writers,
+        }),
+    }
 }

@@ -9,6 +9,12 @@
 //! From the first step to the last, paused or not, the job holds the lock to read of the table, and of those it refers to: others
 //! see them as they were, and who wants to write waits, for no longer than `lock_wait_timeout`. For the switch it has the table for itself.
 //!
+//! Where the table has rows and the store has `PendingIngests`, they are added *in place* instead: what is ingested goes right into the
+//! table, where nobody sees it before the job's last step publishes it. Its rows stay where they are, and others go on to write, but for
+//! the keys that are ingested. Verification finds the keys that are not free: those that rows have end the import with 1062. Where somebody
+//! has only been at one meanwhile, or conflicts were to be resolved without knowing of it, the import begins anew, with a successor. So it
+//! does at the first row with an AUTO_INCREMENT value that the table has not given out yet: a writer might be given the same.
+//!
 //! Where the import is to create its table, the job begins with an empty one that is not public, for the counters that rows are numbered
 //! by. Its successor is the first that anybody sees; where anything fails, both go.
 //!
@@ -26,7 +32,7 @@ mod unpack;
 
 use async_trait::async_trait;
 use ilmenite_catalog::{TableId, TableInfo};
-use ilmenite_store::{EntryDigest, KvBatch};
+use ilmenite_store::{EntryDigest, KvBatch, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use files::{SourceFile, find_files, local_path};
@@ -94,7 +100,13 @@ pub enum OnDuplicate {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Found {
-    /// The table's partitions, or itself, where there are rows already.
+    /// Rows are added to the table itself, while others write to it.
+    pub in_place: bool,
+    /// That has turned out to be no way.
+    pub(crate) writers_wait: bool,
+    /// The last snapshot that was taken to ingest at in place: until it is published or abandoned, it holds up others.
+    pub(crate) pending_ts: Option<Timestamp>,
+    /// The table's partitions, or itself, whose rows are read.
     pub(crate) with_rows: Vec<TableId>,
     /// The last AUTO_INCREMENT value given out before.
     pub(crate) last_auto_id: u64,
@@ -110,6 +122,8 @@ pub struct Found {
     pub(crate) conflicts_id: Option<TableId>,
     /// Its rows: they are among those that were made.
     pub captured: u64,
+    /// None of them has a greater row id.
+    pub(crate) last_captured_id: u64,
 }
 
 impl ImportInto {
@@ -145,12 +159,14 @@ pub struct FirstRows {
     pub share: f64,
     /// Some would be given an AUTO_INCREMENT value, and have any for now.
     pub are_numbered: bool,
+    /// Some bring one along that the table has not given out yet.
+    pub are_ahead: bool,
 }
 
 /// Makes rows of text.
 #[async_trait]
 pub trait MakeRows: Send + Sync + 'static {
-    /// All rows of one part of a file.
+    /// All rows of one part of a file. Errors: 8173 where they cannot be added in place.
     async fn make_rows(
         &self,
         import: &ImportInto,

@@ -473,6 +473,18 @@ impl Job {
         self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
     }
 
+    /// Is it an import that adds rows to the table itself?
+    pub(crate) fn imports_in_place(&self) -> bool {
+        self.statement
+            .import()
+            .is_some_and(|import| import.found.in_place)
+    }
+
+    /// See `Found::pending_ts`.
+    pub(crate) fn pending_ts(&self) -> Option<Timestamp> {
+        self.statement.import()?.found.pending_ts
+    }
+
     /// May a step of it need tables for itself?
     pub(crate) fn needs_locks(&self) -> bool {
         self.statement.needs_locks() || self.replaces()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
-use ilmenite_error::Error;
+use ilmenite_error::{Error, code};
 use ilmenite_stats::IndexStatistics;
 use ilmenite_store::rows::{Stored, encode};
 use ilmenite_store::{Check, CommitOptions, EntryDigest, GcHold, Timestamp, Transaction};
@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::import::{begins_anew_with_a_sort, note_read};
+use super::import::{begin_anew_without_writers, begins_anew_with_a_sort, note_read};
 use super::outcome::{Action, StepError, StepResult};
 use crate::backfill::distinct::{Distinct, KeyColumns};
 use crate::backfill::meta::{
@@ -31,7 +31,10 @@ impl Worker {
     /// The timestamp the build reads and ingests at. Write-only holds everywhere, so every later commit keeps the
     /// index up by itself. Versions are held from now on: what DML deletes meanwhile must stay to hide what is ingested.
     pub(super) async fn take_snapshot(&self, job: &mut Job) -> StepResult<()> {
-        job.snapshot = self.store.ingest_timestamp().await?;
+        job.snapshot = match self.store.pending_ingests().filter(|_| job.imports_in_place()) {
+            Some(pending) => pending.timestamp().await?,
+            None => self.store.ingest_timestamp().await?,
+        };
         let (id, ts) = (job.hold_id(), job.snapshot.prev());
         let held = self.store.set_gc_hold(GcHold { id, ts }).await;
         let safe_point = self.store.gc_safe_point().await?;
@@ -143,7 +146,8 @@ impl Worker {
             class: ErrorClass::Cancelled,
             message: "the build begins anew".into(),
         };
-        self.stop_tasks(job, &why, term, interrupt).await
+        self.stop_tasks(job, &why, term, interrupt).await?;
+        self.abandon_pending(job).await
     }
 
     /// The job's tasks of all rounds that still have rows.
@@ -279,7 +283,7 @@ impl Worker {
         let key = stored.value.backfill_key();
         let watched = tokio::select! {
             biased;
-            watched = self.watch_task(next, &key, term, interrupt) => Some(watched?),
+            watched = self.watch_task(next, &key, term, interrupt) => Some(watched),
             gone = self.its_node_is_gone(&key) => {
                 gone?;
                 None
@@ -301,8 +305,17 @@ impl Worker {
             next.begin_anew();
             return Ok(Action::JobOnly);
         };
-        let Some(task) = watched else {
-            return Ok(Action::JobOnly);
+        let task = match watched {
+            Ok(Some(task)) => task,
+            Ok(None) => return Ok(Action::JobOnly),
+            // What `MakeRows` says of rows that cannot be added so.
+            Err(StepError::Final(why))
+                if next.imports_in_place() && why.code() == code::import_precheck_failed =>
+            {
+                begin_anew_without_writers(next, &why.to_string());
+                return Ok(Action::JobOnly);
+            }
+            Err(error) => return Err(error),
         };
         let meta: BuildMeta = parse(&task.meta)?;
         let before = meta.steps_before();
@@ -394,6 +407,10 @@ impl Worker {
         let meta: BuildMeta = parse(&task.meta)?;
         let outputs: Vec<FinishOutput> = self.outputs(&task, VERIFY_STEP).await?;
         next.verified.clear();
+        if outputs.iter().any(|output| output.met_writers) {
+            begin_anew_without_writers(next, "others have been at its keys");
+            return Ok(Action::JobOnly);
+        }
         for &id in &meta.index_ids {
             let mut sides = [EntryDigest::default(); 2];
             for output in &outputs {

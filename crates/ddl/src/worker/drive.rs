@@ -154,7 +154,7 @@ impl Worker {
             next.real_start_ts = self.store.timestamp().await?;
         }
         let action = match job.stage {
-            Stage::Begin | Stage::Locked => self.make_ready(job, live, interrupt).await?,
+            Stage::Begin | Stage::Locked => self.make_ready(job, term, live, interrupt).await?,
             Stage::DeleteOnly => Action::Advance(SchemaState::WriteOnly, Stage::WriteOnly),
             Stage::Validate => {
                 self.stop_earlier_rounds(job, term, interrupt).await?;
@@ -401,7 +401,15 @@ impl Worker {
     }
 
     /// What has to be before the first step, and once its tables are locked.
-    async fn make_ready(&self, job: &Job, live: &Live, interrupt: &CancellationToken) -> StepResult<Action> {
+    async fn make_ready(
+        &self,
+        job: &Job,
+        term: &OwnerTerm,
+        live: &Live,
+        interrupt: &CancellationToken,
+    ) -> StepResult<Action> {
+        // An import may be here for the second time.
+        self.stop_earlier_rounds(job, term, interrupt).await?;
         if job.stage != Stage::Locked {
             self.wait_for_earlier(job, live, interrupt).await?;
         }
@@ -457,6 +465,7 @@ impl Worker {
             taken.seconds = millis as f64 / 1000.0;
         }
         if job.is_reorg() {
+            self.abandon_pending(&job).await?;
             self.release_holds(&job, None).await?;
         }
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
@@ -525,6 +534,13 @@ impl Worker {
             return Ok(());
         }
         let mut next = job.clone();
+        if job.snapshot == Timestamp::ZERO {
+            self.stop_earlier_rounds(job, term, &self.stop).await?;
+            if let Some(import) = next.statement.import_mut() {
+                import.found.pending_ts = None;
+            }
+            return self.write(stored, next, term, Action::JobOnly).await.map(drop);
+        }
         next.begin_anew();
         next.pause_reason = "the pause outlasted the snapshot: the build begins anew when resumed".into();
         let given_up = self.write(stored, next, term, Action::JobOnly).await?;

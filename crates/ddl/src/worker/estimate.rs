@@ -128,7 +128,9 @@ impl Worker {
     /// For a build that begins: `None`, if that cannot be told soon.
     pub(super) async fn estimate_of_build(&self, job: &Job) -> Option<BuildCost> {
         let view = self.catalog.view();
-        let table = view.table_by_id(job.table_id)?;
+        let table = view
+            .table_by_id(job.table_id)
+            .filter(|_| !job.imports_in_place())?;
         let estimating = async {
             if !self.has_rows(table).await? {
                 return Ok(None);
@@ -194,7 +196,10 @@ impl Worker {
         readers: u64,
     ) -> Result<ImportEstimate> {
         let workers = self.workers(job).await?;
-        let mut parts = self.parts(table, &workers).await?;
+        let mut parts = match job.imports_in_place() {
+            true => Vec::new(),
+            false => self.parts(table, &workers).await?,
+        };
         let (mut old, mut new) = (Sample::filling(table)?, Sample::filling(table)?);
         let mut build = self
             .measure(job, table, &parts, &[], &mut old, COUNTED_FOR_BUILDS)

@@ -7,7 +7,7 @@ use ilmenite_table::row_handles;
 use super::Worker;
 use super::outcome::{StepError, StepResult};
 use super::step::Step;
-use crate::backfill::captured::conflicts_table;
+use crate::backfill::captured::{conflicts_table, last_captured_id};
 use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
 use crate::import::{ImportInto, OnDuplicate, Remarks};
@@ -44,6 +44,7 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     let fate = match (import.conflicts_name(), import.on_duplicate) {
         (Some(name), _) => {
             import.found.captured = conflicting;
+            import.found.last_captured_id = last_captured_id(reads.len());
             format!("put aside in {name} for other")
         }
         (None, OnDuplicate::Replace) => "replaced by later".into(),
@@ -84,6 +85,16 @@ pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
     trusted
 }
 
+/// An import in place begins anew from its first step, which has writers wait.
+pub(super) fn begin_anew_without_writers(job: &mut Job, why: &str) {
+    tracing::warn!(job = job.id, why, "the import begins anew, and writers wait");
+    if let Some(import) = job.statement.import_mut() {
+        (import.found.in_place, import.found.writers_wait) = (false, true);
+    }
+    job.begin_anew();
+    job.stage = Stage::Locked;
+}
+
 /// Nothing cascades from a row that is replaced. `with_rows`: the table's partitions, or itself, as far as they have rows.
 pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows: &[TableId]) -> Result<()> {
     let is_referred_to = import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
@@ -96,6 +107,14 @@ pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows:
 }
 
 impl Worker {
+    /// What the job has ingested in place and not published holds up nobody any more. Its tasks have ended.
+    pub(super) async fn abandon_pending(&self, job: &Job) -> StepResult<()> {
+        if let Some((ts, pending)) = job.pending_ts().zip(self.store.pending_ingests()) {
+            pending.abandon(ts).await?;
+        }
+        Ok(())
+    }
+
     /// A LOAD DATA ends with its session: its client, who has seen no OK, will send it again.
     pub(super) async fn check_load_is_awaited(&self, job: &Job) -> StepResult<()> {
         let is_load = job
@@ -123,7 +142,7 @@ impl Worker {
 }
 
 impl Step<'_> {
-    /// From now on nobody writes to the table.
+    /// From now on nobody writes to the table, unless rows are added in place.
     pub(super) async fn begin_import(&mut self, import: &ImportInto) -> Result<()> {
         let (schema, table) = match &import.creates {
             Some(defined) => self.begin_table(&import.table, defined).await?,
@@ -133,7 +152,13 @@ impl Step<'_> {
             return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
         }
         self.check_conflicts_name(&schema).await?;
-        if import.creates.is_none() {
+        // A successor that fails goes at no cost, and a row that is replaced has entries to be deleted.
+        let in_place = self.txn.store().pending_ingests().is_some()
+            && import.load_into.is_none()
+            && import.on_duplicate != OnDuplicate::Replace
+            && !import.found.writers_wait
+            && !self.with_rows(&table).await?.is_empty();
+        if import.creates.is_none() && !in_place {
             self.names.locks.need(table.id, LockMode::Read);
         }
         let checks = !self.job.loose_foreign_keys;
@@ -149,10 +174,17 @@ impl Step<'_> {
                 _ => {}
             }
         }
+        if in_place {
+            // That is what finds the keys that rows have already.
+            self.job.reorg.verify = Verify::Full;
+        }
+        // A replica keeps what an attempt has ingested before it was given up, and nobody reads that back.
         let trusts_order = self.txn.store().exclusive()
+            && self.txn.store().shipping().is_none()
             && self.job.reorg.verify == Verify::Full
             && self.job.reorg.max_write_speed == 0;
         if let Some(import) = self.job.statement.import_mut() {
+            import.found.in_place = in_place;
             import.found.checks_foreign_keys = checks;
             import.found.trusts_order = trusts_order;
         }
@@ -207,21 +239,46 @@ impl Step<'_> {
         Ok(ids)
     }
 
-    /// Another table of the same definition, which is to be filled. What an earlier round has begun to fill goes.
+    /// The table that is to be filled. What an earlier round has begun to fill goes.
     pub(super) async fn begin_filling(&mut self) -> Result<TableInfo> {
-        self.give_up_successor().await?;
+        self.give_up_filled().await?;
         let (schema, table) = self.own_table().await?;
+        let filled = match self.job.imports_in_place() {
+            true => self.begin_in_place(table).await?,
+            false => self.begin_successor(&schema, &table).await?,
+        };
+        if let Some(import) = self.job.statement.import_mut()
+            && import.on_duplicate == OnDuplicate::Capture
+        {
+            import.found.conflicts_id = Some(self.names.new_id(self.txn).await?);
+        }
+        self.job.stage = Stage::Backfill;
+        Ok(filled)
+    }
+
+    async fn begin_in_place(&mut self, table: TableInfo) -> Result<TableInfo> {
+        let with_rows = self.with_rows(&table).await?;
+        if let Some(import) = self.job.statement.import_mut() {
+            import.found.pending_ts = Some(self.job.snapshot);
+            // Their keys alone, to see which of the files' rows are left out.
+            import.found.with_rows = if import.resolves() { with_rows } else { Vec::new() };
+        }
+        Ok(table)
+    }
+
+    /// Another table of the same definition.
+    async fn begin_successor(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<TableInfo> {
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let created = self.job.statement.as_import()?.creates.as_deref();
-        let mut new = created.unwrap_or(&table).clone();
+        let mut new = created.unwrap_or(table).clone();
         self.names.number(self.txn, &mut new).await?;
         new.kept_indexes.clear();
-        let with_rows = self.with_rows(&table).await?;
+        let with_rows = self.with_rows(table).await?;
         if with_rows.is_empty() {
             forget_row_keys(&mut new);
         }
         if let Some(import) = self.job.statement.import_mut() {
-            check_replacing(import, &table, &with_rows)?;
+            check_replacing(import, table, &with_rows)?;
             let is_as_seen =
                 |seen: &(TableId, u64)| *seen == (table.id, table.update_ts) && with_rows.is_empty();
             if !import.load_into.iter().all(is_as_seen) {
@@ -229,26 +286,23 @@ impl Step<'_> {
             }
             import.found.last_auto_id = last_auto_id;
             import.found.with_rows = with_rows;
-            if import.on_duplicate == OnDuplicate::Capture {
-                import.found.conflicts_id = Some(self.names.new_id(self.txn).await?);
-            }
         }
         self.job.successor = Some(Box::new(new.clone()));
-        self.job.stage = Stage::Backfill;
         Ok(new)
     }
 
-    /// The numbers that its rows got are there to be given out again.
-    async fn give_up_successor(&mut self) -> Result<()> {
-        let Some(given_up) = self.job.successor.take() else {
-            return Ok(());
-        };
-        let mut ids = given_up.ids_in_keys();
+    /// The tables that the job was to bring about go. The numbers that a successor's rows got are there to be given out again.
+    async fn give_up_filled(&mut self) -> Result<()> {
+        let successor = self.job.successor.take();
+        let mut ids: Vec<TableId> = successor.iter().flat_map(|table| table.ids_in_keys()).collect();
         if let Some(import) = self.job.statement.import_mut() {
             ids.extend(import.found.conflicts_id.take());
             import.found.captured = 0;
         }
         self.delete_tables(ids)?;
+        if successor.is_none() {
+            return Ok(());
+        }
         let (schema, table) = self.own_table().await?;
         // By that nodes know to forget the numbers that they hold.
         self.names.update_table(self.txn, &schema, &table).await?;
@@ -283,18 +337,23 @@ impl Step<'_> {
         self.number_on(&schema, &new).await?;
         let captured = self.show_captured(&schema, &new).await?;
         // So that it is analysed, should the task have left no statistics.
-        let entries = self
-            .job
-            .statement
-            .import()
-            .map_or(0, |import| import.found.made.entries);
-        let rows = entries.saturating_sub(captured)
-            / (1 + new
-                .maintained_indexes()
-                .filter(|index| !new.is_clustered(index))
-                .count() as u64);
+        let entries = self.job.statement.as_import()?.found.made.entries;
+        let rows = entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64);
         ilmenite_stats::written::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
         self.job.table_id = new.id;
+        self.done(SchemaState::Public);
+        Ok(())
+    }
+
+    /// What was ingested in place is committed with this step.
+    pub(super) async fn publish_in_place(&mut self) -> Result<()> {
+        let (schema, table) = self.own_table().await?;
+        self.show_captured(&schema, &table).await?;
+        if self.job.reorg.ingested > 0 {
+            self.txn.publish(self.job.snapshot);
+        }
+        // So that it is analysed anew where these are many.
+        ilmenite_stats::written::add(self.txn, table.id, self.job.row_count).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
@@ -302,14 +361,16 @@ impl Step<'_> {
     /// The rows that were captured get their table, if there are any: how many.
     async fn show_captured(&mut self, schema: &SchemaInfo, filled: &TableInfo) -> Result<u64> {
         let import = self.job.statement.as_import()?;
-        let captured = import.found.captured;
+        let (captured, last_id) = (import.found.captured, import.found.last_captured_id);
         let Some(mut table) = conflicts_table(import, filled).filter(|_| captured > 0) else {
             return Ok(0);
         };
         self.check_conflicts_name(schema).await?;
         table.comment = format!("Rows that import job {} has left out", self.job.id);
         self.names.create_table(self.txn, schema, &table).await?;
-        self.names.follow_rows(self.txn, schema, &table, table.id).await?;
+        Meta::new(self.txn)
+            .raise_row_id(schema.id, table.id, last_id)
+            .await?;
         ilmenite_stats::written::begin_with(self.txn, table.id, captured, None).await?;
         Ok(captured)
     }
@@ -329,7 +390,7 @@ impl Step<'_> {
 
     /// The table stays as it was; one that was to be created goes.
     pub(super) async fn give_up_import(&mut self) -> Result<()> {
-        self.give_up_successor().await?;
+        self.give_up_filled().await?;
         if self.job.statement.as_import()?.creates.is_some() {
             let (schema, table) = self.own_table().await?;
             self.delete_table(&schema, &table).await?;

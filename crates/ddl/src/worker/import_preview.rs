@@ -31,6 +31,8 @@ const HELD_PAIR_BYTES: usize = 96;
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportPreview {
     pub table: TableId,
+    /// Rows would be added to the table itself, and others go on to write.
+    pub in_place: bool,
     pub estimate: ImportEstimate,
     /// Files that it leaves out: they are packed otherwise than the first, which tells nothing of them.
     pub unknown_files: usize,
@@ -70,6 +72,9 @@ impl Worker {
         let (settings, ts) = (&request.settings, txn.start_ts());
         let mut job = Job::new(0, request.statement.clone(), String::new(), settings, ts);
         job.involve_relatives(&self.catalog.view());
+        if let Some(import) = job.statement.import_mut() {
+            import.found.writers_wait = first.are_ahead;
+        }
         let names = Names::new(&self.catalog, &job);
         let mut step = Step::new(&mut txn, names, &mut job);
         step.begin().await?;
@@ -109,6 +114,7 @@ impl Worker {
         let duplicate = conflicts.first.filter(|_| !import.resolves());
         Ok(ImportPreview {
             table: table.id,
+            in_place: job.imports_in_place(),
             estimate,
             unknown_files,
             sampled: sample.len() as u64,

@@ -250,10 +250,12 @@ impl Worker {
 
     /// A build paused so long that its snapshot is given up. One that waits for its window keeps it: it would never come to its end.
     fn pause_is_over(&self, job: &Job, now: Timestamp) -> bool {
-        job.snapshot.0 != 0
-            && job.goes_on_at_ms == 0
-            && job.paused_ts.0 != 0
-            && job.paused_ts.plus(self.pause_hold) < now
+        let is_long = job.paused_ts.0 != 0 && job.paused_ts.plus(self.pause_hold) < now;
+        match job.snapshot {
+            // It was given up, and what is pending at it may not be yet.
+            Timestamp::ZERO => job.pending_ts().is_some(),
+            _ => job.goes_on_at_ms == 0 && is_long,
+        }
     }
 
     /// `untouched`: out of turn, for what concerns nothing but its own row.

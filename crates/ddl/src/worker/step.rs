@@ -359,6 +359,8 @@ impl<'a> Step<'a> {
     pub(super) async fn publish(&mut self) -> Result<()> {
         if let Some(filled) = self.job.successor.take() {
             return self.take_place(*filled).await;
+        } else if self.job.imports_in_place() {
+            return self.publish_in_place().await;
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {

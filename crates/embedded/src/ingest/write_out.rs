@@ -7,17 +7,22 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fjall::{AbstractTree, Keyspace};
-use ilmenite_base::background;
+use ilmenite_base::{background, disk};
 
 /// Of keys and values between two syncs. A commit waits behind no more.
 const AT_ONCE_BYTES: usize = 8 << 20;
+/// Of keys and values, after which the disk is told to begin with them.
+const STARTED_BYTES: usize = 4 << 20;
+/// The table that is being written is among so many, unless many others are written beside it.
+const NEWEST_TABLES: u64 = 8;
 /// Less is left to the engine in the end: it takes no longer than a sync does anyway.
 const LEAST_BYTES: usize = 512 << 10;
 /// With so many runs in level 0 none is added for that: at 20 the engine holds up writers.
-const MANY_RUNS: usize = 8;
+pub(super) const MANY_RUNS: usize = 8;
 /// The engine's threads are waited for so often, at most.
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSES: usize = 1000;
@@ -29,6 +34,8 @@ pub(super) struct WriteOut<'a> {
     /// How long each table was when it was synced last.
     synced_bytes: BTreeMap<u64, u64>,
     pending_bytes: usize,
+    /// Since the disk was last told to begin.
+    unstarted_bytes: usize,
     /// As many as had come at the last sync.
     statements: u64,
 }
@@ -41,6 +48,7 @@ impl<'a> WriteOut<'a> {
             first_table: keyspace.tree.next_table_id(),
             synced_bytes: BTreeMap::new(),
             pending_bytes: 0,
+            unstarted_bytes: 0,
             statements: background::statements(),
         }
     }
@@ -48,11 +56,21 @@ impl<'a> WriteOut<'a> {
     /// The ingestion has taken so much more.
     pub(super) fn wrote(&mut self, bytes: usize) -> io::Result<()> {
         self.pending_bytes += bytes;
-        // Several syncs take longer than one: not where nobody would wait.
-        match background::statements() == self.statements {
-            true => Ok(()),
-            false => self.sync_from(AT_ONCE_BYTES),
+        self.unstarted_bytes += bytes;
+        if background::statements() != self.statements {
+            return self.sync_from(AT_ONCE_BYTES);
         }
+        // Several syncs take longer than one: where nobody would wait, the disk only works beside the processor.
+        if self.unstarted_bytes >= STARTED_BYTES {
+            self.unstarted_bytes = 0;
+            let next = self.keyspace.tree.next_table_id();
+            for table in self.first_table.max(next.saturating_sub(NEWEST_TABLES))..next {
+                if let Ok(file) = File::open(self.path_of(table)) {
+                    disk::start_writing(&file);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Before the ingestion is finished.
@@ -72,15 +90,18 @@ impl<'a> WriteOut<'a> {
         Ok(())
     }
 
+    fn path_of(&self, table: u64) -> PathBuf {
+        self.keyspace.path().join("tables").join(table.to_string())
+    }
+
     /// Syncs the tables that have grown, if so much is pending.
     fn sync_from(&mut self, bytes: usize) -> io::Result<()> {
         if self.pending_bytes < bytes {
             return Ok(());
         }
         (self.pending_bytes, self.statements) = (0, background::statements());
-        let folder = self.keyspace.path().join("tables");
         for table in self.first_table..self.keyspace.tree.next_table_id() {
-            let path = folder.join(table.to_string());
+            let path = self.path_of(table);
             let synced = fs::metadata(&path).and_then(|file| {
                 match self.synced_bytes.insert(table, file.len()).unwrap_or(0) < file.len() {
                     true => File::open(&path)?.sync_data(),

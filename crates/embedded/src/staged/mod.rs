@@ -11,7 +11,11 @@
 //!
 //! **No reader goes wrong**: a piece is known before versions lie at its timestamp, and forgotten after they are removed, or
 //! when nobody can read before its commit any more; and with a snapshot of the engine comes what was known then (`View`).
+//!
+//! Ingests into ranges that are in use are such a transaction, too, which outlives the process: `pending`.
 
+pub(crate) mod pending;
+mod read_back;
 mod rows;
 mod wait;
 mod write;
@@ -25,11 +29,17 @@ use bytes::Bytes;
 use fjall::Snapshot;
 use parking_lot::Mutex;
 
-use ilmenite_store::Timestamp;
+use crate::core::Core;
+use ilmenite_store::{Result, Timestamp};
 
 pub(crate) use rows::{FORMAT_WITH_PIECES, StagedCommit, forget, load};
 pub(crate) use wait::lock;
 pub(crate) use write::EmbeddedStage;
+
+/// For a piece. Not the last one given out: `Store::timestamp` may give that again, and somebody ingest at it.
+async fn piece_timestamp(core: &Core) -> Result<Timestamp> {
+    Ok(core.oracle.begin_many(2).await?.prev())
+}
 
 /// What became of a transaction that has pieces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -187,6 +197,10 @@ impl Staged {
         }
         let known = self.known.lock();
         (self.state.load(Ordering::SeqCst), Some(known.clone()))
+    }
+
+    fn piece(&self, ts: Timestamp) -> Option<Piece> {
+        self.current().1?.pieces.get(&ts).cloned()
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Pieces) -> T) -> T {

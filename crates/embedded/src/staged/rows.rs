@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use super::{Fate, Piece, Pieces};
+use super::{Fate, Piece, Pieces, pending};
 use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};
 use crate::core::Core;
@@ -70,6 +70,11 @@ pub(super) async fn add(
     core.keyspaces.staged.change(|pieces| pieces.insert(ts, piece));
     // A replica takes a transaction from before the safe point for one that has ended, and so does `forget`.
     core.gc.check_held(txn)?;
+    write(core, ts, txn, partitions).await
+}
+
+/// The piece's row.
+pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions: &[Bytes]) -> Result<()> {
     let row = piece_row(txn, partitions);
     let format = Format::of_this_program(FORMAT_WITH_PIECES).encode().to_vec();
     let rows = [(meta::FORMAT.to_vec(), format), (piece_key(ts), row)];
@@ -88,6 +93,8 @@ pub(super) async fn add(
 pub(crate) struct StagedCommit {
     keyspaces: Arc<Keyspaces>,
     txn: Timestamp,
+    /// What becomes of it where the commit is refused.
+    refused: Fate,
     applied: bool,
 }
 
@@ -98,8 +105,16 @@ impl StagedCommit {
         has_pieces.then(|| StagedCommit {
             keyspaces: keyspaces.clone(),
             txn,
+            refused: Fate::RolledBack,
             applied: false,
         })
+    }
+
+    /// Of what was ingested at a pending timestamp.
+    pub(crate) fn of_pending(keyspaces: &Arc<Keyspaces>, ts: Timestamp) -> Result<StagedCommit> {
+        let mut commit = StagedCommit::begin(keyspaces, ts).ok_or_else(|| pending::ended(ts))?;
+        commit.refused = Fate::Open;
+        Ok(commit)
     }
 
     /// What is written with the rest of the transaction, and commits its pieces.
@@ -145,7 +160,7 @@ impl Drop for StagedCommit {
             return;
         }
         match self.keyspaces.meta_u64(&commit_key(self.txn)) {
-            Ok(None) => self.end(Fate::RolledBack),
+            Ok(None) => self.end(self.refused),
             Ok(Some(commit_ts)) => self.end(Fate::Committed(Timestamp(commit_ts))),
             // Seen by nobody until the store is opened again.
             Err(e) => tracing::error!(error = %e, txn = %self.txn, "what became of a commit is not known"),
@@ -154,7 +169,7 @@ impl Drop for StagedCommit {
 }
 
 /// The pieces that are stored. Those without a commit are rolled back, unless their transaction began at `open_from` or later: in a
-/// store that is opened none goes on, in one that is followed some do.
+/// store that is opened none goes on but pending ingests, in one that is followed some do.
 pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     let damaged = |what: &str| Error::Damaged {
         path: keyspaces.meta.path().display().to_string(),
@@ -166,7 +181,7 @@ pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
         let ts = timestamp_of(&key, meta::STAGED).ok_or_else(|| damaged("a key"))?;
         let (txn, partitions) = decode_piece_row(&row).ok_or_else(|| damaged("a piece"))?;
         let commit_ts = keyspaces.meta_u64(&commit_key(txn))?;
-        let undecided = if txn < open_from {
+        let undecided = if txn < open_from && txn != ts {
             Fate::RolledBack
         } else {
             Fate::Open

@@ -6,13 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::rows;
 use super::wait::end_key;
+use super::{piece_timestamp, rows};
 use crate::commit;
 use crate::core::Core;
 use crate::format;
 use crate::gap::Gap;
-use crate::ingest::EmbeddedIngest;
+use crate::ingest::{EmbeddedIngest, MERGE_PAUSE, MERGE_PAUSES};
 use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
@@ -26,8 +26,6 @@ const BATCH_BYTES: usize = 1 << 20;
 /// With so many small tables in a keyspace the next piece waits for them to be merged, but not for ever: with 20 the engine
 /// would hold up everybody's writes.
 const MAX_SMALL_TABLES: usize = 10;
-const MERGE_PAUSE: Duration = Duration::from_millis(20);
-const MERGE_PAUSES: usize = 500;
 
 /// `Store::stage`.
 pub(crate) struct EmbeddedStage {
@@ -56,8 +54,7 @@ impl EmbeddedStage {
             .lock(self.start_ts, &end, Duration::ZERO, false)
             .await?
             .keep();
-        // Not the last one given out: `Store::timestamp` may give that again, and somebody ingest at it.
-        let ts = self.core.oracle.begin_many(2).await?.prev();
+        let ts = piece_timestamp(&self.core).await?;
         self.pieces.push(Some(ts));
         rows::add(&self.core, ts, self.start_ts, partitions, writing).await?;
         Ok(ts)

@@ -7,7 +7,11 @@ use super::*;
 use ilmenite_store::conformance::mutation;
 use ilmenite_store::{LockRequest, Result};
 
-async fn stage(s: &EmbeddedStore, start_ts: Timestamp, pairs: &[(&str, Option<&str>)]) -> Result<()> {
+pub(super) async fn stage(
+    s: &EmbeddedStore,
+    start_ts: Timestamp,
+    pairs: &[(&str, Option<&str>)],
+) -> Result<()> {
     let mutations = pairs.iter().map(|(k, v)| mutation(k, *v, Check::Unchanged));
     let kept = s
         .stage(start_ts, false)
@@ -26,7 +30,7 @@ async fn commit(s: &EmbeddedStore, start_ts: Timestamp) -> Timestamp {
     s.commit(request).await.unwrap()
 }
 
-async fn lock(
+pub(super) async fn lock(
     s: &EmbeddedStore,
     start_ts: Timestamp,
     key: &str,
@@ -44,7 +48,7 @@ async fn lock(
 }
 
 /// A sweep leaves a piece until the thread that wrote it has let go, which may be a moment after the write returned.
-async fn until_garbage(s: &EmbeddedStore) {
+pub(super) async fn until_garbage(s: &EmbeddedStore) {
     let began = std::time::Instant::now();
     while s.core.keyspaces.staged.garbage(b"pA").is_empty() {
         assert!(began.elapsed().as_secs() < 60, "it is still being written");

@@ -369,7 +369,7 @@ async fn who_has_read_a_table_writes_nothing_past_its_import() {
             assert_eq!(refused(&mut a, write).await, code, "{write}");
             run(&mut a, "COMMIT").await;
         };
-        let import = format!("IMPORT INTO c FROM (SELECT {imported})");
+        let import = format!("IMPORT INTO c FROM (SELECT {imported}) WITH on_duplicate_key = 'replace'");
         within(120, "both", async { tokio::join!(run(&mut b, &import), writes) }).await;
     }
     assert_eq!(

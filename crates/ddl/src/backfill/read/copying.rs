@@ -15,6 +15,8 @@ use crate::error::DdlError;
 pub(super) struct Copying<'a> {
     copier: Copier,
     pub in_order: Option<InOrder<'a>>,
+    /// The rows stay where they are: only their keys are of interest.
+    pub rows_stay: bool,
     /// Of the subtask, and how many rows it has taken.
     ordinal: u32,
     taken: u64,
@@ -30,6 +32,7 @@ impl Copying<'_> {
         Copying {
             copier,
             in_order: None,
+            rows_stay: false,
             ordinal,
             taken: 0,
             pairs: KvBatch::new(),
@@ -96,8 +99,10 @@ impl Copying<'_> {
             for (key, _) in self.pairs.iter() {
                 keys.add(key, &place).await.map_err(sort_error)?;
             }
-            row_key(&place, key, &mut self.key);
-            as_read.add(&self.key, row).await.map_err(sort_error)?;
+            if !self.rows_stay {
+                row_key(&place, key, &mut self.key);
+                as_read.add(&self.key, row).await.map_err(sort_error)?;
+            }
         }
         Ok(())
     }

@@ -27,6 +27,9 @@ impl ReadPass<'_> {
         match &of.part.source {
             Source::Table => {
                 self.expect(u64::MAX).await?;
+                if let Some(copying) = &mut self.copying {
+                    copying.rows_stay = import.found.in_place;
+                }
                 self.read(&of.part.range, None, progress).await?;
             }
             Source::Files(parts) => {

@@ -181,6 +181,10 @@ pub struct StoredRows<'a> {
     pub skipped: u64,
     /// The rows will not be written: they use up no numbers, and those that they get mean nothing.
     pub is_trial: bool,
+    /// The next AUTO_INCREMENT value, where it matters whether rows bring one along that is no less; and whether one has. Then none are
+    /// made but on trial, and the counter stays.
+    pub next_auto_id: Option<u64>,
+    pub is_ahead: bool,
     numbered: Inserted,
     /// The greatest AUTO_INCREMENT value that a row has brought along.
     pub greatest_own_id: Option<u64>,
@@ -214,6 +218,8 @@ impl<'a> StoredRows<'a> {
             tolerated,
             skipped: 0,
             is_trial: false,
+            next_auto_id: None,
+            is_ahead: false,
             numbered: Inserted::default(),
             greatest_own_id: None,
             encoder: RowWriter::new(),
@@ -290,7 +296,10 @@ impl<'a> StoredRows<'a> {
 
     async fn encode(&mut self, out: Option<&mut KvBatch>) -> Result<()> {
         let (mut rows, mut records) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.records));
-        if let Some(out) = out {
+        if let Some(next) = self.next_auto_id {
+            self.is_ahead |= rows.iter().any(|row| id_of(&self.text.table, row) >= Some(next));
+        }
+        if let Some(out) = out.filter(|_| self.is_trial || !self.is_ahead) {
             let numbers = if self.is_trial {
                 number_on_trial(&self.text.table, &mut rows, self.text.eval)?
             } else {

@@ -101,14 +101,19 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     let request = request_of(ctx, import, load, job, job_settings(ctx)?).await?;
     ctx.table_locks.check_ddl(&request.statement)?;
     let preview = look(ctx, &request).await?;
-    let why = "rows are sorted and ingested; others read the table as it was, and writers wait";
+    let why = match preview.in_place {
+        true => "rows are sorted and ingested in place; others read the table as it was, and go on to write",
+        false => "rows are sorted and ingested; others read the table as it was, and writers wait",
+    };
     let mut rows = explained(
         ctx,
         ("import into", why),
         request.statement.as_import()?,
         &preview,
     );
-    rows.extend(in_the_way(ctx, vec![preview.table]).await?);
+    if !preview.in_place {
+        rows.extend(in_the_way(ctx, vec![preview.table]).await?);
+    }
     Ok(rows)
 }
 

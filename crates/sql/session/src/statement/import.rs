@@ -264,7 +264,8 @@ async fn make(
     let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
     // Where a file gives some numbers and not others, these depend on how it is read.
-    let gives_numbers = gives_numbers(&load, &plan.table.info) == Some(true);
+    let numbers = gives_numbers(&load, &plan.table.info);
+    let (is_numbered, gives_numbers) = (numbers.is_some(), numbers == Some(true));
     if stored.may_wait()
         && matches!(
             wanted,
@@ -277,6 +278,10 @@ async fn make(
         return Ok(Remarks::default());
     }
     stored.is_trial = matches!(wanted, Wanted::First { .. });
+    // A table that is yet to be made has no counter.
+    if (import.found.in_place || stored.is_trial) && is_numbered && import.creates.is_none() {
+        stored.next_auto_id = Some(ctx.engine.catalog.next_auto_id(plan.table.info.id).await?);
+    }
     let keeps = !(stored.is_trial && stored.may_wait());
     let mut batch = KvBatch::new();
     for pieces in 1_usize.. {
@@ -303,11 +308,16 @@ async fn make(
             return Err(Error::import_precheck_failed(said));
         }
         match &mut wanted {
+            Wanted::All(_) if stored.is_ahead => {
+                let said = "rows have AUTO_INCREMENT values that others may be given meanwhile";
+                return Err(Error::import_precheck_failed(said));
+            }
             Wanted::All(_) if batch.is_empty() => {}
             Wanted::All(rows) => rows.take(&mut batch, records.share_read()).await?,
             Wanted::First { kept, .. } => {
                 batch.iter().for_each(|(key, row)| kept.rows.push(key, row));
                 kept.share = if ends { 1.0 } else { records.share_read() };
+                kept.are_ahead = stored.is_ahead;
                 kept.are_numbered = stored.first_auto_id().is_some();
             }
         }

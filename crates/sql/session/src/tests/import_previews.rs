@@ -92,12 +92,13 @@ async fn explain_says_what_an_import_would_do_and_does_nothing() {
     let expected: u64 = told(s, &import, "import into|import|").await[2].parse().unwrap();
     assert!(expected.abs_diff(10_000) < 100, "{expected}");
     assert_eq!(told(s, &import, "files|read|").await[3], "1000000");
-    assert_eq!(told(s, &import, "rows of the table|copied|").await[2], "1");
+    assert!(told(s, &import, "import into|import|").await[4].contains("in place"));
     assert_eq!(
         told(s, &import, "error 1062|fails|").await[4],
         "Duplicate entry '10005' for key 't.u'"
     );
     let replacing = format!("{import} WITH on_duplicate_key = 'replace'");
+    assert_eq!(told(s, &replacing, "rows of the table|copied|").await[2], "1");
     assert_eq!(told(s, &replacing, "conflicts|replaced|").await[2], "1");
     let json = rows(s, &format!("EXPLAIN FORMAT = JSON {replacing}"))
         .await

@@ -110,9 +110,10 @@ async fn nothing_cascades_into_a_table_that_is_being_filled() {
         &format!("2,{}\n", "x".repeat(1000)).repeat(2000),
     );
     let import = format!("IMPORT INTO child FROM {}", uri(files.path(), "f.csv"));
+    const REPLACE: &str = "on_duplicate_key = 'replace'";
     for checks in ["ON", "OFF"] {
         ok(s, &format!("SET foreign_key_checks = {checks}")).await;
-        let slow = format!("{import} WITH detached, max_write_speed = 1024, group_key = 'g'");
+        let slow = format!("{import} WITH detached, max_write_speed = 1024, group_key = 'g', {REPLACE}");
         let id = ok(s, &slow).await.column("Job_ID").remove(0);
         while ok(s, &format!("SHOW IMPORT JOB {id}")).await.column("Phase") != ["importing"] {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;

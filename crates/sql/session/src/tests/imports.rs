@@ -339,7 +339,6 @@ async fn an_import_leaves_the_statistics_that_analyze_would() {
         "CREATE TABLE t (id INT PRIMARY KEY, k INT, c VARCHAR(9), KEY kc (k, c))",
     )
     .await;
-    ok(s, "INSERT INTO t VALUES (0, NULL, 'there')").await;
     let import = format!(
         "IMPORT INTO t FROM {} WITH split_file = '1KiB'",
         uri(files.path(), "f.csv")
@@ -350,15 +349,25 @@ async fn an_import_leaves_the_statistics_that_analyze_would() {
         ok(s, import).await;
         assert_eq!(ok(s, "SHOW STATS_HEALTHY").await.column("Healthy"), ["100"]);
         let gathered = statistics(s).await;
-        assert_eq!(gathered[1][..3], ["601", "7", "4"]);
+        assert_eq!(gathered[1][..3], ["600", "7", "3"]);
         ok(s, "ANALYZE TABLE t").await;
         assert_eq!(gathered, statistics(s).await);
     }
     let locked = statistics(s).await;
     ok(s, "LOCK STATS t").await;
     write(files.path(), "f.csv", "1000,1000,new\n");
-    ok(s, &import).await;
+    ok(s, &replacing).await;
     assert_eq!(statistics(s).await, locked);
     assert_eq!(rows(s, "SHOW STATS_LOCKED").await.len(), 1);
+    // Rows that are added in place count as written.
+    ok(s, "UNLOCK STATS t").await;
+    ok(s, "ANALYZE TABLE t").await;
+    ok(
+        s,
+        "IMPORT INTO t FROM (SELECT id + 2000, k, c FROM t WHERE id <= 60)",
+    )
+    .await;
+    let healthy = ok(s, "SHOW STATS_HEALTHY").await.column("Healthy");
+    assert_eq!(healthy, ["90"]);
     node.stop().await;
 }

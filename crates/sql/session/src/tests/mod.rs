@@ -11,6 +11,7 @@ mod foreign_keys;
 mod import_conflicts;
 mod import_for_insert;
 mod import_for_load;
+mod import_in_place;
 mod import_previews;
 mod import_sources;
 mod imports;

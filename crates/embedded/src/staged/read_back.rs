@@ -1,0 +1,193 @@
+//! Reading back what is pending, with what else there is under its keys.
+//!
+//! **No writer slips through.** All ingests have ended, so who locks a key from now on finds the version, and waits. Who had locked it
+//! before still has the lock, and is waited for here; or has ended, and is in the view that is taken afterwards.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_base::background;
+
+use super::View;
+use crate::compaction::IngestFirst;
+use crate::core::Core;
+use crate::entries::Entries;
+use crate::format;
+use crate::read;
+use crate::segment::{Segment, segments};
+use crate::tables::Reach;
+use ilmenite_store::{Clash, Error, KeyRange, KvBatch, ReadBack, Result, Timestamp};
+
+/// For transactions that had locked keys before these were ingested, in all.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+/// Of one batch: bytes that are given, and entries that are passed, about.
+const BATCH_BYTES: usize = 256 << 10;
+const BATCH_ENTRIES: usize = 16 << 10;
+
+pub(super) struct EmbeddedReadBack {
+    core: Arc<Core>,
+    ts: Timestamp,
+    view: View,
+    /// The first is being read.
+    segments: VecDeque<Segment>,
+    /// At an entry that is still to be looked at.
+    entries: Option<Entries>,
+    /// Keys that others have not let go of.
+    held: BTreeSet<Bytes>,
+    _compactions_wait: IngestFirst,
+}
+
+/// Of the versions of one key, newest first, what is known so far.
+#[derive(Default)]
+struct Versions {
+    /// Stored; empty before the first that matters.
+    key: Vec<u8>,
+    /// The last pair of the batch is that of this key.
+    is_ingested: bool,
+    /// It was written since the pending timestamp, or is another transaction's.
+    is_contested: bool,
+    /// The newest that is committed has been met; its value, unless it is a delete marker.
+    is_decided: bool,
+    committed: Option<Bytes>,
+}
+
+impl Versions {
+    /// There are no more of the key.
+    #[inline]
+    fn end(&mut self, batch: &KvBatch, held: &BTreeSet<Bytes>, clashes: &mut Vec<Clash>) {
+        let committed = self.committed.take();
+        if self.is_ingested {
+            let (key, ingested) = (batch.key(batch.len() - 1), batch.value(batch.len() - 1));
+            if self.is_contested || committed.is_some() || held.contains(key) {
+                clashes.push(Clash {
+                    key: Bytes::copy_from_slice(key),
+                    ingested: Bytes::copy_from_slice(ingested),
+                    committed,
+                });
+            }
+        }
+        self.key.clear();
+        (self.is_ingested, self.is_contested, self.is_decided) = (false, false, false);
+    }
+}
+
+impl EmbeddedReadBack {
+    pub(super) async fn open(core: &Arc<Core>, range: &KeyRange, ts: Timestamp) -> Result<Self> {
+        let held = wait_for_locks(core, range, ts).await?;
+        let mut segments = segments(&core.keyspaces, range);
+        segments.retain(|segment| !segment.keyspace.is_default());
+        Ok(EmbeddedReadBack {
+            core: core.clone(),
+            ts,
+            view: core.keyspaces.view(),
+            segments,
+            entries: None,
+            held,
+            _compactions_wait: core.keyspaces.compactions.ingest(),
+        })
+    }
+
+    /// All versions of some keys of the first segment. Whether it has more.
+    fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
+        let (keyspaces, segment, times) = (&self.core.keyspaces, &self.segments[0], &self.view.times);
+        let map_error = |e| keyspaces.map_error(e);
+        let entries = match &mut self.entries {
+            Some(entries) => entries,
+            None => {
+                let reach = Reach {
+                    from: &segment.start,
+                    end: segment.end.as_deref(),
+                    is_long: true,
+                };
+                let entries = Entries::open(keyspaces, &self.view, &segment.keyspace, reach);
+                let entries = self.entries.insert(entries.map_err(map_error)?);
+                if !entries.advance().map_err(map_error)? {
+                    return Ok(false);
+                }
+                entries
+            }
+        };
+        let (mut of_key, mut passed) = (Versions::default(), 0);
+        while let Some((entry, raw)) = entries.entry() {
+            background::at(passed);
+            passed += 1;
+            let value = format::decode_value(raw).or(format::is_lock_record(raw).then_some(None));
+            let (Some((key, place)), Some(value)) = (format::split(entry), value) else {
+                return Err(segment.keyspace.damaged("an entry that is no version"));
+            };
+            if !of_key.key.is_empty() && of_key.key != key {
+                of_key.end(batch, &self.held, clashes);
+            }
+            if of_key.key.is_empty() {
+                if segment.end.as_ref().is_some_and(|end| *key >= **end) {
+                    return Ok(false);
+                }
+                if batch.bytes() >= BATCH_BYTES || passed > BATCH_ENTRIES {
+                    return Ok(true);
+                }
+                // Most keys that were there have nothing as new, and are of no interest. A bound need not be a key: see `Cursor`.
+                if place >= self.ts && *key >= *segment.start {
+                    of_key.key.extend_from_slice(key);
+                }
+            }
+            if of_key.key.is_empty() {
+            } else if place == self.ts {
+                batch.push_prefixed(&segment.keyspace.prefix, key, value.unwrap_or_default());
+                of_key.is_ingested = true;
+            } else if !of_key.is_decided && !times.is_rolled_back(place) && !format::is_lock_record(raw) {
+                of_key.is_decided = times.of(place).is_some();
+                of_key.is_contested |= place > self.ts || !of_key.is_decided;
+                of_key.committed = value.filter(|_| of_key.is_decided).map(Bytes::copy_from_slice);
+            }
+            if !entries.advance().map_err(map_error)? {
+                break;
+            }
+        }
+        of_key.end(batch, &self.held, clashes);
+        Ok(false)
+    }
+}
+
+/// Waits for those who hold keys in `range` that were ingested at `ts`. Returns the keys that they still hold.
+async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<BTreeSet<Bytes>> {
+    let locks = &core.transactions.locks;
+    let (deadline, mut held) = (Instant::now() + LOCK_WAIT, BTreeSet::new());
+    let locked = locks.keys_in(range);
+    let view = core.keyspaces.view();
+    for (at, key) in locked.into_iter().enumerate() {
+        background::at(at);
+        // It was not ingested, or a committed version lies above, which is found anyway.
+        if read::staged_by(&core.keyspaces, &view, &key)?.is_none() {
+            continue;
+        }
+        let wait = deadline.saturating_duration_since(Instant::now());
+        match locks.lock(ts, std::slice::from_ref(&key), wait, false).await {
+            Ok(taken) => drop(taken),
+            Err(Error::LockTimeout { .. } | Error::LockNotAvailable { .. } | Error::Deadlock { .. }) => {
+                held.insert(key);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(held)
+}
+
+#[async_trait]
+impl ReadBack for EmbeddedReadBack {
+    async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
+        self.core.check_open()?;
+        batch.clear();
+        clashes.clear();
+        if self.segments.is_empty() {
+            return Ok(false);
+        }
+        if !self.read(batch, clashes)? {
+            self.segments.pop_front();
+            self.entries = None;
+        }
+        Ok(true)
+    }
+}

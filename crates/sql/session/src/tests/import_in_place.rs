@@ -1,0 +1,190 @@
+//! IMPORT INTO a table that has rows, while others write to it.
+
+use std::time::Duration;
+
+use super::imports::{uri, write};
+use super::{fails, ok, rows};
+use crate::context::SessionContext;
+use crate::testing::{Node, run};
+
+/// Of the file; its ids and names are from 1 on.
+const ROWS: usize = 1000;
+
+struct Import {
+    node: Node,
+    files: tempfile::TempDir,
+    id: String,
+}
+
+impl Import {
+    /// Into a table with the row 0, and held while its names are ingested and its rows are not.
+    async fn held(with: &str) -> (Import, SessionContext) {
+        let (node, files) = (Node::open().await, tempfile::tempdir().unwrap());
+        let mut session = node.session();
+        let s = &mut session;
+        let text: String = (1..=ROWS).map(|n| format!("{n},{n},{n:x>1000}\n")).collect();
+        write(files.path(), "f.csv", &text);
+        ok(
+            s,
+            "CREATE TABLE t (id INT PRIMARY KEY, name INT, pad TEXT, UNIQUE KEY u (name), KEY k (pad(3)))",
+        )
+        .await;
+        ok(s, "INSERT INTO t VALUES (0, 0, '')").await;
+        let from = uri(files.path(), "f.csv");
+        let import = format!("IMPORT INTO t FROM {from} WITH detached, max_write_speed = 1024{with}");
+        let id = ok(s, &import).await.column("Job_ID").remove(0);
+        ok(s, "SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1").await;
+        for tries in 0.. {
+            assert!(tries < 1000, "no name is the import's");
+            ok(s, "BEGIN").await;
+            let inserted = run(s, "INSERT INTO t VALUES (-99, 1, '')").await;
+            ok(s, "ROLLBACK").await;
+            if inserted.is_err_and(|error| error.code == 1205) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        (Import { node, files, id }, session)
+    }
+
+    /// Lets it go on. Its status in the end, and what it says.
+    async fn end(&self, s: &mut SessionContext) -> String {
+        ok(
+            s,
+            &format!("ADMIN ALTER DDL JOBS {} MAX_WRITE_SPEED = 0", self.id),
+        )
+        .await;
+        // It may fail.
+        drop(run(s, &format!("ADMIN WAIT FOR DDL JOBS {}", self.id)).await);
+        ok(s, "ADMIN CHECK TABLE t").await;
+        let job = ok(s, &format!("SHOW IMPORT JOB {}", self.id)).await;
+        format!("{} {}", job.column("Status")[0], job.column("Result_Message")[0])
+    }
+}
+
+async fn count(s: &mut SessionContext) -> usize {
+    let by_index = rows(s, "SELECT COUNT(*) FROM t FORCE INDEX (u) WHERE name > -100").await;
+    assert_eq!(rows(s, "SELECT COUNT(pad) FROM t").await, by_index);
+    by_index[0].parse().unwrap()
+}
+
+/// The last job is about the table.
+async fn table_id(s: &mut SessionContext) -> String {
+    ok(s, "ADMIN SHOW DDL JOBS 1").await.column("TABLE_ID").remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn others_go_on_to_write_but_for_the_keys_that_are_imported() {
+    let (import, mut s) = Import::held("").await;
+    let (s, reader) = (&mut s, &mut import.node.session());
+    let before = table_id(s).await;
+    ok(s, "INSERT INTO t VALUES (-1, -1, ''), (-2, -2, '')").await;
+    ok(s, "UPDATE t SET name = -3, pad = 'xxx' WHERE id = 0").await;
+    ok(s, "DELETE FROM t WHERE id = -2").await;
+    assert_eq!(fails(s, "INSERT INTO t VALUES (-4, 7, '')").await, 1205);
+    ok(reader, "BEGIN").await;
+    assert_eq!(count(reader).await, 2);
+    // Nobody is waited for, and the table stays the one it was.
+    assert_eq!(import.end(s).await, "finished ");
+    assert_eq!((count(reader).await, count(s).await), (2, ROWS + 2));
+    assert_eq!(table_id(s).await, before);
+    assert_eq!(fails(reader, "INSERT INTO t VALUES (-4, 7, '')").await, 1062);
+    ok(reader, "COMMIT").await;
+    import.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_that_was_faster_keeps_its_key() {
+    let (import, mut s) = Import::held("").await;
+    let s = &mut s;
+    ok(s, "INSERT INTO t VALUES (900, -1, 'xxx')").await;
+    let ended = import.end(s).await;
+    assert!(
+        ended.starts_with("failed") && ended.contains("'900' for key 't.PRIMARY'"),
+        "{ended}"
+    );
+    ok(s, "INSERT INTO t VALUES (7, 7, '')").await;
+    assert_eq!(count(s).await, 3);
+
+    write(import.files.path(), "g.csv", "8,7,\n");
+    let unchecked = "WITH disable_precheck, checksum_table = 'off'";
+    let again = format!(
+        "IMPORT INTO t FROM {} {unchecked}",
+        uri(import.files.path(), "g.csv")
+    );
+    let error = run(s, &again).await.map(drop).unwrap_err();
+    assert_eq!(error.message, "Duplicate entry '7' for key 't.u'");
+    import.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn where_writers_were_at_its_keys_it_begins_anew_and_keeps_to_its_rule() {
+    for (with, deleted, pad) in [("", 900, "1000"), (", on_duplicate_key = 'ignore'", 901, "0")] {
+        let (import, mut s) = Import::held(with).await;
+        let s = &mut s;
+        let before = table_id(s).await;
+        ok(s, "INSERT INTO t VALUES (900, -1, '')").await;
+        ok(s, &format!("DELETE FROM t WHERE id = {deleted}")).await;
+        assert!(import.end(s).await.starts_with("finished"));
+        assert_eq!(count(s).await, ROWS + 1);
+        assert_eq!(rows(s, "SELECT LENGTH(pad) FROM t WHERE id = 900").await, [pad]);
+        assert_ne!(table_id(s).await, before);
+        import.node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_waits_for_a_key_has_it_when_the_import_is_cancelled() {
+    let (import, mut s) = Import::held("").await;
+    let (s, writer) = (&mut s, &mut import.node.session());
+    let cancel = format!("CANCEL IMPORT JOB {}", import.id);
+    tokio::join!(biased; ok(writer, "INSERT INTO t VALUES (7, 7, '')"), ok(s, &cancel));
+    assert_eq!(count(s).await, 2);
+    ok(s, "ADMIN CHECK TABLE t").await;
+    import.node.stop().await;
+}
+
+/// They are the same table's, so they have to be kept up as by any statement.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_that_was_dropped_comes_back_with_the_imported_rows() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(
+        s,
+        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, n INT, KEY k (n))",
+    )
+    .await;
+    ok(s, "INSERT INTO t (n) VALUES (1)").await;
+    ok(s, "ALTER TABLE t DROP INDEX k").await;
+    let dropped = ok(s, "ADMIN SHOW DDL JOBS 1").await.column("JOB_ID").remove(0);
+    ok(s, "IMPORT INTO t FROM (SELECT NULL, 2)").await;
+    ok(s, "INSERT INTO t (n) VALUES (3)").await;
+    ok(s, &format!("ADMIN UNDO DDL JOBS {dropped}")).await;
+    ok(s, "ADMIN CHECK TABLE t").await;
+    let all = rows(s, "SELECT id FROM t FORCE INDEX (k) WHERE n > 0 ORDER BY n").await;
+    assert_eq!(all, ["1", "2", "3"]);
+    node.stop().await;
+}
+
+/// Otherwise the next INSERT would be given the number of the file's next row.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writers_wait_for_rows_that_are_ahead_of_the_counter() {
+    let node = Node::open().await;
+    let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    ok(
+        s,
+        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY) AUTO_INCREMENT = 100",
+    )
+    .await;
+    ok(s, "INSERT INTO t VALUES (NULL)").await;
+    let import = format!("IMPORT INTO t FROM {}", uri(files.path(), "f.csv"));
+    for (text, in_place) in [("7\n99\n", true), ("8\n101\n", false)] {
+        write(files.path(), "f.csv", text);
+        let (before, told) = (table_id(s).await, rows(s, &format!("EXPLAIN {import}")).await);
+        assert_eq!(told[0].contains("in place"), in_place, "{told:?}");
+        ok(s, &import).await;
+        assert_eq!(table_id(s).await == before, in_place);
+    }
+    assert_eq!(rows(s, "SELECT id FROM t").await, ["7", "8", "99", "100", "101"]);
+    node.stop().await;
+}
