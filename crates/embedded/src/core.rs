@@ -15,7 +15,7 @@ use crate::oracle::Oracle;
 use crate::preallocate::Preallocation;
 use crate::shutdown::Shutdown;
 use crate::space::{self, Purpose};
-use crate::staged::pending::Pending;
+use crate::staged::Pending;
 use crate::transactions::Transactions;
 use crate::watermark::Batches;
 use ilmenite_store::{Result, Timestamp};

@@ -112,6 +112,11 @@ impl Oracle {
         }
     }
 
+    /// For a piece of a large transaction. Not the last one given out: `timestamp` may give that again, and somebody ingest at it.
+    pub(crate) async fn piece_timestamp(&self) -> Result<Timestamp> {
+        Ok(self.begin_many(2).await?.prev())
+    }
+
     /// `count` timestamps like those of `begin`, all of one millisecond; returns the last of them.
     pub(crate) async fn begin_many(&self, count: u64) -> Result<Timestamp> {
         const MAX: u64 = 1 << Timestamp::LOGICAL_BITS;

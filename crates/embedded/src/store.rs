@@ -285,11 +285,12 @@ impl Store for EmbeddedStore {
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
         self.core.check_open()?;
         let ingest = EmbeddedIngest::new(self.core.clone(), range, ts)?;
-        Ok(Box::new(ingest.pending(self.core.pending.join(&self.core, ts)?)))
+        let writing = self.core.pending.join(&self.core.keyspaces.staged, ts)?;
+        Ok(Box::new(ingest.pending(writing)))
     }
 
     fn pending_ingests(&self) -> Option<&dyn ilmenite_store::PendingIngests> {
-        Some(self)
+        Some(&*self.core)
     }
 
     async fn delete_range(&self, range: KeyRange) -> Result<()> {

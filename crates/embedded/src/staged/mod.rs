@@ -17,6 +17,7 @@
 pub(crate) mod pending;
 mod read_back;
 mod rows;
+mod under_way;
 mod wait;
 mod write;
 
@@ -29,17 +30,12 @@ use bytes::Bytes;
 use fjall::Snapshot;
 use parking_lot::Mutex;
 
-use crate::core::Core;
-use ilmenite_store::{Result, Timestamp};
+use ilmenite_store::Timestamp;
 
 pub(crate) use rows::{FORMAT_WITH_PIECES, StagedCommit, forget, load};
+pub(crate) use under_way::Pending;
 pub(crate) use wait::lock;
 pub(crate) use write::EmbeddedStage;
-
-/// For a piece. Not the last one given out: `Store::timestamp` may give that again, and somebody ingest at it.
-async fn piece_timestamp(core: &Core) -> Result<Timestamp> {
-    Ok(core.oracle.begin_many(2).await?.prev())
-}
 
 /// What became of a transaction that has pieces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,6 +16,7 @@ use crate::compaction::IngestFirst;
 use crate::core::Core;
 use crate::entries::Entries;
 use crate::format;
+use crate::keyspaces::Keyspaces;
 use crate::read;
 use crate::segment::{Segment, segments};
 use crate::tables::Reach;
@@ -28,7 +29,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const BATCH_ENTRIES: usize = 16 << 10;
 
 pub(super) struct EmbeddedReadBack {
-    core: Arc<Core>,
+    keyspaces: Arc<Keyspaces>,
     ts: Timestamp,
     view: View,
     /// The first is being read.
@@ -75,12 +76,12 @@ impl Versions {
 }
 
 impl EmbeddedReadBack {
-    pub(super) async fn open(core: &Arc<Core>, range: &KeyRange, ts: Timestamp) -> Result<Self> {
+    pub(super) async fn open(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<Self> {
         let held = wait_for_locks(core, range, ts).await?;
         let mut segments = segments(&core.keyspaces, range);
         segments.retain(|segment| !segment.keyspace.is_default());
         Ok(EmbeddedReadBack {
-            core: core.clone(),
+            keyspaces: core.keyspaces.clone(),
             ts,
             view: core.keyspaces.view(),
             segments,
@@ -92,7 +93,7 @@ impl EmbeddedReadBack {
 
     /// All versions of some keys of the first segment. Whether it has more.
     fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
-        let (keyspaces, segment, times) = (&self.core.keyspaces, &self.segments[0], &self.view.times);
+        let (keyspaces, segment, times) = (&self.keyspaces, &self.segments[0], &self.view.times);
         let map_error = |e| keyspaces.map_error(e);
         let entries = match &mut self.entries {
             Some(entries) => entries,
@@ -178,7 +179,6 @@ async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<
 #[async_trait]
 impl ReadBack for EmbeddedReadBack {
     async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
-        self.core.check_open()?;
         batch.clear();
         clashes.clear();
         if self.segments.is_empty() {

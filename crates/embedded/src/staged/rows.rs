@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use super::{Fate, Piece, Pieces, pending};
+use super::under_way::ended;
+use super::{Fate, Piece, Pieces};
 use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};
 use crate::core::Core;
@@ -112,7 +113,7 @@ impl StagedCommit {
 
     /// Of what was ingested at a pending timestamp.
     pub(crate) fn of_pending(keyspaces: &Arc<Keyspaces>, ts: Timestamp) -> Result<StagedCommit> {
-        let mut commit = StagedCommit::begin(keyspaces, ts).ok_or_else(|| pending::ended(ts))?;
+        let mut commit = StagedCommit::begin(keyspaces, ts).ok_or_else(|| ended(ts))?;
         commit.refused = Fate::Open;
         Ok(commit)
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use super::rows;
 use super::wait::end_key;
-use super::{piece_timestamp, rows};
 use crate::commit;
 use crate::core::Core;
 use crate::format;
@@ -54,7 +54,7 @@ impl EmbeddedStage {
             .lock(self.start_ts, &end, Duration::ZERO, false)
             .await?
             .keep();
-        let ts = piece_timestamp(&self.core).await?;
+        let ts = self.core.oracle.piece_timestamp().await?;
         self.pieces.push(Some(ts));
         rows::add(&self.core, ts, self.start_ts, partitions, writing).await?;
         Ok(ts)

@@ -123,8 +123,7 @@ fn what_fits_in_memory_is_not_written() {
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_put_once_and_read_once_without_a_merge() {
     const BUDGET: usize = 96 << 20;
-    let dir = tempfile::tempdir().unwrap();
-    let storage = ObjectStorage::local(dir.path()).unwrap();
+    let (_dir, storage) = directory();
     let options = options(BUDGET, DuplicatePolicy::Allow, false);
     let mut sorter = RunSorter::new(&storage, options, &token()).unwrap();
     let (mut rng, value) = (rng(1), [7; 4000]);
