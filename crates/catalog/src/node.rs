@@ -91,6 +91,9 @@ pub struct NodeInfo {
     pub local_id: String,
     /// How many subtasks it can work on at once.
     pub slots: u32,
+    /// Its program can sort the ranges of a shuffle.
+    #[serde(default)]
+    pub shuffles: bool,
     /// Milliseconds since 1970, in store time.
     pub start_ms: u64,
     /// The newest it held at the last renewal: for people, nothing rests on it.
@@ -275,6 +278,7 @@ impl Catalog {
     fn node_row(&self, lease_end: Timestamp) -> NodeInfo {
         let addresses = self.addresses.lock().clone();
         NodeInfo {
+            shuffles: true,
             id: self.local.node_id.clone(),
             number: self.number,
             address: addresses.mysql,

@@ -9,6 +9,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_task::{TaskKind, Tasks};
 use tokio_util::sync::CancellationToken;
 
+use crate::backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use crate::backfill::{Backfill, BackfillKind, FinishKind};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
@@ -42,6 +43,7 @@ pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
         Arc::new(ValidateKind(backfill.clone())),
         Arc::new(building(false)),
         Arc::new(building(true)),
+        Arc::new(ShuffleKind(building(false))),
         Arc::new(FinishKind(backfill.clone())),
     ]
 }
@@ -87,6 +89,9 @@ impl Ddl {
         tokio::spawn(worker.clone().run());
         tokio::spawn(worker.clone().run_reaper());
         tokio::spawn(worker.clone().run_sweeper());
+        let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
+        let keeping = async move { backfill.inboxes.keep(&tasks).await };
+        tokio::spawn(worker.stop.clone().run_until_cancelled_owned(keeping));
         Arc::new(Ddl { worker })
     }
 
@@ -115,6 +120,18 @@ impl Ddl {
     /// Files can be imported on this node from now on.
     pub fn make_rows_by(&self, maker: Arc<dyn MakeRows>) {
         self.worker.backfill.make_rows_by(maker);
+    }
+
+    /// Entries can be pushed to other nodes from now on.
+    pub fn shuffle_by(&self, transport: Arc<dyn ShuffleTransport>) {
+        // The first one stays: there is no other.
+        let _known = self.worker.backfill.transport.set(transport);
+    }
+
+    /// Takes what another node has given to its `ShuffleTransport`. `Err`: why it is not kept, for that one's log.
+    pub fn receive(&self, message: Vec<u8>) -> std::result::Result<(), String> {
+        let worker = &self.worker;
+        worker.backfill.inboxes.receive(worker.catalog.node_id(), message)
     }
 
     /// Queues a schema change. It goes on by itself from here, whatever becomes of the caller.

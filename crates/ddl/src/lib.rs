@@ -34,6 +34,7 @@ mod view;
 mod window;
 mod worker;
 
+pub use backfill::shuffle::ShuffleTransport;
 pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageAt, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
 pub use error::{CommentedObject, DdlError, Result};

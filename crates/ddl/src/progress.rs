@@ -6,7 +6,8 @@
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Progress, StepProgress, TaskState, TaskStatus};
 
-use crate::backfill::meta::{INGEST_STEP, READ_STEP, RESOLVING_STEPS};
+use crate::backfill::meta::{INGEST_STEP, MERGE_STEP, READ_STEP, RESOLVING_STEPS};
+use crate::backfill::shuffle::LOST_STEPS;
 use crate::import::ImportInto;
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobState, Stage};
 
@@ -131,7 +132,7 @@ fn phases(job: &Job, step: &'static str) -> Vec<Phase> {
         let resolving = RESOLVING_STEPS.into_iter().zip(RESOLVING_SHARES);
         return resolving.chain(building).map(by_share).collect();
     }
-    if !BUILD_STEPS.contains(&step) {
+    if !BUILD_STEPS.contains(&step) && !LOST_STEPS.contains(&step) {
         // It only looks at the rows there are.
         return vec![by_share((step, 100.0))];
     }
@@ -152,7 +153,21 @@ fn planned_phases(cost: &BuildCost) -> Vec<Phase> {
         share: 100.0 * planned[at] / all,
         seconds: free[at],
     };
-    (0..BUILD_STEPS.len()).map(phase).collect()
+    let mut phases: Vec<Phase> = (0..BUILD_STEPS.len()).map(phase).collect();
+    if cost.is_shuffled {
+        // It has no runs to merge. The steps for what is lost have that share, and as much again.
+        let merging = phases.remove(MERGE_STEP);
+        phases
+            .iter_mut()
+            .for_each(|phase| phase.share *= 1.0 - merging.share / (100.0 - merging.share));
+        let lost = LOST_STEPS.map(|name| Phase {
+            name,
+            share: 2.0 * merging.share / LOST_STEPS.len() as f64,
+            ..merging
+        });
+        phases.splice(INGEST_STEP..INGEST_STEP, lost);
+    }
+    phases
 }
 
 /// When so much of `step` is `done`, and read-index has `written` so much by itself; both from 0 to 1.
@@ -286,6 +301,20 @@ mod tests {
         let free = planned(0);
         let read = percent(&free, READING, 1.0, 0.0);
         near(seconds_to_go(&free, read, (8.0, 0.0), 100.0), 104.0);
+    }
+
+    #[test]
+    fn the_percentage_goes_on_while_lost_ranges_are_built() {
+        let phases = planned_phases(&BuildCost {
+            is_shuffled: true,
+            free_seconds: [4.0, 0.0, 4.0, 0.0, 2.0],
+            ..BuildCost::default()
+        });
+        let steps = [&[READING, WRITING], &LOST_STEPS[..], &["reconcile", "verify"]].concat();
+        let of_step = |step| [0.5, 1.0].map(|done| percent(&phases, step, done, 0.0));
+        let shown: Vec<f64> = steps.into_iter().flat_map(of_step).collect();
+        assert!(shown.is_sorted_by(|a, b| a < b), "{shown:?}");
+        assert!((shown[shown.len() - 1] - 100.0).abs() < 1e-9, "{shown:?}");
     }
 
     #[test]

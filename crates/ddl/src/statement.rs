@@ -504,6 +504,8 @@ pub struct JobSettings {
     pub window: String,
     /// `ilmenite_ddl_manual_recovery`: a build that cannot go on keeps its work and pauses.
     pub manual_recovery: bool,
+    /// `ilmenite_ddl_shuffle`: entries that fit in the nodes' memory are sorted there.
+    pub shuffles: bool,
     /// `ilmenite_ddl_undo_hours`, in seconds: how long it can be undone, and dropped indexes are kept for that; 0: not at all.
     pub undo_seconds: u64,
 }
@@ -526,6 +528,7 @@ impl Default for JobSettings {
             announces: false,
             window: String::new(),
             manual_recovery: false,
+            shuffles: false,
             undo_seconds: 0,
         }
     }

@@ -7,10 +7,12 @@
 //! Of all together the engine knows no bound: while no memtable is full it writes none, and begins no new journal. So a thread
 //! watches them, and the journals, which a restart replays and which keep the memtables of dropped keyspaces.
 
+mod retired;
+
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use fjall::{AbstractTree, Keyspace};
+use fjall::{AbstractTree, Keyspace, SeqNo};
 
 use crate::format;
 use crate::keyspaces::Keyspaces;
@@ -18,6 +20,7 @@ use crate::shutdown::Shutdown;
 use crate::space;
 use ilmenite_base::off_the_runtime;
 use ilmenite_store::{Mutation, Result, Timestamp};
+use retired::Retired;
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// Sealed ones of a keyspace that may wait to be written, while a large commit goes on.
@@ -92,6 +95,7 @@ struct Watch<'s> {
     least_journal_bytes: u64,
     /// What they took when all was sealed, until it is written.
     journal_bytes_at_sealing: Option<u64>,
+    retired: Retired,
 }
 
 impl<'s> Watch<'s> {
@@ -103,6 +107,7 @@ impl<'s> Watch<'s> {
             changed: Some(now),
             least_journal_bytes: 0,
             journal_bytes_at_sealing: None,
+            retired: Retired::default(),
         }
     }
 
@@ -115,7 +120,9 @@ impl<'s> Watch<'s> {
         }
         self.looked = now;
         let mut all = keyspaces.of_engine();
-        free_written(keyspaces, &all).map_err(|e| keyspaces.map_error(e))?;
+        self.retired.look(&keyspaces.db, &all);
+        let unseen_before = free_written(keyspaces, &all).map_err(|e| keyspaces.map_error(e))?;
+        self.retired.delete(&all, unseen_before);
         let all_written = all
             .iter()
             .all(|keyspace| keyspace.tree.sealed_memtable_count() == 0);
@@ -201,12 +208,12 @@ fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
 }
 
 /// A memtable that is written stays for the snapshots from before, and so do tables that were merged. The engine looks whether
-/// there are any only when it seals the next: in a quiet store never.
-fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<()> {
+/// there are any only when it seals the next: in a quiet store never. Returns from where on snapshots may be open.
+fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<SeqNo> {
     let has_old = |keyspace: &&Keyspace| keyspace.tree.version_free_list_len() > 0;
     let with_old: Vec<&Keyspace> = all.iter().filter(has_old).collect();
     if with_old.is_empty() {
-        return Ok(());
+        return Ok(0);
     }
     for _ in 0..SNAPSHOTS_PER_LOOK {
         drop(keyspaces.db.snapshot());
@@ -220,7 +227,7 @@ fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<()> {
         drop(versions);
         drop(oldest);
     }
-    Ok(())
+    Ok(unseen_before)
 }
 
 #[cfg(test)]
@@ -279,6 +286,27 @@ mod tests {
         assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
         watch.look(&keyspaces, began + REST).unwrap();
         assert_eq!(sealed(&all), [1; 7]);
+    }
+
+    #[test]
+    fn tables_that_were_merged_are_not_deleted_under_the_lock_of_their_keyspace() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyspaces = open(dir.path(), 0);
+        let (began, shutdown) = (Instant::now(), Shutdown::default());
+        let mut watch = Watch::new(began, &shutdown);
+        let keyspace = filled(&keyspaces, 0, 1);
+        let tree = &keyspace.tree;
+        tree.flush_active_memtable(0).unwrap();
+        let tables = keyspace.path().join("tables");
+        let files = || std::fs::read_dir(&tables).unwrap().count();
+        watch.look(&keyspaces, began + QUIET_PAUSE).unwrap();
+        tree.major_compact(1 << 20, 0).unwrap();
+        let mut versions = tree.get_version_history_lock();
+        versions.maintenance(keyspace.path(), SeqNo::MAX).unwrap();
+        assert_eq!((versions.free_list_len(), files()), (0, 2));
+        drop(versions);
+        watch.look(&keyspaces, began + QUIET_PAUSE * 2).unwrap();
+        assert_eq!(files(), 1);
     }
 
     #[test]

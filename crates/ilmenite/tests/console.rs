@@ -305,6 +305,7 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
             vec![("Authorization", "Bearer 00")],
         ] {
             assert_eq!(request(to, "POST /wake/63", &headers, "").await.status, 401);
+            assert_eq!(request(to, "POST /shuffle", &headers, "rows").await.status, 401);
         }
 
         assert_eq!(root.post("/logout", &[]).await.status, 303);

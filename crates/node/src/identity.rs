@@ -27,6 +27,11 @@ pub async fn cluster_secret(store: &StoreRef) -> Result<String, Error> {
     made_once(store, b"i/secret").await
 }
 
+/// By which nodes encrypt what they send each other of rows. The other one is sent itself.
+pub async fn shuffle_secret(store: &StoreRef) -> Result<String, Error> {
+    made_once(store, b"i/shuffle-secret").await
+}
+
 /// Drawn by whoever needs it first, and the same for all from then on.
 async fn made_once(store: &StoreRef, key: &'static [u8]) -> Result<String, Error> {
     run_txn(store, CommitOptions::default(), |txn| {

@@ -21,7 +21,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_task::{DEFAULT_RETRY, Place, TaskKind, Tasks, TasksConfig};
 
 use identity::cluster_id;
-pub use identity::{become_another_cluster, cluster_secret, directory_of, local_id};
+pub use identity::{become_another_cluster, cluster_secret, directory_of, local_id, shuffle_secret};
 
 /// Looks at the kinds of task before they start.
 pub type WrapKinds = Box<dyn FnOnce(Vec<Arc<dyn TaskKind>>) -> Vec<Arc<dyn TaskKind>> + Send>;

@@ -3,7 +3,7 @@
 //! - `server`: binds, accepts, stops; `admission`: who may come in; `clients`: who has left meanwhile;
 //! - `handshake`, `keys`: from a socket to a known client; `tls`, `certificate`: with TLS; `stream`, `compress`, `packet`: bytes to packets;
 //! - `connection`: commands in, answers out: `reply`, `sink`, `values`, `cursor`; `idle`: when none has come for too long;
-//! - `door`, `status`: the status port; `wake`: nodes wake each other; `webhook`: others are told of schema changes.
+//! - `door`, `status`: the status port; `peers`, `shuffle`: what nodes send each other; `webhook`: others are told of schema changes.
 
 // The future of a statement is nested deeper than the compiler looks by itself.
 #![recursion_limit = "256"]
@@ -19,14 +19,15 @@ mod handshake;
 mod idle;
 mod keys;
 mod packet;
+mod peers;
 mod reply;
 mod server;
+mod shuffle;
 mod sink;
 mod status;
 mod stream;
 mod tls;
 mod values;
-mod wake;
 mod webhook;
 
 pub use server::{Server, ServerConfig, ServerError};

@@ -23,11 +23,12 @@ use crate::door::Door;
 use crate::handshake::{self, ClientHello, HandshakeError, NONCE_BYTES, Proof};
 use crate::keys::PasswordKey;
 use crate::packet::{PacketIo, ReadError};
+use crate::peers::HttpWake;
 use crate::reply::put_error;
+use crate::shuffle::HttpShuffle;
 use crate::status;
 use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
-use crate::wake::HttpWake;
 use crate::webhook;
 
 /// A dead peer is noticed after about a minute and a half.
@@ -136,6 +137,8 @@ impl Server {
             if !engine.store.exclusive() {
                 let transport = HttpWake::new(engine.secret().to_owned()).map_err(ServerError::Wake)?;
                 engine.catalog.set_wake_transport(Arc::new(transport));
+                let transport = HttpShuffle::new(&engine).map_err(ServerError::Wake)?;
+                engine.ddl.shuffle_by(Arc::new(transport));
             }
             tracing::info!(%address, %status_address, "server is ready for connections");
             Ok(Server {

@@ -1,21 +1,23 @@
 //! The status port: the console's pages; `/status` (JSON), `/metrics` (Prometheus' text format), `/api/ddl/jobs[/ID]` (JSON); and
-//! `/wake`, by which nodes wake each other.
+//! for other nodes `/wake` and `/shuffle`.
 
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use ilmenite_console::ConsoleConfig;
 use ilmenite_ddl::{BuildCost, JobRow};
-use ilmenite_session::{Engine, same};
+use ilmenite_session::Engine;
 use prometheus::TextEncoder;
 use serde_json::json;
 
 use crate::door::{Client, Door, with_peer};
+use crate::peers::is_of_a_node;
+use crate::shuffle;
 
 /// So many finished jobs beside all live ones, as in ADMIN SHOW DDL JOBS.
 const HISTORY_JOBS: usize = 100;
@@ -28,11 +30,13 @@ pub(crate) async fn serve(door: Door, config: ConsoleConfig) {
         .route("/api/ddl/jobs", get(jobs))
         .route("/api/ddl/jobs/{id}", get(job))
         .with_state(engine.clone());
-    let wake = Router::new()
+    let of_nodes = Router::new()
+        .route(shuffle::PATH, post(shuffle::receive))
+        .with_state(shuffle::Receiver::new(engine.clone()))
         .route("/wake/{topics}", post(woken))
         .with_state(engine);
     let console = ilmenite_console::router(config, figures);
-    let app = console.layer(map_request(with_peer)).merge(wake);
+    let app = console.layer(map_request(with_peer)).merge(of_nodes);
     let served = axum::serve(door, app.into_make_service_with_connect_info::<Client>())
         .with_graceful_shutdown(async move { stop.cancelled().await })
         .await;
@@ -47,9 +51,7 @@ async fn status(State(engine): State<Arc<Engine>>) -> Response {
 
 /// Another node says that there may be something new. Only a hint; but reading costs something, so strangers cannot ask for it.
 async fn woken(State(engine): State<Arc<Engine>>, Path(topics): Path<u8>, headers: HeaderMap) -> StatusCode {
-    let shown = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
-    let secret = shown.and_then(|shown| shown.strip_prefix(b"Bearer "));
-    if !secret.is_some_and(|secret| same(secret, engine.secret().as_bytes())) {
+    if !is_of_a_node(&engine, &headers) {
         return StatusCode::UNAUTHORIZED;
     }
     engine.catalog.woken(topics);

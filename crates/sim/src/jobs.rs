@@ -119,6 +119,8 @@ async fn statement(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
         verify: sim.settings.verify.unwrap_or_default(),
         service_scope: String::new(),
         postpones: rng.random_bool(0.1),
+        // Not by chance: all other seeds stay what they are.
+        shuffles: sim.settings.seed % 4 == 2,
         undo_seconds: [0, 15][rng.random_range(0..2)],
         ..JobSettings::default()
     };

@@ -63,6 +63,10 @@ impl TaskKind for Wrapped {
         self.inner.steps()
     }
 
+    fn best_node<'m>(&self, meta: &'m Value) -> Option<&'m str> {
+        self.inner.best_node(meta)
+    }
+
     async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError> {
         let mut facts = match self.inner.gather(task, step).await {
             Err(_) if self.breaks(Mutation::ErrorIsEmpty) && self.steps()[step] == "read-index" => {
@@ -71,8 +75,9 @@ impl TaskKind for Wrapped {
             facts => facts?,
         };
         let told = match self.steps()[step] {
-            "merge-sort" => ("budget_bytes", self.sizes.merge_budget_bytes),
-            "write&ingest" => ("range_bytes_min", self.sizes.range_bytes_min),
+            _ if facts.is_null() => ("", None),
+            "merge-sort" | "merge-lost" => ("budget_bytes", self.sizes.merge_budget_bytes),
+            "write&ingest" | "ingest-lost" => ("range_bytes_min", self.sizes.range_bytes_min),
             _ => ("", None),
         };
         if let (name, Some(bytes)) = told {

@@ -23,6 +23,7 @@ pub mod link;
 pub mod log;
 pub mod mutation;
 pub mod nemesis;
+pub mod network;
 pub mod newer;
 pub mod node;
 pub mod objects;

@@ -16,6 +16,7 @@ use crate::bucket::SimObjects;
 use crate::kinds::{self, Sizes};
 use crate::link::{Link, LinkClock};
 use crate::mutation::Mutation;
+use crate::network::SimShuffle;
 use crate::objects::SCRATCH;
 use crate::store::SimStore;
 use crate::world::World;
@@ -58,6 +59,7 @@ impl Node {
         });
         let mut config = CatalogConfig::new(store.clone());
         config.address = format!("n{number}");
+        config.status_address = format!("n{number}");
         config.slots = settings.slots;
         config.lease = settings.lease;
         config.poll = Some(settings.follow);
@@ -99,6 +101,12 @@ impl Node {
         let ilmenite_node::Node {
             catalog, tasks, ddl, ..
         } = node;
+        let listener = (Arc::downgrade(&ddl), link.clone());
+        world.listeners.lock().insert(format!("n{number}"), listener);
+        ddl.shuffle_by(Arc::new(SimShuffle {
+            world: world.clone(),
+            link: link.clone(),
+        }));
         world
             .log
             .note(|| format!("n{number} is up: {}", catalog.node_id()));

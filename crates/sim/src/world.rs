@@ -18,6 +18,7 @@ use rand::{Rng, SeedableRng};
 use crate::core::{Broken, Core, LOCK_TTL, SchemaChange, outline};
 use crate::link::Link;
 use crate::log::Log;
+use crate::network::Listeners;
 use crate::objects::Objects;
 use crate::oracle::Oracle;
 
@@ -56,6 +57,7 @@ pub struct World {
     /// Rings when locks were given back.
     pub released: Notifier,
     pub objects: Mutex<Objects>,
+    pub listeners: Mutex<Listeners>,
     /// How far the wall clocks of nodes are off, in milliseconds.
     pub wall_off_ms: Arc<Mutex<i64>>,
     /// What is to befall certain commits, whatever the rates.
@@ -101,6 +103,7 @@ impl World {
             oracle: Arc::default(),
             released: Notifier::new(),
             objects: Mutex::default(),
+            listeners: Mutex::default(),
             wall_off_ms: Arc::default(),
             planned: Mutex::default(),
             violations: Mutex::default(),

@@ -140,6 +140,21 @@ impl MemoryBudget {
         }
     }
 
+    /// If so much is free now, whoever waits: for what its holder can do without, and gives back when it is in others' way.
+    pub fn try_acquire(&self, bytes: u64) -> Option<MemoryGrant> {
+        let mut state = self.inner.state.lock();
+        state.held = state
+            .held
+            .checked_add(bytes)
+            .filter(|held| *held <= state.limit)?;
+        state.peak = state.peak.max(state.held);
+        state.grant();
+        Some(MemoryGrant {
+            budget: self.clone(),
+            bytes,
+        })
+    }
+
     fn release(&self, bytes: u64) {
         let mut state = self.inner.state.lock();
         state.held = state.held.saturating_sub(bytes);

@@ -8,12 +8,12 @@ use crate::format::MAX_ENTRY_BYTES;
 use crate::run::{common_prefix_len, key_word};
 
 /// Lengths of key and value, before them in the arena.
-const RECORD_HEADER: usize = 8;
+pub(crate) const RECORD_HEADER: usize = 8;
 
 /// Where an entry lies, and eight bytes of its key.
 #[derive(Debug, Clone, Copy, Default)]
 struct Slot {
-    /// While sorting: the key's bytes past those that all entries around it share.
+    /// While sorting: bytes of the key in which it may differ from the entries around it. Equal keys have equal words at any time.
     word: u64,
     chunk: u32,
     offset: u32,
@@ -22,10 +22,13 @@ struct Slot {
 /// Slots allocated at first.
 const FIRST_SLOTS: usize = 64;
 
-const SLOT_BYTES: usize = size_of::<Slot>();
+pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
 
 /// Equal words up to here are told apart word by word; longer common parts by whole comparisons.
 const MAX_WORDS: usize = 64;
+
+/// Of so many words behind the keys' common prefix the first one is made.
+const WINDOW_WORDS: usize = 3;
 
 /// Groups of so many or fewer entries with equal words are sorted by whole comparisons.
 const SMALL_GROUP: usize = 12;
@@ -51,10 +54,7 @@ pub(crate) struct SortBuffer {
     /// Of them, what entries were pushed with.
     used_bytes: usize,
     limit_bytes: usize,
-    /// No key is less than the one before it.
-    ascending: bool,
-    /// Length of the prefix that all keys share.
-    common: usize,
+    order: Order,
 }
 
 fn chunk_bytes_for(limit_bytes: usize) -> usize {
@@ -85,6 +85,52 @@ pub(crate) fn entries_held(limit_bytes: usize, entry_bytes: usize) -> usize {
     }
 }
 
+#[inline]
+pub(crate) fn put_record(chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    let lengths = key.len() as u64 | (value.len() as u64) << u32::BITS;
+    chunk.extend_from_slice(&lengths.to_le_bytes());
+    chunk.extend_from_slice(key);
+    chunk.extend_from_slice(value);
+}
+
+/// Offsets, keys and values, as far as they are whole.
+pub(crate) fn records(chunk: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8])> {
+    let mut rest = chunk;
+    std::iter::from_fn(move || {
+        let offset = chunk.len() - rest.len();
+        let (header, body) = rest.split_first_chunk::<RECORD_HEADER>()?;
+        let (key, body) = body.split_at_checked(length(header, 0))?;
+        let (value, after) = body.split_at_checked(length(header, 4))?;
+        rest = after;
+        Some((offset, key, value))
+    })
+}
+
+/// What is known of the keys that were pushed.
+#[derive(Clone, Copy)]
+struct Order {
+    /// No key is less than the one before it.
+    ascending: bool,
+    /// Length of the prefix that all share.
+    common: usize,
+}
+
+impl Order {
+    const OF_NONE: Order = Order {
+        ascending: true,
+        common: usize::MAX,
+    };
+
+    #[inline]
+    fn with(self, last: &[u8], key: &[u8]) -> Order {
+        let common = common_prefix_len(last, key);
+        Order {
+            ascending: self.ascending && last.get(common) <= key.get(common),
+            common: self.common.min(common),
+        }
+    }
+}
+
 impl SortBuffer {
     /// Never holds more than `limit_bytes` of capacity.
     pub(crate) fn new(limit_bytes: usize) -> SortBuffer {
@@ -96,8 +142,30 @@ impl SortBuffer {
             arena_bytes: 0,
             used_bytes: 0,
             limit_bytes,
-            ascending: true,
-            common: usize::MAX,
+            order: Order::OF_NONE,
+        }
+    }
+
+    /// Of so many entries, which stay where they are. Nothing more can be pushed.
+    pub(crate) fn of_chunks(chunks: Vec<Vec<u8>>, entries: usize) -> SortBuffer {
+        let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), Order::OF_NONE, None);
+        for (bytes, chunk) in chunks.iter().zip(0..) {
+            for (offset, key, _) in records(bytes) {
+                background::at(slots.len());
+                if let Some(last) = last.replace(key) {
+                    order = order.with(last, key);
+                }
+                let (word, offset) = (0, offset as u32);
+                slots.push(Slot { word, chunk, offset });
+            }
+        }
+        SortBuffer {
+            arena_bytes: chunks.iter().map(Vec::capacity).sum(),
+            used_bytes: chunks.iter().map(Vec::len).sum(),
+            chunks,
+            slots,
+            order,
+            ..SortBuffer::new(0)
         }
     }
 
@@ -129,23 +197,11 @@ impl SortBuffer {
             return Ok(false);
         }
         if let Some(last) = self.slots.last() {
-            let last = self.key(last);
-            let (mut common, mut ascending) = (self.common.min(last.len()), self.ascending);
-            if last.get(..common) != key.get(..common) {
-                common = common_prefix_len(last, key);
-            }
-            if ascending {
-                ascending = last <= key;
-            }
-            self.common = common;
-            self.ascending = ascending;
+            self.order = self.order.with(self.key(last), key);
         }
         let chunk = &mut self.chunks[self.filling];
         let offset = chunk.len() as u32;
-        chunk.extend_from_slice(&(key.len() as u32).to_le_bytes());
-        chunk.extend_from_slice(&(value.len() as u32).to_le_bytes());
-        chunk.extend_from_slice(key);
-        chunk.extend_from_slice(value);
+        put_record(chunk, key, value);
         self.used_bytes += RECORD_HEADER + len;
         self.slots.push(Slot {
             word: 0,
@@ -207,7 +263,7 @@ impl SortBuffer {
         true
     }
 
-    #[inline]
+    #[inline(always)]
     fn entry(&self, slot: &Slot) -> (&[u8], &[u8]) {
         let record = &self.chunks[slot.chunk as usize][slot.offset as usize..];
         let (key_len, value_len) = (length(record, 0), length(record, 4));
@@ -248,15 +304,49 @@ impl SortBuffer {
             return true;
         }
         let mut slots = std::mem::take(&mut self.slots);
-        if self.ascending {
+        if self.order.ascending {
             // Equal keys may still be out of the order of their values.
             self.order_equal_keys(&mut slots);
         } else {
-            let common = self.common;
-            self.sort_from(&mut slots, common, 0);
+            self.sort_all(&mut slots);
         }
         self.slots = slots;
-        std::mem::replace(&mut self.ascending, true)
+        std::mem::replace(&mut self.order.ascending, true)
+    }
+
+    /// `false`: the keys of these entries differ, which is known without a look at them.
+    #[inline]
+    pub(crate) fn may_be_equal(&self, a: usize, b: usize) -> bool {
+        self.slots[a].word == self.slots[b].word
+    }
+
+    /// The first word of each key is of the first bytes in which any differ: numbers in keys have many that are the same in all, and each
+    /// further word is a miss of the processor's cache. So far the slots are in the order of the arena.
+    fn sort_all(&self, slots: &mut [Slot]) {
+        let common = self.order.common;
+        let words = |slot: &Slot| -> [u64; WINDOW_WORDS] {
+            let key = self.key(slot);
+            std::array::from_fn(|nth| key_word(key, common + 8 * nth))
+        };
+        let (first, mut differing) = (words(&slots[0]), [0; WINDOW_WORDS]);
+        let are_all_used = |word: u64| !word.to_be_bytes().contains(&0);
+        for piece in slots.chunks(PIECE_KEYS) {
+            background::let_others_run();
+            for words in piece.iter().map(words) {
+                differing = std::array::from_fn(|nth| differing[nth] | words[nth] ^ first[nth]);
+            }
+            if are_all_used(differing[0]) {
+                return self.sort_from(slots, common, 0);
+            }
+        }
+        let differing = differing.map(u64::to_be_bytes);
+        let differing = differing.as_flattened().iter().zip(common..);
+        let mut places = differing.filter(|(bits, _)| **bits != 0).map(|(_, at)| at);
+        // Where there are fewer, any other does that comes no earlier.
+        let places: [usize; 8] =
+            std::array::from_fn(|_| places.next().unwrap_or(common + 8 * WINDOW_WORDS - 1));
+        let word = |key: &[u8]| u64::from_be_bytes(places.map(|at| key.get(at).copied().unwrap_or(0)));
+        self.sort_by(slots, word, places[7] + 1, 0);
     }
 
     /// Sorts entries whose keys are equal up to `at`, by words from there.
@@ -265,10 +355,15 @@ impl SortBuffer {
             slots.sort_unstable_by(|a, b| self.entry(a).cmp(&self.entry(b)));
             return;
         }
+        self.sort_by(slots, |key| key_word(key, at), at + 8, depth);
+    }
+
+    /// By words that order keys as their bytes before `end` do, and then by the rest.
+    fn sort_by(&self, slots: &mut [Slot], word: impl Fn(&[u8]) -> u64, end: usize, depth: usize) {
         for piece in slots.chunks_mut(PIECE_KEYS) {
             background::let_others_run();
             for slot in piece {
-                slot.word = key_word(self.key(slot), at);
+                slot.word = word(self.key(slot));
             }
         }
         sort_by_word(slots);
@@ -284,11 +379,11 @@ impl SortBuffer {
             if group.len() < 2 {
                 continue;
             }
-            if group.iter().all(|slot| self.key(slot).len() <= at + 8) {
+            if group.iter().all(|slot| self.key(slot).len() <= end) {
                 // Nothing follows: keys of one length are equal, a shorter one was filled up with zeroes.
                 group.sort_unstable_by(|a, b| self.tail(a).cmp(&self.tail(b)));
             } else {
-                self.sort_from(group, at + 8, depth + 1);
+                self.sort_from(group, end, depth + 1);
             }
         }
     }
@@ -335,8 +430,7 @@ impl SortBuffer {
         self.filling = 0;
         self.used_bytes = 0;
         self.slots.clear();
-        self.ascending = true;
-        self.common = usize::MAX;
+        self.order = Order::OF_NONE;
     }
 }
 

@@ -317,12 +317,11 @@ pub(crate) fn entry_at(block: &[u8], mut at: usize) -> Option<EntryPosition> {
 }
 
 /// Decodes one block, which [`BlockInfo::check`] has accepted, into `out`, whose content is replaced.
-pub(crate) fn decode_block(
-    info: &BlockInfo,
-    stored: &[u8],
-    decompressor: &mut zstd::bulk::Decompressor<'static>,
-    out: &mut Vec<u8>,
-) -> FormatResult<()> {
+pub(crate) fn decode_block(info: &BlockInfo, stored: &[u8], out: &mut Vec<u8>) -> FormatResult<()> {
+    thread_local! {
+        /// One for each of many runs would take a fifth of their readers' memory.
+        static DECOMPRESSOR: std::cell::RefCell<zstd::bulk::Decompressor<'static>> = Default::default();
+    }
     out.clear();
     let raw_len = info.raw_len as usize;
     out.reserve_exact(raw_len);
@@ -330,8 +329,8 @@ pub(crate) fn decode_block(
         out.extend_from_slice(stored);
         return Ok(());
     }
-    let written = decompressor
-        .decompress_to_buffer(stored, out)
+    let written = DECOMPRESSOR
+        .with_borrow_mut(|decompressor| decompressor.decompress_to_buffer(stored, out))
         .map_err(|error| format!("the block at {} does not decompress: {error}", info.offset))?;
     if written != raw_len {
         return Err(format!(

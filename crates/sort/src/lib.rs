@@ -5,7 +5,8 @@
 //! The way of the data: [`RunSorter`] takes entries in any order and leaves sorted runs ([`RunMeta`]) on an
 //! [`ObjectStorage`], or hands them out sorted when all fitted in memory; [`needs_merge`] and [`merge_groups`] decide
 //! whether and how [`merge_runs`] has to make fewer runs of them; [`plan_ranges`] cuts the keys into ranges, and
-//! [`Merge`] reads one range of all runs in order. The planners are pure functions of the `RunMeta`s.
+//! [`Merge`] reads one range of all runs in order. The planners are pure functions of the `RunMeta`s. What fits in the memory of
+//! several needs no runs: see [`Parcel`].
 
 // A seed of the simulation has to repeat itself.
 #![deny(clippy::iter_over_hash_type)]
@@ -22,6 +23,7 @@ mod local;
 mod loser_tree;
 mod merge;
 mod metrics;
+mod parcel;
 mod plan;
 mod probe;
 mod reader;
@@ -43,6 +45,7 @@ pub use error::{Error, Result, StorageErrorKind};
 pub use forecast::{Forecast, Unsorted, stored_share};
 pub use merge::{Merge, MergeOptions, MergeOutput, least_merge_bytes, merge_fan_in, merge_runs};
 pub use metrics::{Op, RequestStats, object_retries, register_metrics};
+pub use parcel::{Parcel, sort_parcels, split_points};
 pub use plan::{Decision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
 pub use reader::read_footer;
 pub use retry::{RetryEvent, RetryObserver};

@@ -48,10 +48,11 @@ impl LoserTree {
         let mut node = (self.leaves + winner) / 2;
         while node > 0 {
             let other = self.nodes[node] as usize;
-            if less(other, winner) {
-                self.nodes[node] = winner as u32;
-                winner = other;
-            }
+            // Who wins is a matter of chance, which a processor cannot foresee.
+            let loser;
+            (winner, loser) =
+                std::hint::select_unpredictable(less(other, winner), (other, winner), (winner, other));
+            self.nodes[node] = loser as u32;
             node /= 2;
         }
         self.nodes[0] = winner as u32;

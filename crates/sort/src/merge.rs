@@ -26,13 +26,6 @@ pub struct MergeOptions {
     pub duplicates: DuplicatePolicy,
 }
 
-/// A run in the tree.
-struct Slot {
-    reader: Option<RunReader>,
-    /// The 16 bytes of the reader's key past what all keys share. Of the entries of several indexes, 8 would be alike too often.
-    word: u128,
-}
-
 /// A run that is being opened before its turn.
 struct Opening(JoinHandle<Result<Option<RunReader>>>);
 
@@ -53,7 +46,11 @@ pub struct Merge {
     /// Runs not yet opened, by their first keys.
     waiting: VecDeque<RunMeta>,
     opening: Option<Opening>,
-    slots: Vec<Slot>,
+    /// The leaves of the tree.
+    readers: Vec<Option<RunReader>>,
+    /// Of each the 16 bytes of its key past what all keys share, or the greatest: by themselves, since most matches need no more. Of the
+    /// entries of several indexes, 8 would be alike too often.
+    words: Vec<u128>,
     open: usize,
     max_open: usize,
     tree: LoserTree,
@@ -99,9 +96,8 @@ impl Merge {
                 budget: budget as u64,
             });
         };
-        // Requests to a disk of our own cost less than the memory does that longer ones would touch.
         let read = if storage.is_scratch() {
-            ReadOptions::LEAST
+            read.of_scratch()
         } else {
             read
         };
@@ -120,7 +116,8 @@ impl Merge {
             cancel: cancel.clone(),
             waiting: runs.into(),
             opening: None,
-            slots: Vec::with_capacity(max_open),
+            readers: Vec::with_capacity(max_open),
+            words: Vec::with_capacity(max_open),
             open: 0,
             max_open,
             tree: LoserTree::default(),
@@ -160,12 +157,12 @@ impl Merge {
             background::at(steps);
             steps += 1;
             let winner = self.tree.winner();
-            let Some(reader) = &self.slots[winner].reader else {
+            let Some(reader) = &self.readers[winner] else {
                 return Err(Error::Bug("an empty slot won the merge".into()));
             };
             let (key, value) = (reader.key(), reader.value());
             let mut passes = true;
-            let word = self.slots[winner].word;
+            let word = self.words[winner];
             if detects && last_word.replace(word).is_none_or(|last| last == word) {
                 let before = match batch.len().checked_sub(1) {
                     Some(index) => Some((&batch.key(index)[self.key_prefix.len()..], batch.value(index))),
@@ -195,11 +192,7 @@ impl Merge {
 
     #[cfg(test)]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.slots
-            .iter()
-            .filter_map(|slot| slot.reader.as_ref())
-            .map(RunReader::memory_bytes)
-            .sum()
+        self.readers.iter().flatten().map(RunReader::memory_bytes).sum()
     }
 
     /// Entries that passed so far.
@@ -218,18 +211,16 @@ impl Merge {
 
     /// The winner's reader goes to its next entry.
     async fn advance(&mut self, winner: usize) -> Result<()> {
-        let slot = &mut self.slots[winner];
-        let Some(reader) = &mut slot.reader else {
+        let Some(reader) = &mut self.readers[winner] else {
             return Ok(());
         };
         if reader.advance_in_block()? || reader.next_block().await? {
-            slot.word = reader.key_words(self.common);
+            self.words[winner] = reader.key_words(self.common);
         } else {
-            slot.reader = None;
+            (self.readers[winner], self.words[winner]) = (None, u128::MAX);
             self.open -= 1;
         }
-        let (slots, common) = (&self.slots, self.common);
-        self.tree.replay(|a, b| less(slots, common, a, b));
+        self.tree.replay(|a, b| less(&self.readers, &self.words, a, b));
         Ok(())
     }
 
@@ -262,7 +253,7 @@ impl Merge {
         if self.open == 0 {
             return true;
         }
-        match &self.slots[self.tree.winner()].reader {
+        match &self.readers[self.tree.winner()] {
             Some(reader) => next.min_key <= reader.key(),
             None => true,
         }
@@ -294,35 +285,29 @@ impl Merge {
         let Some(reader) = opened else {
             return Ok(());
         };
-        let slot = Slot {
-            word: reader.key_words(self.common),
-            reader: Some(reader),
-        };
-        match self.slots.iter().position(|slot| slot.reader.is_none()) {
-            Some(free) => self.slots[free] = slot,
-            None => self.slots.push(slot),
+        let word = reader.key_words(self.common);
+        match self.readers.iter().position(Option::is_none) {
+            Some(free) => (self.readers[free], self.words[free]) = (Some(reader), word),
+            None => {
+                self.readers.push(Some(reader));
+                self.words.push(word);
+            }
         }
         self.open += 1;
-        let (slots, common) = (&self.slots, self.common);
-        self.tree.rebuild(slots.len(), |a, b| less(slots, common, a, b));
+        self.tree
+            .rebuild(self.words.len(), |a, b| less(&self.readers, &self.words, a, b));
         Ok(())
     }
 }
 
 #[inline]
-fn less(slots: &[Slot], common: usize, a: usize, b: usize) -> bool {
-    let (x, y) = (&slots[a], &slots[b]);
-    match (&x.reader, &y.reader) {
-        (Some(left), Some(right)) => {
-            if x.word != y.word {
-                return x.word < y.word;
-            }
-            let (left, right) = (left.key(), right.key());
-            // All keys share `common` bytes.
-            (left.get(common..), a) < (right.get(common..), b)
-        }
-        (Some(_), None) => true,
-        (None, _) => false,
+fn less(readers: &[Option<RunReader>], words: &[u128], a: usize, b: usize) -> bool {
+    if words[a] != words[b] {
+        return words[a] < words[b];
+    }
+    match (&readers[a], &readers[b]) {
+        (Some(left), Some(right)) => (left.key(), a) < (right.key(), b),
+        (left, _) => left.is_some(),
     }
 }
 

@@ -75,9 +75,6 @@ fn check_blocks(blocks: &[BlockInfo], fetched: &[u8]) -> FormatResult<()> {
     Ok(())
 }
 
-/// What zstd takes for decompressing, rounded up.
-const DECOMPRESSOR_BYTES: usize = 192 << 10;
-
 /// How a reader reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadOptions {
@@ -88,20 +85,30 @@ pub(crate) struct ReadOptions {
 }
 
 impl ReadOptions {
-    pub(crate) const MIN_REQUEST_BYTES: usize = 1 << 20;
+    /// So short only where runs are many, and as many requests under way: that is faster than to write and read all once more.
+    pub(crate) const MIN_REQUEST_BYTES: usize = 256 << 10;
+    /// Requests to a disk of our own cost less than the memory does that longer ones would touch.
+    const SCRATCH_REQUEST_BYTES: usize = 1 << 20;
     const MAX_AHEAD: usize = 2;
-    pub(crate) const LEAST: ReadOptions = ReadOptions {
+    const LEAST: ReadOptions = ReadOptions {
         request_bytes: Self::MIN_REQUEST_BYTES,
         ahead: 1,
     };
 
+    pub(crate) fn of_scratch(self) -> ReadOptions {
+        ReadOptions {
+            request_bytes: self.request_bytes.min(Self::SCRATCH_REQUEST_BYTES),
+            ..Self::LEAST
+        }
+    }
+
     /// Memory of one reader of a run: the request consumed and those ahead, each at most a block longer than wanted,
-    /// a decoded block, the sparse index, and the decompressor.
+    /// a decoded block, and the sparse index.
     pub(crate) fn memory_bytes(&self, needs: ReaderNeeds) -> usize {
         let request = self.request_bytes + needs.max_block_bytes;
         // A short run is never more than itself in memory.
         let requests = ((self.ahead + 1) * request).min(needs.stored_bytes);
-        requests + needs.max_block_bytes + 3 * needs.footer_bytes + DECOMPRESSOR_BYTES
+        requests + needs.max_block_bytes + 3 * needs.footer_bytes
     }
 
     /// The best options with which `readers` readers of such runs stay within the budget; `None`: there are none.
@@ -198,7 +205,9 @@ pub(crate) struct RunReader {
     /// The answer being consumed, and the blocks in it that are not decoded yet.
     fetched: Bytes,
     fetched_blocks: Range<usize>,
-    decompressor: zstd::bulk::Decompressor<'static>,
+    /// It is kept whole until the next one is waited for.
+    #[cfg(test)]
+    answer_bytes: usize,
     block: Vec<u8>,
     entries_left: u32,
     entry: EntryPosition,
@@ -220,8 +229,6 @@ impl RunReader {
         let range = footer.blocks_of(start, end);
         footer.blocks.truncate(range.end);
         footer.blocks.drain(..range.start);
-        let decompressor = zstd::bulk::Decompressor::new()
-            .map_err(|error| Error::Bug(format!("zstd does not start: {error}")))?;
         let mut reader = RunReader {
             storage: storage.clone(),
             run: run.clone(),
@@ -233,7 +240,8 @@ impl RunReader {
             fetches: VecDeque::new(),
             fetched: Bytes::new(),
             fetched_blocks: 0..0,
-            decompressor,
+            #[cfg(test)]
+            answer_bytes: 0,
             block: Vec::new(),
             entries_left: 0,
             entry: EntryPosition::default(),
@@ -314,13 +322,17 @@ impl RunReader {
                 Err(error) => return Err(Error::Bug(format!("the task of a read ended: {error}"))),
             };
             self.fetched_blocks = fetch.blocks.clone();
+            #[cfg(test)]
+            {
+                self.answer_bytes = self.fetched.len();
+            }
             self.request_ahead();
         }
         let index = self.fetched_blocks.start;
         self.fetched_blocks.start += 1;
         let info = &self.blocks[index];
         let stored = self.fetched.split_to(info.stored_len as usize);
-        let decoded = decode_block(info, &stored, &mut self.decompressor, &mut self.block);
+        let decoded = decode_block(info, &stored, &mut self.block);
         decoded.map_err(|detail| self.damaged(&detail))?;
         let info = &self.blocks[index];
         let Some(entry) = entry_at(&self.block, 0) else {
@@ -374,22 +386,10 @@ impl RunReader {
                 .sum::<usize>()
         });
         let keys: usize = self.blocks.iter().map(|block| block.first_key.len()).sum();
-        let consumed: usize = self.blocks[..self.next_request]
-            .iter()
-            .rev()
-            .take(64)
-            .map(|block| block.stored_len as usize)
-            .sum();
-        // The answer at hand is kept whole until its last block is decoded.
-        let at_hand = if self.fetched_blocks.is_empty() {
-            0
-        } else {
-            consumed.min(self.options.request_bytes)
-        };
         self.blocks.len() * size_of::<BlockInfo>()
             + keys
             + under_way.sum::<usize>()
-            + at_hand.max(self.fetched.len())
+            + self.answer_bytes
             + self.block.capacity()
     }
 

@@ -232,7 +232,7 @@ impl RunSorter {
 
 /// Whether the entry at `index` stays in the stream in which the one at `kept` is the last.
 fn passes(filter: &mut DuplicateFilter, buffer: &SortBuffer, kept: Option<usize>, index: usize) -> bool {
-    let Some(kept) = kept.filter(|_| filter.detects()) else {
+    let Some(kept) = kept.filter(|kept| filter.detects() && buffer.may_be_equal(*kept, index)) else {
         return true;
     };
     let (first_key, first) = buffer.get(kept);
@@ -256,25 +256,21 @@ impl std::fmt::Debug for SortedEntries {
 }
 
 impl SortedEntries {
-    fn new(mut buffer: SortBuffer, filter: &mut DuplicateFilter) -> SortedEntries {
-        let mut digest = EntryDigest::default();
-        let mut kept = 0usize;
-        for index in 0..buffer.len() {
-            if index.is_multiple_of(TOUCHED_AT_ONCE) {
-                background::let_others_run();
-                buffer.touch(index);
+    pub(crate) fn new(mut buffer: SortBuffer, filter: &mut DuplicateFilter) -> SortedEntries {
+        if filter.detects() {
+            let mut kept = 0usize;
+            for index in 0..buffer.len() {
+                background::at(index);
+                if passes(filter, &buffer, kept.checked_sub(1), index) {
+                    buffer.move_entry(index, kept);
+                    kept += 1;
+                }
             }
-            if passes(filter, &buffer, kept.checked_sub(1), index) {
-                let (key, value) = buffer.get(index);
-                digest.add(key, value);
-                buffer.move_entry(index, kept);
-                kept += 1;
-            }
+            buffer.truncate(kept);
         }
-        buffer.truncate(kept);
         SortedEntries {
             buffer,
-            digest,
+            digest: EntryDigest::default(),
             key_prefix: Vec::new(),
             next: 0,
         }
@@ -296,7 +292,7 @@ impl SortedEntries {
         self.len() == 0
     }
 
-    /// Of the entries that are handed out.
+    /// Of the entries that batches have got so far.
     pub fn digest(&self) -> EntryDigest {
         self.digest
     }
@@ -323,6 +319,7 @@ impl SortedEntries {
                 self.buffer.touch(self.next);
             }
             let (key, value) = self.buffer.get(self.next);
+            self.digest.add(key, value);
             batch.push_prefixed(&self.key_prefix, key, value);
             self.next += 1;
         }
@@ -331,6 +328,6 @@ impl SortedEntries {
 
     /// Begins again at the first entry.
     pub fn rewind(&mut self) {
-        self.next = 0;
+        (self.next, self.digest) = (0, EntryDigest::default());
     }
 }

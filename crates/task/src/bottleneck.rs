@@ -16,14 +16,17 @@ pub enum Bottleneck {
     ObjectStorage,
     MemoryBudget,
     WriteSpeed,
+    /// The way to other nodes.
+    Network,
 }
 
-const ALL: [Bottleneck; 5] = [
+const ALL: [Bottleneck; 6] = [
     Bottleneck::Processor,
     Bottleneck::Store,
     Bottleneck::ObjectStorage,
     Bottleneck::MemoryBudget,
     Bottleneck::WriteSpeed,
+    Bottleneck::Network,
 ];
 
 impl Bottleneck {
@@ -34,6 +37,7 @@ impl Bottleneck {
             Bottleneck::ObjectStorage => "object storage",
             Bottleneck::MemoryBudget => "memory budget",
             Bottleneck::WriteSpeed => "write speed",
+            Bottleneck::Network => "network",
         }
     }
 

@@ -325,6 +325,7 @@ impl Executor {
         }
         let now_ms = self.rows.now_ms().await?;
         let me = self.rows.catalog.node_id().to_string();
+        let mut nodes = None;
         for subtask in self.rows.subtasks(&task.value).await? {
             let s = &subtask.value;
             if Some(s.step) != task.value.step {
@@ -341,6 +342,19 @@ impl Executor {
             }
             if self.running() as u32 >= slots || self.running_of(task.value.id) as u32 >= limit {
                 break;
+            }
+            let kind = self.kinds.get(task.value.kind.as_str());
+            if let Some(best) = kind
+                .and_then(|kind| kind.best_node(&s.meta))
+                .filter(|best| *best != me)
+            {
+                if nodes.is_none() {
+                    nodes = Some(self.rows.live_nodes().await?);
+                }
+                let mut live = nodes.iter().flatten();
+                if live.any(|node| node.id == best && task.value.takes(&node.service_scope, &node.local_id)) {
+                    continue;
+                }
             }
             match self.claim(task, &subtask, &me, now_ms).await {
                 Ok(()) => {}

@@ -45,6 +45,11 @@ pub trait TaskKind: Send + Sync + 'static {
         false
     }
 
+    /// By its `meta`, the id of the node that a subtask is left to as long as that is live and takes part. Any other must be able to run it.
+    fn best_node<'m>(&self, _meta: &'m Value) -> Option<&'m str> {
+        None
+    }
+
     /// Reads from the durable state what `plan` needs for the step. Must not depend on anything this node remembers.
     async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError>;
 

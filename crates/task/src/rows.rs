@@ -62,6 +62,13 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
+    pub(crate) async fn live_nodes(&self) -> Result<Vec<ilmenite_catalog::NodeInfo>> {
+        self.catalog.live_nodes().await.map_err(|error| match error {
+            ilmenite_catalog::Error::Store(error) => Error::Store(error),
+            other => Error::Store(ilmenite_store::Error::Unavailable(other.to_string())),
+        })
+    }
+
     pub(crate) fn new(store: StoreRef, catalog: Arc<Catalog>) -> Rows {
         Rows {
             store,

@@ -160,12 +160,7 @@ impl Scheduler {
     async fn advance(&self, task: Stored<Task>) -> Result<bool> {
         let subtasks = self.rows.subtasks(&task.value).await?;
         fail::fail_point!("task::decide::before");
-        let nodes = self
-            .rows
-            .catalog
-            .live_nodes()
-            .await
-            .map_err(|e| Error::Store(to_store(e)))?;
+        let nodes = self.rows.live_nodes().await?;
         let live: HashSet<String> = nodes.iter().map(|n| n.id.clone()).collect();
         match task.value.state {
             TaskState::Pending | TaskState::Running if self.has_lost_its_node(&task.value, &nodes) => {
@@ -478,11 +473,4 @@ fn all_stopped(subtasks: &[Stored<Subtask>], live: &HashSet<String>) -> bool {
     !subtasks
         .iter()
         .any(|s| s.value.state == SubtaskState::Running && !is_dead(&s.value, live))
-}
-
-fn to_store(e: ilmenite_catalog::Error) -> ilmenite_store::Error {
-    match e {
-        ilmenite_catalog::Error::Store(e) => e,
-        other => ilmenite_store::Error::Unavailable(other.to_string()),
-    }
 }

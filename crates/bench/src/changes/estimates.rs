@@ -53,7 +53,7 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
     }
     // No time is foretold before the first build.
     for storage in ["none", "file"] {
-        server.set("tidb_cloud_storage_uri", &server.uri(storage)).await?;
+        server.sort_through(storage).await?;
         tables[0].build(Index::Three).await?;
         tables[0].drop_indexes(Index::Three).await?;
     }
@@ -62,7 +62,7 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
     for table in &tables {
         let cases = &CASES[..if table.rows == args.rows { 6 } else { 8 }];
         for &(index, storage, is_loaded) in cases {
-            server.set("tidb_cloud_storage_uri", &server.uri(storage)).await?;
+            server.sort_through(storage).await?;
             table.settle().await;
             let mut clients = None;
             if is_loaded {

@@ -226,6 +226,14 @@ impl Ilmenite {
         }
     }
 
+    /// What is to be sorted through a storage is, though it would fit in memory.
+    pub(crate) async fn sort_through(&self, storage: &str) -> Result<(), String> {
+        let uri = self.uri(storage);
+        self.set("ilmenite_ddl_shuffle", if uri.is_empty() { "ON" } else { "OFF" })
+            .await?;
+        self.set("tidb_cloud_storage_uri", &uri).await
+    }
+
     /// Requests to object storage and their bytes since the server started.
     async fn objects(&self) -> Result<BTreeMap<String, u64>, String> {
         Ok(object_metrics(&self.get("/metrics").await?))
@@ -329,7 +337,7 @@ impl Peer for Ilmenite {
         let (Some(verify), Some(storage)) = (words.next(), words.next()) else {
             return Err(format!("there is no variant '{variant}'"));
         };
-        self.set("tidb_cloud_storage_uri", &self.uri(storage)).await?;
+        self.sort_through(storage).await?;
         self.set("ilmenite_ddl_verify", verify).await?;
         let before = self.objects().await?;
         let pids = self.pids();

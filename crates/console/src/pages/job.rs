@@ -139,6 +139,12 @@ fn way_back(job: Row<'_>) -> Option<String> {
 
 fn heading(job: Row<'_>) -> Markup {
     let phase = job.text("PHASE");
+    // What a shuffle has lost is made up for before the ingest is over.
+    let phase = if phase.ends_with("-lost") {
+        "write&ingest"
+    } else {
+        phase
+    };
     let at = PHASES.iter().position(|known| *known == phase);
     html! {
         h1 {

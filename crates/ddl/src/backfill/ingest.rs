@@ -6,7 +6,9 @@ use std::time::Duration;
 use ilmenite_base::clock;
 use ilmenite_catalog::IndexId;
 use ilmenite_codec::key::partition_prefix_len;
-use ilmenite_sort::{Merge, MergeOptions, ObjectStorage, Op, RetryEvent, RetryObserver};
+use ilmenite_sort::{
+    Merge, MergeOptions, ObjectStorage, Op, RetryEvent, RetryObserver, SortedEntries, after_key,
+};
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch};
 use ilmenite_task::{Bottleneck, Progress, RetryStatus, SubtaskContext, SubtaskHandle, TaskError};
 use serde_json::Value;
@@ -127,12 +129,38 @@ pub(super) async fn run(
     report(context, &storage, ingested, part.range.entries);
     Ok(value(&IngestOutput {
         index_id: part.index_id,
+        lost: None,
         ingested,
         distinct,
     })?)
 }
 
-fn fail_on_duplicates(
+/// Ingests entries of an index, at least one, whose batches have its prefix. `report`: how many so far, and their bytes.
+pub(super) async fn of_memory(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+    index_id: IndexId,
+    entries: &mut SortedEntries,
+    mut report: impl FnMut(u64, u64) + Send,
+) -> Result<(EntryDigest, Distinct), TaskError> {
+    let prefix = meta.key_prefix(index_id);
+    let key = |at: usize| [&prefix[..], entries.get(at).0].concat();
+    let range = KeyRange::new(key(0), after_key(&key(entries.len() - 1)));
+    let ingesting = Ingesting::begin(engine, context, meta, range).await?;
+    let mut ingesting = ingesting.counting(meta, index_id)?;
+    let (mut batch, mut bytes) = (KvBatch::new(), 0);
+    entries.rewind();
+    while entries.next_batch(&mut batch, BATCH_BYTES) {
+        ingesting.write(&batch).await?;
+        bytes += batch.bytes() as u64;
+        report(entries.digest().entries, bytes);
+    }
+    let distinct = ingesting.finish().await?;
+    Ok((entries.digest(), distinct))
+}
+
+pub(super) fn fail_on_duplicates(
     meta: &BuildMeta,
     index_id: i64,
     duplicates: &ilmenite_sort::Duplicates,

@@ -92,13 +92,7 @@ impl TaskKind for BackfillKind {
             Some(step) => (step, meta),
             None => (context.subtask.step, meta.of_conflicts()),
         };
-        match step {
-            READ_STEP => read::run(&self.engine, &context, &meta).await,
-            MERGE_STEP => ingest::run_merge(&self.engine, &context, &meta).await,
-            INGEST_STEP if meta.finds_conflicts() => resolve::collect(&self.engine, &context, &meta).await,
-            INGEST_STEP => ingest::run(&self.engine, &context, &meta).await,
-            step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
-        }
+        self.run_step(step, &context, &meta).await
     }
 
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
@@ -112,6 +106,24 @@ impl TaskKind for BackfillKind {
             .map_err(sort_error)?;
         tracing::info!(task = task.id, objects = deleted, "objects of the task deleted");
         Ok(())
+    }
+}
+
+impl BackfillKind {
+    /// `step`: of the three.
+    pub(super) async fn run_step(
+        &self,
+        step: usize,
+        context: &SubtaskContext,
+        meta: &BuildMeta,
+    ) -> Result<Value, TaskError> {
+        match step {
+            READ_STEP => read::run(&self.engine, context, meta).await,
+            MERGE_STEP => ingest::run_merge(&self.engine, context, meta).await,
+            INGEST_STEP if meta.finds_conflicts() => resolve::collect(&self.engine, context, meta).await,
+            INGEST_STEP => ingest::run(&self.engine, context, meta).await,
+            step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::distinct::Distinct;
+use super::shuffle::Layout;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::import::{ImportInto, Remarks};
@@ -29,6 +30,9 @@ pub(crate) const INGEST_STEP: usize = 2;
 /// The same behind the steps in which an import finds the rows that are to be left out.
 pub(crate) const RESOLVING_KIND: &str = "resolve-and-backfill";
 pub(crate) const RESOLVING_STEPS: [&str; 3] = ["read-keys", "merge-keys", "collect-conflicts"];
+
+/// Without runs, but for what is lost: see `shuffle`.
+pub(crate) const SHUFFLING_KIND: &str = "shuffle-and-backfill";
 
 /// reconcile → verify.
 pub(crate) const FINISH_KIND: &str = "finish";
@@ -58,6 +62,9 @@ pub(crate) struct BuildMeta {
     /// About how many there are; 0: not known.
     #[serde(default)]
     pub rows: u64,
+    /// Where entries are pushed to; `None`: they are sorted into runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
     /// The partition that a subtask is about.
     #[serde(skip)]
     pub partition: Option<TableId>,
@@ -74,6 +81,12 @@ impl BuildMeta {
         let partition = self.table.partition.as_ref();
         let partition = partition.and_then(|_| decode_table_id(&range.start));
         self.of_partition(partition)
+    }
+
+    /// Of a build that is shuffled.
+    pub(crate) fn layout(&self) -> Result<&Layout> {
+        let missing = || DdlError::bug("a shuffle without its ranges");
+        self.layout.as_ref().ok_or_else(missing)
     }
 
     /// Steps of its task before read-index.
@@ -257,6 +270,9 @@ pub(crate) struct ReadOutput {
     /// Of an import's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gathered: Option<Gathered>,
+    /// Entries, for each range of a shuffle.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pushed: Vec<u64>,
 }
 
 /// An object with a piece of a table's statistics.
@@ -279,6 +295,19 @@ pub(crate) struct ReadIndex {
     pub distinct: Distinct,
 }
 
+impl ReadIndex {
+    /// Before anything is known of where the entries are.
+    pub(crate) fn of(index_id: IndexId, entries: EntryDigest) -> ReadIndex {
+        ReadIndex {
+            index_id,
+            entries,
+            ingested: EntryDigest::default(),
+            runs: Vec::new(),
+            distinct: Distinct::default(),
+        }
+    }
+}
+
 /// What a subtask of merge-sort made.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct MergeOutput {
@@ -289,9 +318,12 @@ pub(crate) struct MergeOutput {
 }
 
 /// What a subtask of write&ingest made.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct IngestOutput {
     pub index_id: IndexId,
+    /// Its range of a shuffle, if it has not found the entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost: Option<usize>,
     pub ingested: EntryDigest,
     #[serde(default)]
     pub distinct: Distinct,
@@ -321,6 +353,9 @@ pub(crate) struct ReadMeta {
     /// About; 0: not known.
     #[serde(default)]
     pub rows: u64,
+    /// Ranges of a shuffle, ascending: only their entries are wanted, in runs. Empty: all are.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<usize>,
 }
 
 /// Where a subtask has its rows from.
@@ -355,6 +390,7 @@ impl ReadMeta {
             alone: false,
             source,
             rows,
+            lost: Vec::new(),
         }
     }
 }

@@ -29,7 +29,8 @@
 //! all along, and barrier and reconciling are left out.
 //!
 //! Two kinds of task: `backfill` (read-index → merge-sort → write&ingest), and, behind the barrier, `finish` (reconcile →
-//! verify). Planning looks at durable rows alone; zero subtasks are an ordinary plan of every step.
+//! verify). Planning looks at durable rows alone; zero subtasks are an ordinary plan of every step. Where entries fit in
+//! memory, the first does without runs: see `shuffle`.
 
 pub(crate) mod captured;
 mod conflict;
@@ -43,6 +44,7 @@ mod plan;
 mod read;
 mod reconcile;
 mod resolve;
+pub(crate) mod shuffle;
 pub mod sizing;
 mod statistics;
 mod verify;
@@ -75,6 +77,7 @@ use crate::ids::JobId;
 use crate::import::{FileText, MakeRows, SourceFile};
 use crate::job::Rows;
 use meta::BuildMeta;
+use shuffle::{Inboxes, ShuffleTransport};
 
 /// How often a running subtask looks whether ADMIN ALTER DDL JOBS changed something.
 const MAX_SETTINGS_AGE: Duration = Duration::from_secs(1);
@@ -121,6 +124,8 @@ pub struct Backfill {
     limiters: Mutex<HashMap<JobId, Arc<LiveSettings>>>,
     /// Brought by the crates above, once they have started.
     row_maker: OnceLock<Arc<dyn MakeRows>>,
+    pub(crate) transport: OnceLock<Arc<dyn ShuffleTransport>>,
+    pub(crate) inboxes: Inboxes,
 }
 
 /// Settings of a running job that may change while it runs.
@@ -140,6 +145,8 @@ impl Backfill {
     pub fn new(config: BackfillConfig) -> Arc<Backfill> {
         let rows = Rows::new(config.store.clone());
         Arc::new(Backfill {
+            inboxes: Inboxes::new(config.memory.clone()),
+            transport: OnceLock::new(),
             config,
             rows,
             limiters: Mutex::default(),

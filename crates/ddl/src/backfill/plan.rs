@@ -72,7 +72,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     for (range, pieces) in &facts.tables {
         let ranges = cut_range(range, pieces, input.slots);
         check_cover(range, &ranges)?;
-        let whole = ranges.len() == 1 && meta.import.is_none();
+        let whole = ranges.len() == 1 && meta.import.is_none() && meta.layout.is_none();
         let alone = whole && facts.tables.len() == 1;
         let of_table = u128::from(meta.rows) * u128::from(bytes(pieces)) / u128::from(all.max(1));
         let rows = (of_table as u64).div_ceil(ranges.len() as u64);
@@ -83,6 +83,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
                 alone,
                 source: Source::Table,
                 rows,
+                lost: Vec::new(),
             })?);
         }
     }

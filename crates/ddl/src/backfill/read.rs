@@ -1,4 +1,4 @@
-//! A subtask of read-index: rows of one range at the snapshot, to entries of every index, to sorted runs. Keys are
+//! A subtask of read-index: rows of one range at the snapshot, to entries of every index, to sorted runs or to the nodes of a shuffle. Keys are
 //! sorted without what all keys of an index begin with.
 
 mod copying;
@@ -16,12 +16,13 @@ use serde_json::Value;
 
 use super::conflict::add_duplicates;
 use super::distinct::Distinct;
-use super::ingest::{Ingesting, observed};
+use super::ingest::{self, observed};
 use super::meta::{
     AS_READ, BuildFailure, BuildMeta, COPIES, ReadIndex, ReadMeta, ReadOutput, Source, cancelled, parse,
     sort_error, store_error, value,
 };
-use super::sizing::{BATCH_BYTES, SCAN_BYTES, sorters};
+use super::shuffle::{Layout, Outbox};
+use super::sizing::{SCAN_BYTES, sorters};
 use super::{Backfill, statistics};
 use crate::error::DdlError;
 use crate::import::READING_BYTES;
@@ -49,7 +50,9 @@ pub(super) async fn run(
     let slot_bytes = engine.slot_budget_bytes().saturating_sub(source_bytes);
     let statistics_bytes = statistics::memory_bytes(meta, slot_bytes.saturating_sub(SCAN_BYTES + least));
     let slot_bytes = slot_bytes - statistics_bytes;
+    let pushes_to = meta.layout.as_ref().filter(|_| part.lost.is_empty());
     let (at_once, per_index) = match meta.import {
+        _ if pushes_to.is_some() => (meta.index_ids.len(), 0),
         // Files are read once.
         Some(_) => (
             meta.index_ids.len(),
@@ -58,6 +61,7 @@ pub(super) async fn run(
         None => sorters(slot_bytes, meta.index_ids.len(), least),
     };
     let needed = per_index * at_once as u64 + SCAN_BYTES + source_bytes + statistics_bytes;
+    let needed = needed + pushes_to.map_or(0, |layout| Outbox::memory_bytes(layout.ranges.len()));
     let _memory = engine.take_memory(needed, context).await?;
 
     let reading = Reading {
@@ -67,6 +71,7 @@ pub(super) async fn run(
         storage,
         index_budget_bytes: per_index as usize,
         part: &part,
+        pushes_to,
     };
     let mut output = ReadOutput {
         partition: meta.partition,
@@ -91,14 +96,14 @@ pub(super) async fn run(
         if let Some(piece) = pass.statistics.take() {
             output.gathered = statistics::leave(engine, context, meta, &reading.storage, piece).await?;
         }
-        output.indexes = pass.finish(&mut progress).await?;
+        pass.finish(&mut output, &mut progress).await?;
         return Ok(value(&output)?);
     }
     for (pass, ids) in meta.index_ids.chunks(at_once).enumerate() {
         let mut scan = ReadPass::new(&reading, pass, ids)?;
         // Later ones find rows as the first has left them.
         let look = match pass {
-            0 => Look::begin(engine, context, meta, part.range.clone()).await?,
+            0 if part.lost.is_empty() => Look::begin(engine, context, meta, part.range.clone()).await?,
             _ => None,
         };
         let rows = scan.read(&part.range, look, &mut progress).await?;
@@ -107,7 +112,7 @@ pub(super) async fn run(
         } else if rows != output.rows {
             return Err(DdlError::bug(format!("{rows} rows, and {} at the first scan", output.rows)).into());
         }
-        output.indexes.extend(scan.finish(&mut progress).await?);
+        scan.finish(&mut output, &mut progress).await?;
     }
     Ok(value(&output)?)
 }
@@ -121,6 +126,16 @@ struct Reading<'a> {
     /// What each index's sorter may take.
     index_budget_bytes: usize,
     part: &'a ReadMeta,
+    pushes_to: Option<&'a Layout>,
+}
+
+impl Reading<'_> {
+    fn report(&self, mut progress: Progress) {
+        let stats = self.storage.stats();
+        progress.object_requests = stats.requests();
+        progress.object_bytes = stats.bytes_in + stats.bytes_out;
+        self.context.progress(progress);
+    }
 }
 
 /// One scan of the range, for some of the indexes.
@@ -129,7 +144,9 @@ struct ReadPass<'a> {
     ids: &'a [i64],
     extension: Extension,
     encoders: Vec<IndexEncoder>,
+    /// One for each index, or else the outbox.
     sorters: Vec<RunSorter>,
+    outbox: Option<Outbox<'a>>,
     /// Where rows are copied, and nothing else is made of them.
     copying: Option<Copying<'a>>,
     /// Of an import, as long as nothing went wrong with them.
@@ -144,7 +161,7 @@ impl<'a> ReadPass<'a> {
             .engine
             .run_prefix(task.id, subtask.step, subtask.ordinal, subtask.attempt);
         let mut sorters = Vec::with_capacity(ids.len());
-        for (&id, position) in ids.iter().zip(0..) {
+        for (&id, position) in ids.iter().zip(0..).filter(|_| of.pushes_to.is_none()) {
             let options = SorterOptions {
                 budget_bytes: of.index_budget_bytes,
                 prefix: format!("{prefix}/{pass}-{position}"),
@@ -168,6 +185,9 @@ impl<'a> ReadPass<'a> {
                     .map(|copier| Copying::new(copier, subtask.ordinal)),
                 _ => None,
             },
+            outbox: of
+                .pushes_to
+                .map(|layout| Outbox::new(of.engine, of.context, layout, ids)),
             statistics: None,
             buffers: Default::default(),
             sorters,
@@ -203,12 +223,14 @@ impl<'a> ReadPass<'a> {
             if let Some(look) = &mut look {
                 look.at(&mut batch).await?;
             }
-            report
-                .waiting_for(Bottleneck::ObjectStorage, self.sort(&batch))
-                .await?;
+            let waits_for = match self.outbox {
+                Some(_) => Bottleneck::Network,
+                None => Bottleneck::ObjectStorage,
+            };
+            report.waiting_for(waits_for, self.sort(&batch)).await?;
             rows += batch.len() as u64;
             progress.rows = progress.rows.max(rows);
-            self.report(*progress);
+            self.of.report(*progress);
         }
         if let Some(look) = look {
             look.finish().await?;
@@ -227,13 +249,18 @@ impl<'a> ReadPass<'a> {
             return copying.take(rows, &mut self.sorters).await;
         }
         let [mut key_buf, mut value_buf, mut extended] = std::mem::take(&mut self.buffers);
+        let lost = &self.of.part.lost;
+        let layout = self.of.meta.layout.as_ref().filter(|_| !lost.is_empty());
+        let ranges = layout
+            .iter()
+            .flat_map(|layout| self.ids.iter().map(|id| layout.of_index(*id)));
+        let ranges: Vec<_> = ranges.collect();
         for (index, (key, row)) in rows.iter().enumerate() {
             background::at(index);
             let handle = decode_record_handle(key).map_err(DdlError::from)?;
             let row = self.extension.extend(row, handle, &mut extended);
             let row = row.map_err(DdlError::from)?;
-            let sorters = self.encoders.iter_mut().zip(&mut self.sorters);
-            for (at, (encoder, sorter)) in sorters.enumerate() {
+            for (at, encoder) in self.encoders.iter_mut().enumerate() {
                 if !self.extension.has(at) {
                     continue;
                 }
@@ -241,7 +268,16 @@ impl<'a> ReadPass<'a> {
                 let mut next = |key: &mut _, value: &mut _| entries.next(key, value).map_err(DdlError::from);
                 while next(&mut key_buf, &mut value_buf)?.is_some() {
                     let key = &key_buf[INDEX_PREFIX_LEN..];
-                    if !sorter.push(key, &value_buf).map_err(sort_error)? {
+                    if let Some(outbox) = &mut self.outbox {
+                        if let Some(range) = outbox.push(at, key, &value_buf) {
+                            outbox.send_and_push(range, key, &value_buf).await?;
+                        }
+                        continue;
+                    }
+                    let is_lost =
+                        |layout: &Layout| lost.binary_search(&layout.find(&ranges[at], key)).is_ok();
+                    let sorter = &mut self.sorters[at];
+                    if layout.is_none_or(is_lost) && !sorter.push(key, &value_buf).map_err(sort_error)? {
                         sorter.spill_and_push(key, &value_buf).await.map_err(sort_error)?;
                     }
                 }
@@ -251,14 +287,20 @@ impl<'a> ReadPass<'a> {
         Ok(())
     }
 
-    fn report(&self, mut progress: Progress) {
-        let stats = self.of.storage.stats();
-        progress.object_requests = stats.requests();
-        progress.object_bytes = stats.bytes_in + stats.bytes_out;
-        self.of.context.progress(progress);
-    }
-
-    async fn finish(mut self, progress: &mut Progress) -> Result<Vec<ReadIndex>, TaskError> {
+    /// Adds to `output` what has become of its indexes.
+    async fn finish(mut self, output: &mut ReadOutput, progress: &mut Progress) -> Result<(), TaskError> {
+        if let Some(outbox) = self.outbox.take() {
+            let finished = self
+                .of
+                .context
+                .report
+                .waiting_for(Bottleneck::Network, outbox.finish());
+            let digests;
+            (digests, output.pushed) = finished.await?;
+            let indexes = self.ids.iter().zip(digests);
+            output.indexes = indexes.map(|(id, entries)| ReadIndex::of(*id, entries)).collect();
+            return Ok(());
+        }
         let mut failure: Option<BuildFailure> = None;
         let mut all = Vec::with_capacity(self.ids.len());
         for (&index_id, sorter) in self.ids.iter().zip(std::mem::take(&mut self.sorters)) {
@@ -280,13 +322,7 @@ impl<'a> ReadPass<'a> {
         let mut indexes = Vec::with_capacity(all.len());
         for (index_id, sorted) in all {
             // The same row read twice would be a bug of the scan; what was collapsed shows in the totals.
-            let mut index = ReadIndex {
-                index_id,
-                entries: sorted.pushed,
-                ingested: EntryDigest::default(),
-                runs: Vec::new(),
-                distinct: Distinct::default(),
-            };
+            let mut index = ReadIndex::of(index_id, sorted.pushed);
             match sorted.run {
                 SortedRun::InMemory(entries) => {
                     (index.ingested, index.distinct) = self.ingest(index_id, entries, progress).await?;
@@ -301,11 +337,9 @@ impl<'a> ReadPass<'a> {
             index.ingested = in_order.finish().await?;
             index.entries.merge(&index.ingested);
         }
-        let stats = self.of.storage.stats();
-        progress.object_requests = stats.requests();
-        progress.object_bytes = stats.bytes_in + stats.bytes_out;
-        self.of.context.progress(*progress);
-        Ok(indexes)
+        self.of.report(*progress);
+        output.indexes.extend(indexes);
+        Ok(())
     }
 
     /// All of the index fitted in memory: nothing touches object storage.
@@ -318,23 +352,13 @@ impl<'a> ReadPass<'a> {
         if entries.is_empty() {
             return Ok(Default::default());
         }
-        let prefix = self.of.meta.key_prefix(index_id);
-        let ingesting = Ingesting::begin(
-            self.of.engine,
-            self.of.context,
-            self.of.meta,
-            KeyRange::prefix(&prefix),
-        );
-        let mut ingesting = ingesting.await?.counting(self.of.meta, index_id)?;
-        let mut entries = entries.with_key_prefix(&prefix);
-        let mut batch = KvBatch::new();
-        while entries.next_batch(&mut batch, BATCH_BYTES) {
-            ingesting.write(&batch).await?;
-            progress.rows_written += batch.len() as u64;
-            progress.bytes_written += batch.bytes() as u64;
-            self.report(*progress);
-        }
-        let distinct = ingesting.finish().await?;
-        Ok((entries.digest(), distinct))
+        let mut entries = entries.with_key_prefix(&self.of.meta.key_prefix(index_id));
+        let (of, before) = (self.of, *progress);
+        let report = |rows, bytes| {
+            (progress.rows_written, progress.bytes_written) =
+                (before.rows_written + rows, before.bytes_written + bytes);
+            of.report(*progress);
+        };
+        ingest::of_memory(of.engine, of.context, of.meta, index_id, &mut entries, report).await
     }
 }

@@ -70,6 +70,7 @@ pub(super) async fn keep(
     }
     or_none(meta, kept);
     Ok(value(&IngestOutput {
+        lost: None,
         index_id: COPIES,
         ingested: EntryDigest::default(),
         distinct: Distinct::default(),

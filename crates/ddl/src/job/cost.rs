@@ -20,6 +20,8 @@ pub struct BuildCost {
     pub requests: u64,
     /// To it and from it.
     pub object_bytes: u64,
+    /// Entries go straight to the nodes that sort them, and not through runs.
+    pub is_shuffled: bool,
     /// What the work of each step would take on some machine, with the threads that it can keep busy and at this load and share: by it
     /// builds of different kind and size are compared. 0: the step will have nothing to do.
     pub supposed_seconds: [f64; BUILD_STEPS.len()],

@@ -162,6 +162,8 @@ pub struct ReorgMeta {
     pub window: String,
     /// `ilmenite_ddl_manual_recovery`
     pub manual_recovery: bool,
+    /// `ilmenite_ddl_shuffle`
+    pub shuffles: bool,
     /// How often the build was started: a pause too long, or a lost snapshot, starts it anew.
     pub round: u32,
     /// Entries the build ingested, of all its indexes.
@@ -222,6 +224,9 @@ pub struct Job {
     pub estimated: Option<BuildCost>,
     #[serde(default)]
     pub taken: Option<BuildCost>,
+    /// From the estimate to the task, whose row keeps it.
+    #[serde(skip)]
+    pub(crate) layout: Option<crate::backfill::shuffle::Layout>,
     /// What was found equal in the table and in each new index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedIndex>,
@@ -408,6 +413,7 @@ impl Job {
                 verify: settings.verify,
                 window: settings.window.clone(),
                 manual_recovery: settings.manual_recovery,
+                shuffles: settings.shuffles,
                 round: 0,
                 ingested: 0,
             },
@@ -422,6 +428,7 @@ impl Job {
             row_count: 0,
             estimated: None,
             taken: None,
+            layout: None,
             verified: Vec::new(),
             snapshot: Timestamp::ZERO,
             start_ts: now,

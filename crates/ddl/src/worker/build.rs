@@ -18,8 +18,9 @@ use super::outcome::{Action, StepError, StepResult};
 use crate::backfill::distinct::{Distinct, KeyColumns};
 use crate::backfill::meta::{
     BACKFILL_KIND, BuildFailure, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput,
-    READ_STEP, RESOLVING_KIND, ReadOutput, VERIFY_STEP, VerifyPart, parse, value,
+    READ_STEP, RESOLVING_KIND, ReadOutput, SHUFFLING_KIND, VERIFY_STEP, VerifyPart, parse, value,
 };
+use crate::backfill::shuffle::{READ_LOST_STEP, ShuffleKind};
 use crate::error::DdlError;
 use crate::job::{Conflict, Job, JobState, Stage, Sweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 use crate::statement::{DdlStatement, Verify};
@@ -73,6 +74,7 @@ impl Worker {
             verify: job.reorg.verify,
             import,
             rows: job.estimated.map_or(0, |cost| cost.rows),
+            layout: job.layout.clone(),
             partition: None,
         };
         Ok(value(&meta)?)
@@ -93,6 +95,7 @@ impl Worker {
         };
         let kind = match job.statement.import() {
             Some(import) if import.resolves() => RESOLVING_KIND,
+            _ if job.layout.is_some() => SHUFFLING_KIND,
             _ => BACKFILL_KIND,
         };
         self.submit(txn, job, table, job.backfill_key(), kind, only_at)
@@ -201,8 +204,12 @@ impl Worker {
             false => None,
         };
         for status in self.job_tasks(job).await? {
-            let sorts = [BACKFILL_KIND, RESOLVING_KIND].contains(&&*status.task.kind);
-            if let Some(uri) = uri.as_ref().filter(|_| sorts && status.task.step.is_some()) {
+            let has_runs = match &*status.task.kind {
+                BACKFILL_KIND | RESOLVING_KIND => status.task.step.is_some(),
+                SHUFFLING_KIND => ShuffleKind::has_runs(&status.task),
+                _ => false,
+            };
+            if let Some(uri) = uri.as_ref().filter(|_| has_runs) {
                 let sweep = Sweep::new(status.task.id, uri.clone(), txn.start_ts().millis());
                 txn.put(sweep_key(sweep.task_id), encode(&sweep)?, Check::None)?;
             }
@@ -320,7 +327,10 @@ impl Worker {
         let meta: BuildMeta = parse(&task.meta)?;
         let before = meta.steps_before();
         let reads: Vec<ReadOutput> = self.outputs(&task, before + READ_STEP).await?;
-        let ingests: Vec<IngestOutput> = self.outputs(&task, before + INGEST_STEP).await?;
+        let mut ingests: Vec<IngestOutput> = self.outputs(&task, before + INGEST_STEP).await?;
+        if ingests.iter().any(|ingest| ingest.lost.is_some()) {
+            ingests.extend(self.outputs(&task, READ_LOST_STEP + INGEST_STEP).await?);
+        }
         next.row_count = reads.iter().map(|r| r.rows).sum();
         note_read(next, &reads)?;
         let mut ingested = 0;

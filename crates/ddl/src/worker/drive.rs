@@ -163,7 +163,9 @@ impl Worker {
             Stage::Validating => self.watch_validation(stored, &mut next, term, interrupt).await?,
             Stage::WriteOnly => {
                 self.stop_earlier_rounds(job, term, interrupt).await?;
-                next.estimated = self.estimate_of_build(job).await;
+                let estimate = self.estimate_of_build(job).await;
+                next.estimated = estimate.as_ref().map(|estimate| estimate.cost);
+                next.layout = estimate.and_then(|estimate| estimate.layout);
                 Action::StartBuild
             }
             Stage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,

@@ -1,5 +1,5 @@
 //! What a build will take: reckoned from what the store knows of its table, from a sample of the rows, and by how long the last builds
-//! took. Nothing rests on it but what people are told, and the refusal of an import for which there is no room by far.
+//! took. Nothing rests on it but what people are told, which way the sort tries first, and the refusal of an import for which there is no room by far.
 
 use std::time::Duration;
 
@@ -10,39 +10,21 @@ use ilmenite_store::{KeyRange, KvBatch, Region};
 use ilmenite_table::{Piece, cut_range};
 
 use super::Worker;
-use super::rates::{Rates, Steps};
+use super::rates::Rates;
 use super::sample::{Entries, RowsKnown, Sample};
+use super::way::{Way, Workers};
 use crate::backfill::StorageAt;
-use crate::backfill::meta::{INGEST_STEP, READ_STEP};
+use crate::backfill::shuffle::{Layout, Owner, SampledIndex, Sorter};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
 use crate::error::{DdlError, Result};
 use crate::import::ImportInto;
 use crate::job::{BuildCost, Job};
-use crate::statement::Verify;
 
 /// A build does not wait longer for being estimated.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Nor for more rows to be counted; who asks beforehand does.
 const COUNTED_FOR_BUILDS: u64 = 20_000;
 pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
-
-/// What work costs a processor, in nanoseconds, as measured on one machine: of builds that are not tiny only how these compare
-/// matters. Rows are read for the build and for its verification.
-const ROW_NANOS: f64 = 100.0;
-const ROW_BYTE_NANOS: f64 = 0.5;
-/// A row that is made of text.
-const MADE_BYTE_NANOS: f64 = 5.0;
-/// For an entry, and for each of its bytes.
-const SORTED_NANOS: (f64, f64) = (220.0, 4.0);
-const INGESTED_NANOS: (f64, f64) = (550.0, 2.0);
-const VERIFIED_NANOS: (f64, f64) = (50.0, 1.5);
-/// Runs on object storage are compressed.
-const PACKED_BYTE_NANOS: f64 = 2.5;
-const UNPACKED_BYTE_NANOS: f64 = 1.0;
-/// Of a unique index's entries, while statements take all of the machine.
-const RECONCILED_SHARE: f64 = 0.1;
-/// However busy statements keep the machine, a build has this share of it.
-const LEAST_SHARE: f64 = 0.15;
 
 /// Fewer first rows say too little of the others to refuse an import for them.
 const TELLING_ROWS: usize = 256;
@@ -57,6 +39,9 @@ pub struct BuildEstimate {
     pub indexes: Vec<EstimatedIndex>,
     /// What is sorted goes through object storage.
     pub through_storage: bool,
+    /// Why it is shuffled, or why not; `None`: there is no such choice.
+    pub way: Option<String>,
+    pub(super) layout: Option<Layout>,
     /// At most, on each node that works on it.
     pub memory_bytes: u64,
     /// Free room that it needs where rows are stored, and where it sorts.
@@ -93,15 +78,6 @@ pub struct ImportEstimate {
     pub least_bytes: u64,
 }
 
-/// Who could work on the job.
-struct Workers {
-    nodes: u32,
-    slots: u32,
-    threads: u32,
-    /// Of the node with most.
-    threads_of_one: u32,
-}
-
 /// A table, or a partition, as the store knows it.
 struct Part {
     regions: Vec<Region>,
@@ -112,21 +88,9 @@ struct Part {
     made_bytes: u64,
 }
 
-/// How a build will go.
-struct Way {
-    /// Subtasks of read-index, and of write&ingest.
-    reads: u64,
-    ranges: u64,
-    made_bytes: u64,
-    sorted: Forecast,
-    through_storage: bool,
-    is_unique: bool,
-    verify: Verify,
-}
-
 impl Worker {
     /// For a build that begins: `None`, if that cannot be told soon.
-    pub(super) async fn estimate_of_build(&self, job: &Job) -> Option<BuildCost> {
+    pub(super) async fn estimate_of_build(&self, job: &Job) -> Option<BuildEstimate> {
         let view = self.catalog.view();
         let table = view
             .table_by_id(job.table_id)
@@ -144,7 +108,12 @@ impl Worker {
                 .map(Some)
         };
         let error = match tokio::time::timeout(PATIENCE, estimating).await {
-            Ok(Ok(estimate)) => return estimate.map(|estimate| estimate.cost),
+            Ok(Ok(estimate)) => {
+                if let Some(reason) = estimate.as_ref().and_then(|estimate| estimate.way.as_ref()) {
+                    tracing::info!(job = job.id, reason, "way of the sort chosen");
+                }
+                return estimate;
+            }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "it takes too long".into(),
         };
@@ -180,9 +149,52 @@ impl Worker {
         let mut estimate = self
             .measure(job, table, &parts, &indexes, &mut sample, countable)
             .await?;
+        // A table that one subtask reads is sorted by that.
+        if let [part] = &parts[..]
+            && part.subtasks > 1
+            && !indexes.is_empty()
+            && table.partition.is_none()
+            && table.new_division.is_none()
+            && !job.statement.imports()
+        {
+            let sampled = indexes.iter().zip(&estimate.indexes).zip(&sample.entries);
+            let sampled = sampled.map(|((index, all), sample)| SampledIndex {
+                id: index.id,
+                entries: all.entries,
+                bytes: all.bytes.saturating_sub(all.entries * INDEX_PREFIX_LEN as u64),
+                keys: sample
+                    .keys
+                    .iter()
+                    .map(|(key, _)| &key[INDEX_PREFIX_LEN..])
+                    .collect(),
+            });
+            let layout = self.layout(job, sampled.collect(), &workers, part.subtasks);
+            estimate.way = Some(layout.as_ref().map_or_else(String::clone, Layout::describe));
+            estimate.cost.is_shuffled = layout.is_ok();
+            estimate.layout = layout.ok();
+        }
         self.reckon(job, &parts, &workers, uri, &indexes, &mut estimate)
             .await?;
         Ok(estimate)
+    }
+
+    /// `Err`: why the build is not shuffled.
+    fn layout(
+        &self,
+        job: &Job,
+        indexes: Vec<SampledIndex<'_>>,
+        workers: &Workers,
+        parts: u64,
+    ) -> std::result::Result<Layout, String> {
+        let sorters = &workers.sorters;
+        let can_push = self.backfill.transport.get().is_some();
+        let is_reached = |sorter: &Sorter| can_push && !sorter.owner.status_address.is_empty();
+        if !job.reorg.shuffles {
+            return Err("ilmenite_ddl_shuffle is OFF".into());
+        } else if workers.nodes > 1 && !sorters.iter().all(is_reached) {
+            return Err("not all nodes have a status port".into());
+        }
+        Layout::new(indexes, sorters, parts)
     }
 
     /// Of an import in which `readers` subtasks make `times` as many rows of files as `first` has.
@@ -319,6 +331,8 @@ impl Worker {
                 ..BuildCost::default()
             },
             through_storage: job.reorg.use_cloud_storage,
+            way: None,
+            layout: None,
             memory_bytes: 0,
             disk_bytes: 0,
             threads: 0,
@@ -384,7 +398,9 @@ impl Worker {
                 ranges += unsorted.ranges;
             }
         }
-        if job.statement.import().is_some_and(ImportInto::resolves) {
+        if let Some(layout) = &estimate.layout {
+            (sorted, ranges) = (Forecast::default(), layout.ranges.len() as u64);
+        } else if job.statement.import().is_some_and(ImportInto::resolves) {
             // All is written once more, to find what is left out.
             sorted += sorted;
         }
@@ -401,13 +417,18 @@ impl Worker {
             ranges,
             sorted,
             through_storage,
+            is_shuffled: cost.is_shuffled,
             is_unique: indexes.iter().any(|index| index.unique),
             verify: job.reorg.verify,
         };
         cost.write_speed = job.reorg.max_write_speed;
         estimate.builds = way.foretell(cost, workers, &rates);
         let buffered = cost.bytes + cost.entries * 40 + (u64::from(workers.threads_of_one) * least);
-        estimate.memory_bytes = (slot_bytes * u64::from(workers.threads_of_one)).min(buffered);
+        let most_bytes = match cost.is_shuffled {
+            true => self.backfill.config.memory.status().limit_bytes,
+            false => slot_bytes * u64::from(workers.threads_of_one),
+        };
+        estimate.memory_bytes = most_bytes.min(buffered);
         estimate.disk_bytes = cost.bytes + if through_storage { 0 } else { sorted.stored_bytes };
         Ok(())
     }
@@ -421,6 +442,7 @@ impl Worker {
             slots: 0,
             threads: 0,
             threads_of_one: 1,
+            sorters: Vec::new(),
         };
         for node in self.catalog.live_nodes().await? {
             if (scope.is_empty() || *scope == node.service_scope) && (!only_here || node.local_id == here) {
@@ -432,163 +454,29 @@ impl Worker {
                 workers.slots += node.slots;
                 workers.threads += threads;
                 workers.threads_of_one = workers.threads_of_one.max(threads);
+                if !node.shuffles {
+                    continue;
+                }
+                // What a node tells of itself is as old as its lease's last renewal.
+                let own_bytes = self.backfill.config.memory.status().limit_bytes;
+                let budget_bytes = match node.health.build_budget_bytes {
+                    told @ 1.. if node.id != self.catalog.node_id() => told.min(own_bytes),
+                    _ => own_bytes,
+                };
+                let owner = Owner {
+                    node_id: node.id,
+                    status_address: node.status_address,
+                };
+                workers.sorters.push(Sorter {
+                    owner,
+                    threads,
+                    budget_bytes,
+                    // Of other builds each has about as much as this one.
+                    held_bytes: self.backfill.inboxes.held_bytes(),
+                });
             }
         }
         (workers.slots, workers.threads) = (workers.slots.max(1), workers.threads.max(1));
         Ok(workers)
     }
-}
-
-impl Way {
-    /// Puts down the times of `cost`. Returns how many builds tell of them.
-    fn foretell(&self, cost: &mut BuildCost, workers: &Workers, rates: &Rates) -> usize {
-        cost.writing_nodes = u64::from(workers.nodes).min(self.writers()) as u32;
-        cost.free_seconds = self.work_seconds(cost, workers);
-        cost.supposed_seconds = self.by_steps(cost.free_seconds);
-        let Some((steps, waits)) = rates.predict(self.through_storage, cost) else {
-            return 0;
-        };
-        for (work, seconds) in cost.free_seconds.iter_mut().enumerate() {
-            let step = self.step_of(work);
-            if *seconds > 0.0 {
-                *seconds *= steps[step] / cost.supposed_seconds[step];
-            }
-        }
-        cost.step_seconds = self.by_steps(cost.planned_seconds());
-        cost.seconds = cost.step_seconds.iter().sum::<f64>() + waits;
-        rates.known(self.through_storage, cost)
-    }
-
-    /// In which step the work of that one is done: who has sorted in memory ingests, too.
-    fn step_of(&self, work: usize) -> usize {
-        match (work, self.sorted.objects) {
-            (INGEST_STEP, 0) => READ_STEP,
-            _ => work,
-        }
-    }
-
-    fn by_steps(&self, work_seconds: Steps) -> Steps {
-        let mut steps = Steps::default();
-        for (work, seconds) in work_seconds.into_iter().enumerate() {
-            steps[self.step_of(work)] += seconds;
-        }
-        steps
-    }
-
-    /// Subtasks that ingest.
-    fn writers(&self) -> u64 {
-        match self.sorted.objects {
-            0 => self.reads,
-            _ => self.ranges,
-        }
-    }
-
-    /// See `BuildCost::supposed_seconds`; but writing counts for write&ingest in any case.
-    fn work_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
-        let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
-        let of_entries = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
-        let packed_bytes = match self.through_storage && self.sorted.objects > 0 {
-            true => cost.bytes as f64,
-            false => 0.0,
-        };
-        let sorted = of_entries(SORTED_NANOS) + packed_bytes * PACKED_BYTE_NANOS;
-        let unpacked = packed_bytes * UNPACKED_BYTE_NANOS;
-        let ingested = of_entries(INGESTED_NANOS) + unpacked;
-        // The last round of subtasks takes as long as the others, however few they are.
-        let at_once = |subtasks: u64| {
-            let subtasks = subtasks.max(1);
-            subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
-        };
-        let seconds = |nanos: f64, threads: f64| nanos / workers.processors(threads, cost) / 1e9;
-        let made = self.made_bytes as f64 * MADE_BYTE_NANOS;
-        let reading = seconds(read + made + sorted, at_once(self.reads));
-        // The store writes on a thread of its own, beside each.
-        let ingesting = seconds(ingested, 2.0 * at_once(self.writers()));
-        let merging = match self.sorted.merges {
-            0 => 0.0,
-            merges => seconds(unpacked + sorted, at_once(merges)),
-        };
-        let reconciling = match self.is_unique {
-            true => seconds(RECONCILED_SHARE * cost.load * ingested, 1.0),
-            false => 0.0,
-        };
-        let verifying = match self.verify {
-            Verify::Full => seconds(read + of_entries(VERIFIED_NANOS), at_once(self.reads)),
-            Verify::Sort | Verify::Off => 0.0,
-        };
-        [reading, merging, ingesting, reconciling, verifying]
-    }
-}
-
-impl Workers {
-    /// How many processors so many threads of the build have, in the long run. Threads for all of them get what statements leave; a
-    /// single one waits only while statements have them all.
-    fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
-        let slots = f64::from(self.slots);
-        let threads = threads.min(slots);
-        let kept_to = f64::from(cost.processors * self.nodes.max(1));
-        // To the system a processor with threads of the idle class is idle: statements come to it as to any other.
-        let (usable, free) = match cost.processors {
-            0 => (threads, 1.0 - cost.load.powf(slots / threads)),
-            _ => (threads.min(kept_to), 1.0 - cost.load),
-        };
-        (usable * free.max(LEAST_SHARE)).min(threads * cost.share)
-    }
-}
-
-#[cfg(test)]
-#[test]
-fn each_step_has_the_processors_that_it_can_keep_busy() {
-    let workers = Workers {
-        nodes: 1,
-        slots: 2,
-        threads: 2,
-        threads_of_one: 2,
-    };
-    // In milliseconds of one processor: 480 to read and sort, 630 to ingest, 210 to verify; 100 to pack and 40 to unpack.
-    let supposed = |reads: u64, through_storage: bool, load: f64, share: f64| {
-        let cost = BuildCost {
-            rows: 1_000_000,
-            entries: 1_000_000,
-            bytes: 40_000_000,
-            load,
-            share,
-            ..BuildCost::default()
-        };
-        let way = Way {
-            reads,
-            made_bytes: 0,
-            ranges: 1,
-            sorted: Forecast {
-                objects: reads - 1,
-                ..Forecast::default()
-            },
-            through_storage,
-            is_unique: true,
-            verify: Verify::Full,
-        };
-        let seconds = way.by_steps(way.work_seconds(&cost, &workers));
-        seconds.map(|seconds| (seconds * 1000.0).round() as u64)
-    };
-    assert_eq!(supposed(1, true, 0.0, 1.0), [795, 0, 0, 0, 210], "in memory");
-    assert_eq!(supposed(4, false, 0.0, 1.0), [240, 0, 315, 0, 105]);
-    assert_eq!(supposed(3, false, 0.0, 1.0), [320, 0, 315, 0, 140], "two rounds");
-    assert_eq!(supposed(4, true, 0.0, 1.0), [290, 0, 335, 0, 105]);
-    assert_eq!(supposed(4, false, 0.5, 1.0), [480, 0, 630, 42, 210]);
-    assert_eq!(supposed(1, false, 0.5, 1.0), [1270, 0, 0, 42, 280], "one thread");
-    assert_eq!(supposed(4, false, 0.5, 0.25), [960, 0, 1260, 126, 420]);
-    let aside = BuildCost {
-        load: 0.5,
-        share: 1.0,
-        processors: 1,
-        ..BuildCost::default()
-    };
-    assert_eq!(
-        workers.processors(2.0, &aside),
-        0.5,
-        "half of the one they keep to"
-    );
-    let mut two = workers;
-    (two.nodes, two.slots) = (2, 4);
-    assert_eq!(two.processors(4.0, &aside), 1.0, "on each node");
 }

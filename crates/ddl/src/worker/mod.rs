@@ -33,6 +33,7 @@ mod submit;
 mod taken;
 mod ties;
 mod validate;
+mod way;
 
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use import_preview::ImportPreview;

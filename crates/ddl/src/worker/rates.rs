@@ -104,6 +104,10 @@ fn is_sorted_in_memory(cost: &BuildCost) -> bool {
     cost.supposed_seconds[INGEST_STEP] <= 0.0
 }
 
+fn has_runs(cost: &BuildCost) -> bool {
+    !is_sorted_in_memory(cost) && !cost.is_shuffled
+}
+
 impl Rates {
     pub(super) async fn read(store: &StoreRef) -> Result<Rates> {
         let row = rows::read(store, Bytes::from_static(KEY)).await?;
@@ -137,21 +141,21 @@ impl Rates {
 
     /// How many builds tell of this one.
     pub(super) fn known(&self, through_storage: bool, cost: &BuildCost) -> usize {
-        self.of_kind(through_storage, is_sorted_in_memory(cost)).count()
+        self.of_kind(through_storage, has_runs(cost)).count()
     }
 
     /// The newest first. To what is sorted in memory it is all the same where runs would go.
-    fn of_kind(&self, through_storage: bool, in_memory: bool) -> impl Iterator<Item = &Build> {
+    fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &Build> {
         let builds = self.builds.iter().rev();
         let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
         builds.filter(move |build| {
-            build.through_storage == through_storage || (in_memory && is_sorted_in_memory(&build.reckoned))
+            build.through_storage == through_storage || (!with_runs && !has_runs(&build.reckoned))
         })
     }
 
     /// What the work of each step of such a build will take, and all its waits. `None`: no build has told yet.
     pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(Steps, f64)> {
-        let builds = self.of_kind(through_storage, is_sorted_in_memory(cost));
+        let builds = self.of_kind(through_storage, has_runs(cost));
         if work_seconds(cost) <= 0.0 {
             let beside = builds.map(|build| build.beside_seconds);
             return Some((Steps::default(), beside.min_by(f64::total_cmp)?));
@@ -201,7 +205,8 @@ impl Build {
     /// much and sorted in the same way.
     fn likeness(&self, cost: &BuildCost) -> f64 {
         let entry_bytes = |of: &BuildCost| of.bytes.max(1) as f64 / of.entries.max(1) as f64;
-        let is_other_way = is_sorted_in_memory(&self.reckoned) != is_sorted_in_memory(cost);
+        let way = |of: &BuildCost| (is_sorted_in_memory(of), of.is_shuffled);
+        let is_other_way = way(&self.reckoned) != way(cost);
         let distances = [
             ((self.work_seconds + TELLING_SECONDS) / (work_seconds(cost) + TELLING_SECONDS)).ln(),
             (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln() * OTHER_LENGTH,

@@ -7,8 +7,9 @@ use super::Worker;
 use super::outcome::StepResult;
 use super::rates::Rates;
 use crate::backfill::meta::{
-    BACKFILL_KIND, BuildMeta, COPIES, IngestOutput, MERGE_STEP, MergeOutput, READ_STEP, ReadOutput,
+    BuildMeta, COPIES, FINISH_KIND, IngestOutput, MERGE_STEP, MergeOutput, READ_STEP, ReadOutput,
 };
+use crate::backfill::shuffle::READ_LOST_STEP;
 use crate::error::DdlError;
 use crate::job::{BuildCost, Job};
 
@@ -25,9 +26,15 @@ impl Worker {
         ingests: &[IngestOutput],
     ) -> StepResult<BuildCost> {
         let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-        let merges: Vec<MergeOutput> = self.outputs(task, MERGE_STEP).await?;
+        // Of a shuffle only what was lost has runs.
+        let (runs_from, again) = match meta.layout {
+            Some(_) => (READ_LOST_STEP, self.outputs(task, READ_LOST_STEP).await?),
+            None => (READ_STEP, Vec::new()),
+        };
+        let merges: Vec<MergeOutput> = self.outputs(task, runs_from + MERGE_STEP).await?;
         let mut cost = BuildCost {
             rows: reads.iter().map(|read| read.rows).sum(),
+            is_shuffled: meta.layout.is_some(),
             ..BuildCost::default()
         };
         let at_once = reads.iter().flat_map(|read| &read.indexes);
@@ -41,6 +48,7 @@ impl Worker {
         }
         let runs = reads
             .iter()
+            .chain(&again)
             .flat_map(|read| &read.indexes)
             .flat_map(|index| &index.runs);
         if meta.use_cloud_storage {
@@ -80,9 +88,10 @@ impl Worker {
 
 /// From the first subtask's begin to the last one's end, of each step. What was interrupted tells nothing.
 fn add_steps(cost: &mut BuildCost, task: &Task, subtasks: &[Subtask]) {
-    let is_first = task.kind == BACKFILL_KIND;
+    let is_first = task.kind != FINISH_KIND;
     let is_known = is_first || cost.step_seconds.iter().any(|seconds| *seconds > 0.0);
-    if !is_known || subtasks.iter().any(|subtask| subtask.attempt > 1) {
+    let is_repeated = |subtask: &Subtask| subtask.attempt > 1 || subtask.step >= READ_LOST_STEP;
+    if !is_known || subtasks.iter().any(is_repeated) {
         cost.step_seconds = Default::default();
         return;
     }

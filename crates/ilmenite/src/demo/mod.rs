@@ -183,8 +183,9 @@ impl<'a> Demo<'a> {
         );
 
         let mut conn = self.connect().await?;
+        // As a table is sorted that is too large for memory.
         let set = format!(
-            "SET GLOBAL tidb_cloud_storage_uri = '{}'",
+            "SET GLOBAL tidb_cloud_storage_uri = '{}', GLOBAL ilmenite_ddl_shuffle = OFF",
             uri.replace('\'', "''")
         );
         execute(&mut conn, &set).await?;

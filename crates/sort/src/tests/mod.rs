@@ -6,6 +6,7 @@ mod failpoints;
 mod faults;
 mod forecast;
 mod format;
+mod parcels;
 mod planning;
 mod s3;
 mod sorting;

@@ -46,13 +46,13 @@ async fn what_fits_never_touches_storage() {
         panic!("spilled")
     };
     entries.sort();
-    assert_eq!(sorted.digest(), output.pushed);
     let mut batch = KvBatch::new();
     let mut got = Vec::new();
     while sorted.next_batch(&mut batch, 10_000) {
         got.extend(batch.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
     }
     assert_eq!(got, entries);
+    assert_eq!(sorted.digest(), output.pushed);
     assert_eq!(storage.stats(), RequestStats::default());
 }
 
@@ -311,7 +311,10 @@ async fn duplicates_in_memory_and_across_runs() {
                 .unwrap();
             assert_eq!(sorted.pushed, all);
             let (kept, found) = match sorted.run {
-                SortedRun::InMemory(kept) => (kept.digest(), sorted.duplicates),
+                SortedRun::InMemory(mut kept) => {
+                    kept.next_batch(&mut KvBatch::new(), usize::MAX);
+                    (kept.digest(), sorted.duplicates)
+                }
                 SortedRun::Stored(runs) => {
                     assert!(runs.len() > 1);
                     let options = merge_options(64 * MIB, policy);

@@ -54,6 +54,7 @@ pub use context::{
 pub use elements::ElementsAsked;
 pub use json_table::JsonTable;
 pub use kernel::assign::convert_for_column;
+pub use kernel::assign::plain::PlainText;
 pub use kernel::compare::{CmpOp, Comparer};
 pub use mode::SqlMode;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};

@@ -13,7 +13,7 @@ use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
 use ilmenite_ddl::{BuildCost, Ddl, Pace};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
-use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id};
+use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id, shuffle_secret};
 use ilmenite_parser::ParseCache;
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::{CommitOptions, Durability, StoreRef, Timestamp};
@@ -121,6 +121,7 @@ pub struct Engine {
     pub(crate) own_files: Vec<PathBuf>,
     given: Vec<NodeSetting>,
     secret: String,
+    shuffle_secret: String,
     pub(crate) globals: Arc<Globals>,
     pub(crate) parses: ParseCache,
     pub(crate) bindings: arc_swap::ArcSwap<Bindings>,
@@ -193,6 +194,7 @@ impl Engine {
             let node = Node::open(node).await?;
             let node_number = node.catalog.node_number();
             let secret = cluster_secret(&node.store).await?;
+            let shuffle_secret = shuffle_secret(&node.store).await?;
             let engine = Arc::new(Engine {
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
@@ -201,6 +203,7 @@ impl Engine {
                 analyses: Analyses::new(node.catalog.clone(), node.tasks.clone()),
                 node,
                 secret,
+                shuffle_secret,
                 globals,
                 parses: ParseCache::default(),
                 bindings: Default::default(),
@@ -424,6 +427,11 @@ impl Engine {
     /// What the nodes of this cluster know, and nobody else.
     pub fn secret(&self) -> &str {
         &self.secret
+    }
+
+    /// See `ilmenite_node::shuffle_secret`.
+    pub fn shuffle_secret(&self) -> &str {
+        &self.shuffle_secret
     }
 
     /// Where it turned out to take connections: `port` and `bind_address`.

@@ -82,7 +82,8 @@ impl Decimal {
     }
 
     /// `unscaled` / 10^`scale`, the scale being one a DECIMAL has.
-    pub(crate) fn of_unscaled(unscaled: i128, scale: u8) -> Decimal {
+    #[inline]
+    pub fn of_unscaled(unscaled: i128, scale: u8) -> Decimal {
         debug_assert!(scale <= MAX_SCALE);
         Decimal {
             unscaled: I256::from(unscaled),

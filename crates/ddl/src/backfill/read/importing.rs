@@ -48,7 +48,7 @@ impl ReadPass<'_> {
                     output.rows += u64::from(as_read.is_new) * rows.len() as u64;
                     progress.rows += rows.len() as u64;
                     progress.bytes += rows.bytes() as u64;
-                    self.report(*progress);
+                    self.of.report(*progress);
                 }
                 (output.remarks, output.conflicting) = (as_read.remarks.clone(), remaining.left_out);
             }
@@ -139,7 +139,7 @@ impl TakeRows for Importing<'_, '_> {
         progress.bytes = self.bytes.start + ((self.bytes.end - self.bytes.start) as f64 * share) as u64;
         progress.rows_expected =
             (progress.rows as f64 * self.all_bytes as f64 / progress.bytes.max(1) as f64) as u64;
-        self.pass.report(*progress);
+        self.pass.of.report(*progress);
         sorted.map_err(|failure| {
             self.failure = Some(failure);
             DdlError::JobCancelled

@@ -27,6 +27,8 @@ pub struct Format {
     widths: Option<Vec<usize>>,
     /// Bytes at which a field without quotes may end, or be other than it stands there.
     special: [bool; 256],
+    /// The end of a field, where it is one byte with which no end of a line begins.
+    separator: Option<u8>,
 }
 
 /// As files have them that come from anywhere.
@@ -59,6 +61,7 @@ impl Format {
             null: load.null.as_ref().map(|null| null.as_bytes().to_vec()),
             widths,
             special: [false; 256],
+            separator: None,
         };
         Ok(format.with_special())
     }
@@ -68,6 +71,10 @@ impl Format {
         for byte in ends.filter_map(|end| end.first()).chain(&self.escape) {
             self.special[usize::from(*byte)] = true;
         }
+        self.separator = match self.field_end[..] {
+            [byte] if !self.line_ends.iter().any(|end| end.starts_with(&[byte])) => Some(byte),
+            _ => None,
+        };
         self
     }
 
@@ -320,8 +327,12 @@ impl Format {
             }
         }?;
         text.at = start + length + usize::from(quote.is_some());
-        let last = text.takes_any(&self.line_ends)?;
-        if !last && !text.takes(&self.field_end)? {
+        let is_separated = self
+            .separator
+            .is_some_and(|byte| text.bytes.get(text.at) == Some(&byte));
+        text.at += usize::from(is_separated);
+        let last = !is_separated && text.takes_any(&self.line_ends)?;
+        if !is_separated && !last && !text.takes(&self.field_end)? {
             return None;
         }
         match self.is_null(&rest[..length], quote.is_some(), false) {
@@ -476,6 +487,7 @@ mod tests {
             null: None,
             widths: None,
             special: [false; 256],
+            separator: None,
         }
         .with_special()
     }

@@ -8,7 +8,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_codec::encode_record_key;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, UserVariable, convert_for_column};
+use ilmenite_expr::{EvalContext, PlainText, UserVariable, convert_for_column};
 use ilmenite_parser::LoadData;
 use ilmenite_planner::{LoadItem, LoadPlan};
 use ilmenite_store::{KvBatch, Timestamp};
@@ -76,6 +76,8 @@ pub(super) struct TextRows<'a> {
     text_type: FieldType,
     /// Columns that neither a field nor SET gives a value.
     unnamed: Vec<usize>,
+    /// For each column, where the fields are all of them in their order: a record is a row then, once its values are converted.
+    plain: Option<Vec<PlainText>>,
     /// Records read so far.
     pub read: u64,
 }
@@ -99,7 +101,13 @@ impl<'a> TextRows<'a> {
         for assignment in &plan.assignments {
             named[assignment.column] = true;
         }
+        let is_its_column =
+            |(at, item): (usize, &LoadItem)| matches!(item, LoadItem::Column(column) if *column == at);
+        let are_all = plan.items.len() == table.public && plan.items.iter().enumerate().all(is_its_column);
+        let columns = table.info().columns[..table.public].iter();
+        let plain = columns.map(|column| PlainText::new(&text_type, &column.field_type));
         TextRows {
+            plain: (are_all && plan.assignments.is_empty()).then(|| plain.collect()),
             text_type,
             unnamed: (0..table.public).filter(|column| !named[*column]).collect(),
             plan,
@@ -372,8 +380,31 @@ fn value_without_field(table: &WritableTable, column: usize, eval: &EvalContext)
 }
 
 impl TextRows<'_> {
-    fn make_row(&self, record: Record) -> Result<Row> {
+    fn value_of(&self, column: usize, field: Datum) -> Result<Datum> {
+        let (table, eval) = (&*self.table, self.eval);
+        let info = &table.info().columns[column];
+        match field {
+            Datum::Null if info.field_type.is_not_null() && table.auto_increment != Some(column) => {
+                eval.lossy(Error::null_to_not_null(&info.name, eval.row_number()))?;
+                missing_value(table, column, eval)
+            }
+            value => column_value(table, column, value, &self.text_type, eval, false),
+        }
+    }
+
+    fn make_row(&self, mut record: Record) -> Result<Row> {
         let (plan, table, eval, text) = (self.plan, &*self.table, self.eval, &self.text_type);
+        if let Some(plain) = &self.plain
+            && record.fields.len() == plain.len()
+            && !record.cut
+        {
+            for (column, (field, plain)) in record.fields.iter_mut().zip(plain).enumerate() {
+                if !plain.convert(field) {
+                    *field = self.value_of(column, std::mem::replace(field, Datum::Null))?;
+                }
+            }
+            return Ok(record.fields);
+        }
         let mut row = vec![Datum::Null; table.public];
         // A column that SET reads before it has given it a value stands for its default.
         for column in plan.assignments.iter().map(|assignment| assignment.column) {
@@ -395,16 +426,7 @@ impl TextRows<'_> {
                         row[*column] = value_without_field(table, *column, eval)?;
                         continue;
                     };
-                    let info = &table.info().columns[*column];
-                    row[*column] = match field {
-                        Datum::Null
-                            if info.field_type.is_not_null() && table.auto_increment != Some(*column) =>
-                        {
-                            eval.lossy(Error::null_to_not_null(&info.name, eval.row_number()))?;
-                            missing_value(table, *column, eval)?
-                        }
-                        value => column_value(table, *column, value, text, eval, false)?,
-                    };
+                    row[*column] = self.value_of(*column, field)?;
                 }
                 LoadItem::Variable(name) => {
                     let variable = UserVariable {

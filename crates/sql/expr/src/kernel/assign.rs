@@ -1,6 +1,7 @@
 //! Assignment: a value as a column stores it.
 
 mod members;
+pub(crate) mod plain;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
@@ -70,17 +71,6 @@ struct Target<'a> {
     ctx: &'a EvalContext,
 }
 
-/// Of a text that is digits and nothing else but a minus, as most of a file are.
-fn plain_integer(text: &[u8]) -> Option<i64> {
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
-    if !(1..=18).contains(&digits.len()) {
-        return None;
-    }
-    let add = |sum: i64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0'));
-    let size = digits.iter().try_fold(0, add)?;
-    Some(if digits.len() < text.len() { -size } else { size })
-}
-
 /// Where there is no sign it is out of range, be it ever so near to zero; a text or a double is rounded first.
 fn is_negative_decimal(value: &Datum) -> bool {
     matches!(value, Datum::Decimal(number) if number.is_negative())
@@ -99,6 +89,22 @@ fn int_limits(ty: &FieldType) -> (i128, i128) {
         (0, (1i128 << bits) - 1)
     } else {
         (-(1i128 << (bits - 1)), (1i128 << (bits - 1)) - 1)
+    }
+}
+
+/// Bytes or characters the column holds at most.
+fn max_length(ty: &FieldType) -> usize {
+    let own = match ty.tp {
+        TypeCode::TinyBlob => 255,
+        TypeCode::Blob => 65_535,
+        TypeCode::MediumBlob => 16_777_215,
+        TypeCode::LongBlob => u32::MAX as usize,
+        _ => 1,
+    };
+    match usize::try_from(ty.flen) {
+        // The length of a TEXT is in bytes and only a hint.
+        Ok(flen) if !ty.is_blob() => flen,
+        _ => own,
     }
 }
 
@@ -168,7 +174,7 @@ impl Target<'_> {
         let number = match value {
             Datum::Int(n) => i128::from(*n),
             Datum::UInt(n) => i128::from(*n),
-            Datum::Bytes(b) => match plain_integer(b) {
+            Datum::Bytes(b) => match plain::integer(b) {
                 Some(n) => n.into(),
                 None => value::to_i128(&Datum::Decimal(self.number_of_text(b, "integer")?), self.ctx)?,
             },
@@ -458,22 +464,6 @@ impl Target<'_> {
         }
     }
 
-    /// Bytes or characters the column holds at most.
-    fn max_length(&self) -> usize {
-        let own = match self.ty.tp {
-            TypeCode::TinyBlob => 255,
-            TypeCode::Blob => 65_535,
-            TypeCode::MediumBlob => 16_777_215,
-            TypeCode::LongBlob => u32::MAX as usize,
-            _ => 1,
-        };
-        match usize::try_from(self.ty.flen) {
-            // The length of a TEXT is in bytes and only a hint.
-            Ok(flen) if !self.ty.is_blob() => flen,
-            _ => own,
-        }
-    }
-
     /// A value as a text for this column.
     fn text_of(&self, value: &Datum, from: &FieldType) -> Result<Bytes> {
         Ok(match value {
@@ -490,7 +480,7 @@ impl Target<'_> {
 
     /// With as many digits as there is room for; none is an error.
     fn text_of_double(&self, number: f64) -> Result<Bytes> {
-        let max = self.max_length();
+        let max = max_length(self.ty);
         let (text, fits) = format_double_within(number, max);
         if !fits && self.ctx.is_strict() {
             return Err(Error::data_too_long(self.column, self.ctx.row_number()));
@@ -511,7 +501,7 @@ impl Target<'_> {
             true => value::in_own_bytes(text, from),
             false => self.checked_charset(text, from)?,
         };
-        let max = self.max_length();
+        let max = max_length(self.ty);
         // The bytes are those of the column's set, not those that it is kept in.
         let by_bytes = binary || self.ty.is_blob() && self.ty.charset().max_len > 1;
         let end = if by_bytes || text.len() <= max {

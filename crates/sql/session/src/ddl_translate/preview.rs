@@ -175,6 +175,14 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
             ..PreviewRow::new("disk", "needs", "free, at most")
         },
     ];
+    rows.extend(build.way.as_ref().map(|why| {
+        let how = if cost.is_shuffled {
+            "in memory"
+        } else {
+            "through runs"
+        };
+        PreviewRow::new("sort", how, why.clone())
+    }));
     if build.through_storage {
         let mut info = format!("{} objects for a while, {} requests", cost.objects, cost.requests);
         info.extend(price.map(|price| format!(", for {price:.4} by ilmenite_ddl_price_…")));

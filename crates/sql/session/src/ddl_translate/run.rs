@@ -217,6 +217,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         announces: ctx.engine.webhook().is_some(),
         window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),
         manual_recovery: &*ctx.variable("ilmenite_ddl_manual_recovery", Scope::Any)? == "ON",
+        shuffles: globals.flag("ilmenite_ddl_shuffle"),
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
     })

@@ -155,6 +155,7 @@ pub(super) const VARIABLES: &[VarDef] = &[
     both("ilmenite_ddl_postpone_publish", Bool, "OFF"),
     global("ilmenite_ddl_price_per_1000_requests", up_to(1e9), "0"),
     global("ilmenite_ddl_price_per_gib", up_to(1e9), "0"),
+    global("ilmenite_ddl_shuffle", Bool, "ON"),
     global("ilmenite_ddl_target_p99_ms", up_to(3_600_000.0), "0"),
     both("ilmenite_ddl_undo_hours", uint(0, 8760), "24"),
     global("ilmenite_ddl_verify", Enum(&["full", "sort", "off"]), "full"),

@@ -1,0 +1,284 @@
+//! What has been pushed to this node, by task and range.
+//!
+//! ```text
+//! message := parcel, label (JSON), its length (u32, little-endian)
+//! ```
+//!
+//! Inboxes hold memory of the budget from one subtask to another, and so could wait for a slot whose subtask waits for them. They never
+//! wait for memory themselves, and are given up as soon as nothing else is in the way of one who does.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ilmenite_sort::{Duplicates, MemoryBudget, MemoryGrant, Parcel, SortedEntries};
+use ilmenite_task::{Task, TaskId, TaskState, Tasks};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::backfill::meta::INGEST_STEP;
+
+/// Between two looks at whether what is kept is still of use, or in the way; and the most that the store is waited for.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// Says of a parcel where it belongs.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Label {
+    pub node_id: String,
+    pub task_id: TaskId,
+    pub range: usize,
+    /// Of the subtask that sends it.
+    pub ordinal: u32,
+    pub attempt: u32,
+    /// So many that attempt has sent to the range before.
+    pub number: usize,
+}
+
+impl Label {
+    pub(super) fn put_on(&self, parcel: Parcel) -> Result<Vec<u8>, String> {
+        let label = serde_json::to_vec(self).map_err(|error| error.to_string())?;
+        let mut message = parcel.into_bytes();
+        message.extend_from_slice(&label);
+        message.extend_from_slice(&(label.len() as u32).to_le_bytes());
+        Ok(message)
+    }
+
+    fn take_off(mut message: Vec<u8>) -> Option<(Label, Parcel)> {
+        let (rest, length) = message.split_last_chunk()?;
+        let at = rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?;
+        let label = serde_json::from_slice(&rest[at..]).ok()?;
+        message.truncate(at);
+        Some((label, Parcel::from_bytes(message)?))
+    }
+}
+
+/// What the latest attempt at a subtask has sent to a range.
+#[derive(Default)]
+struct Sent {
+    attempt: u32,
+    parcels: Vec<(Parcel, MemoryGrant)>,
+}
+
+/// All entries of a range, with their memory.
+pub(super) struct Sorted {
+    pub entries: SortedEntries,
+    pub duplicates: Duplicates,
+    pub memory: Vec<MemoryGrant>,
+}
+
+pub(super) enum Taken {
+    Parcels(Vec<(Parcel, MemoryGrant)>),
+    Sorted(Box<Sorted>),
+}
+
+enum Inbox {
+    /// By the senders' ordinals.
+    Open(BTreeMap<u32, Sent>),
+    /// Left by an attempt that did not come to its end.
+    Sorted(Box<Sorted>),
+    /// Taken, or lost: it takes nothing any more.
+    Closed,
+}
+
+impl Inbox {
+    fn held_bytes(&self) -> u64 {
+        match self {
+            Inbox::Open(senders) => {
+                let parcels = senders.values().flat_map(|sent| &sent.parcels);
+                parcels.map(|(_, memory)| memory.bytes()).sum()
+            }
+            Inbox::Sorted(sorted) => sorted.memory.iter().map(MemoryGrant::bytes).sum(),
+            Inbox::Closed => 0,
+        }
+    }
+}
+
+pub(crate) struct Inboxes {
+    memory: MemoryBudget,
+    all: Mutex<BTreeMap<(TaskId, usize), Inbox>>,
+    filled: Notify,
+}
+
+impl Inboxes {
+    pub(crate) fn new(memory: MemoryBudget) -> Self {
+        Inboxes {
+            memory,
+            all: Mutex::default(),
+            filled: Notify::new(),
+        }
+    }
+
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.all.lock().values().map(Inbox::held_bytes).sum()
+    }
+
+    /// Of another node, to the one with `node_id`. `Err`: why it is not kept.
+    pub(crate) fn receive(&self, node_id: &str, message: Vec<u8>) -> Result<(), String> {
+        let (label, parcel) = Label::take_off(message).ok_or("it is damaged")?;
+        if label.node_id != node_id {
+            return Err("another node has its address".into());
+        }
+        self.add(&label, parcel)
+    }
+
+    pub(super) fn add(&self, label: &Label, mut parcel: Parcel) -> Result<(), String> {
+        let memory = self.memory.try_acquire(parcel.settle() as u64);
+        self.filled.notify_one();
+        let mut all = self.all.lock();
+        let inbox = all.entry((label.task_id, label.range));
+        let inbox = inbox.or_insert(Inbox::Open(BTreeMap::new()));
+        let Inbox::Open(senders) = inbox else {
+            return Err("its node has given it up".into());
+        };
+        let Some(memory) = memory else {
+            *inbox = Inbox::Closed;
+            return Err("its node has no more of ilmenite_ddl_memory_budget".into());
+        };
+        let sent = senders.entry(label.ordinal).or_default();
+        if label.attempt > sent.attempt {
+            (sent.attempt, sent.parcels) = (label.attempt, Vec::new());
+        }
+        // So no entry is there twice, and who has as many as were pushed has all.
+        if (label.attempt, label.number) != (sent.attempt, sent.parcels.len()) {
+            return Err("it is not the next one".into());
+        }
+        sent.parcels.push((parcel, memory));
+        Ok(())
+    }
+
+    /// `None`: it does not have so many.
+    pub(super) fn take(&self, task_id: TaskId, range: usize, entries: u64) -> Option<Taken> {
+        let inbox = self.all.lock().insert((task_id, range), Inbox::Closed);
+        self.filled.notify_one();
+        match inbox? {
+            Inbox::Open(senders) => {
+                let parcels: Vec<_> = senders.into_values().flat_map(|sent| sent.parcels).collect();
+                let arrived: usize = parcels.iter().map(|(parcel, _)| parcel.entries()).sum();
+                (arrived as u64 == entries).then_some(Taken::Parcels(parcels))
+            }
+            Inbox::Sorted(sorted) => Some(Taken::Sorted(sorted)),
+            Inbox::Closed => None,
+        }
+    }
+
+    /// For the next attempt.
+    pub(super) fn put_back(&self, task_id: TaskId, range: usize, sorted: Box<Sorted>) {
+        self.all.lock().insert((task_id, range), Inbox::Sorted(sorted));
+        self.filled.notify_one();
+    }
+
+    /// Looks after them, for ever.
+    pub(crate) async fn keep(&self, tasks: &Tasks) {
+        loop {
+            if self.all.lock().is_empty() {
+                self.filled.notified().await;
+            }
+            tokio::time::sleep(LOOK).await;
+            // Of these the rows are there, or were.
+            let known: Vec<TaskId> = self.all.lock().keys().map(|(id, _)| *id).collect();
+            let listed = tokio::time::timeout(LOOK, tasks.list()).await;
+            let listed = listed.ok().and_then(Result::ok);
+            if let Some(listed) = &listed {
+                let needs = |task: &Task| !task.state.is_final() && task.step <= Some(INGEST_STEP);
+                let is_needed = |id| listed.iter().any(|task| task.id == id && needs(task));
+                let mut all = self.all.lock();
+                all.retain(|(id, _), _| !known.contains(id) || is_needed(*id));
+            }
+            let paused = listed
+                .iter()
+                .flatten()
+                .filter(|task| task.state == TaskState::Paused);
+            self.give_way(&paused.map(|task| task.id).collect::<Vec<_>>());
+        }
+    }
+
+    /// To who waits for memory: those of paused tasks at once, others when nothing else is held.
+    fn give_way(&self, paused: &[TaskId]) {
+        let mut all = self.all.lock();
+        loop {
+            let budget = self.memory.status();
+            let is_stuck = budget.held_bytes <= all.values().map(Inbox::held_bytes).sum();
+            let mut holding = all.iter_mut().rev().filter(|(_, inbox)| inbox.held_bytes() > 0);
+            let goes = holding.find(|((id, _), _)| is_stuck || paused.contains(id));
+            let Some(((task, range), inbox)) = goes.filter(|_| budget.waiting > 0) else {
+                return;
+            };
+            tracing::warn!(
+                task,
+                range,
+                "entries in memory are given up for others, and will be read again"
+            );
+            *inbox = Inbox::Closed;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    /// With one entry, which takes 101 bytes.
+    fn message(range: usize, attempt: u32, number: usize) -> Vec<u8> {
+        let mut parcel = Parcel::default();
+        parcel.push(b"key", &[0; 69]);
+        let label = Label {
+            node_id: "here".into(),
+            task_id: 1,
+            range,
+            ordinal: 0,
+            attempt,
+            number,
+        };
+        label.put_on(parcel).unwrap()
+    }
+
+    #[test]
+    fn only_the_latest_attempt_counts_and_no_parcel_twice() {
+        let inboxes = Inboxes::new(MemoryBudget::new(1000));
+        let is_kept = |attempt, number| inboxes.receive("here", message(0, attempt, number)).is_ok();
+        let sent = [(1, 0), (1, 1), (1, 2), (2, 0), (1, 3), (2, 0), (2, 2), (2, 1)];
+        let kept = sent.map(|(attempt, number)| is_kept(attempt, number));
+        assert_eq!(kept, [true, true, true, true, false, false, false, true]);
+        assert!(inboxes.take(1, 0, 2).is_some());
+        assert!(!is_kept(3, 0) && inboxes.take(1, 0, 2).is_none());
+        assert_eq!(inboxes.memory.status().held_bytes, 0);
+    }
+
+    #[test]
+    fn what_is_not_whole_or_not_for_this_node_is_not_taken() {
+        let inboxes = Inboxes::new(MemoryBudget::new(150));
+        let whole = message(0, 1, 0);
+        for at in 0..whole.len() {
+            assert!(inboxes.receive("here", whole[..at].to_vec()).is_err());
+        }
+        assert!(inboxes.receive("here", whole[1..].to_vec()).is_err());
+        assert!(inboxes.receive("there", whole.clone()).is_err());
+        inboxes.receive("here", whole).unwrap();
+        assert!(inboxes.take(1, 0, 2).is_none());
+        inboxes.receive("here", message(1, 1, 0)).unwrap();
+        assert!(inboxes.receive("here", message(1, 1, 1)).is_err());
+        assert_eq!(inboxes.memory.status().held_bytes, 0);
+    }
+
+    #[test]
+    fn inboxes_go_for_who_would_wait_for_ever_and_in_a_pause() {
+        for (others_bytes, paused, left) in [(0, 0, 2), (10, 0, 3), (10, 1, 2)] {
+            let inboxes = Inboxes::new(MemoryBudget::new(400));
+            for range in 0..3 {
+                inboxes.receive("here", message(range, 1, 0)).unwrap();
+            }
+            let _others = inboxes.memory.try_acquire(others_bytes);
+            inboxes.give_way(&[paused]);
+            assert_eq!(inboxes.memory.status().held_bytes, 303 + others_bytes);
+            let cancel = CancellationToken::new();
+            let mut waiting = Box::pin(inboxes.memory.acquire(150, &cancel));
+            assert!((&mut waiting).now_or_never().is_none());
+            inboxes.give_way(&[paused]);
+            let whole = (0..3).filter(|range| inboxes.take(1, *range, 1).is_some());
+            assert_eq!(whole.count(), left);
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The task `shuffle-and-backfill`: the steps of `backfill`, of which merge-sort never has anything to do, and the same three once more
+//! for the ranges that were lost.
+
+use async_trait::async_trait;
+use ilmenite_codec::key::INDEX_PREFIX_LEN;
+use ilmenite_sort::sort_parcels;
+use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::inbox::{Sorted, Taken};
+use crate::backfill::ingest::{self, fail_on_duplicates};
+use crate::backfill::meta::{
+    BuildMeta, INGEST_STEP, IngestOutput, MERGE_STEP, READ_STEP, ReadMeta, ReadOutput, SHUFFLING_KIND, parse,
+    value,
+};
+use crate::backfill::plan::outputs;
+use crate::backfill::{Backfill, BackfillKind};
+use crate::error::DdlError;
+
+pub(crate) const LOST_STEPS: [&str; 3] = ["read-lost", "merge-lost", "ingest-lost"];
+const STEPS: [&str; 6] = {
+    let [read, merge, ingest] = LOST_STEPS;
+    ["read-index", "merge-sort", "write&ingest", read, merge, ingest]
+};
+pub(crate) const READ_LOST_STEP: usize = INGEST_STEP + 1;
+
+/// With the kind that builds through runs.
+pub(crate) struct ShuffleKind(pub BackfillKind);
+
+/// Of a subtask of write&ingest.
+#[derive(Serialize, Deserialize)]
+struct RangeMeta {
+    range: usize,
+    node_id: String,
+    /// As many were pushed.
+    entries: u64,
+}
+
+#[async_trait]
+impl TaskKind for ShuffleKind {
+    fn name(&self) -> &'static str {
+        SHUFFLING_KIND
+    }
+
+    fn steps(&self) -> &'static [&'static str] {
+        &STEPS
+    }
+
+    fn best_node<'m>(&self, meta: &'m Value) -> Option<&'m str> {
+        meta.get("node_id")?.as_str()
+    }
+
+    async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError> {
+        match step {
+            MERGE_STEP | INGEST_STEP | READ_LOST_STEP => Ok(Value::Null),
+            _ => self.0.gather(task, step % READ_LOST_STEP).await,
+        }
+    }
+
+    fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+        match input.step {
+            READ_STEP => self.0.plan(input),
+            MERGE_STEP => Ok(Plan {
+                subtasks: Vec::new(),
+                reason: "entries were pushed: no runs".into(),
+            }),
+            INGEST_STEP => plan_ranges(input),
+            READ_LOST_STEP => plan_lost(input),
+            step => self.0.plan(&PlanInput {
+                step: step - READ_LOST_STEP,
+                earlier: &input.earlier[READ_LOST_STEP..],
+                facts: input.facts.clone(),
+                ..*input
+            }),
+        }
+    }
+
+    async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
+        let meta: BuildMeta = parse(&context.task.meta)?;
+        match context.subtask.step {
+            INGEST_STEP => Ok(value(&ingest_range(&self.0.engine, &context, &meta).await?)?),
+            step => self.0.run_step(step % READ_LOST_STEP, &context, &meta).await,
+        }
+    }
+
+    async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
+        if ShuffleKind::has_runs(task) {
+            return self.0.clean_up(task).await;
+        }
+        self.0
+            .engine
+            .forget_settings(parse::<BuildMeta>(&task.meta)?.job_id);
+        Ok(())
+    }
+}
+
+impl ShuffleKind {
+    /// Of a task of this kind.
+    pub(crate) fn has_runs(task: &Task) -> bool {
+        task.step >= Some(READ_LOST_STEP)
+    }
+}
+
+fn plan_ranges(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+    let meta: BuildMeta = parse(&input.task.meta)?;
+    let reads: Vec<ReadOutput> = outputs(input.earlier.get(READ_STEP))?;
+    let (layout, mut subtasks) = (meta.layout()?, Vec::new());
+    for range in 0..layout.ranges.len() {
+        let entries = reads.iter().filter_map(|read| read.pushed.get(range)).sum();
+        if entries > 0 {
+            let node_id = layout.owner_of(range).node_id.clone();
+            subtasks.push(value(&RangeMeta {
+                range,
+                node_id,
+                entries,
+            })?);
+        }
+    }
+    let reason = layout.describe();
+    Ok(Plan { subtasks, reason })
+}
+
+/// The table in the same parts as before.
+fn plan_lost(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+    let ingests: Vec<IngestOutput> = outputs(input.earlier.get(INGEST_STEP))?;
+    let lost: Vec<usize> = ingests.iter().filter_map(|ingest| ingest.lost).collect();
+    let mut subtasks = Vec::new();
+    for read in input.earlier[READ_STEP].iter().filter(|_| !lost.is_empty()) {
+        subtasks.push(value(&ReadMeta {
+            lost: lost.clone(),
+            ..parse(&read.meta)?
+        })?);
+    }
+    let reason = format!("{} of {} ranges were lost", lost.len(), ingests.len());
+    Ok(Plan { subtasks, reason })
+}
+
+/// Takes no memory but that of the inbox, beside a few batches: it is how that memory comes free.
+async fn ingest_range(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+) -> Result<IngestOutput, TaskError> {
+    let part: RangeMeta = parse(&context.subtask.meta)?;
+    let ranges = &meta.layout()?.ranges;
+    let range = ranges
+        .get(part.range)
+        .ok_or_else(|| DdlError::bug("no such range"))?;
+    let mut output = IngestOutput {
+        index_id: range.index_id,
+        ..IngestOutput::default()
+    };
+    let prefix = meta.key_prefix(range.index_id);
+    let mut sorted = match engine.inboxes.take(context.task.id, part.range, part.entries) {
+        Some(Taken::Sorted(sorted)) => sorted,
+        Some(Taken::Parcels(parcels)) => {
+            let (parcels, memory) = parcels.into_iter().unzip();
+            let (entries, duplicates) = sort_parcels(parcels, meta.duplicates(range.index_id));
+            Box::new(Sorted {
+                entries: entries.with_key_prefix(&prefix),
+                duplicates,
+                memory,
+            })
+        }
+        None => {
+            output.lost = Some(part.range);
+            return Ok(output);
+        }
+    };
+    fail_on_duplicates(meta, range.index_id, &sorted.duplicates)?;
+    let report = |rows: u64, bytes: u64| {
+        context.progress(Progress {
+            rows,
+            bytes: bytes - rows * INDEX_PREFIX_LEN as u64,
+            rows_expected: part.entries,
+            ..Progress::default()
+        });
+    };
+    match ingest::of_memory(engine, context, meta, range.index_id, &mut sorted.entries, report).await {
+        Ok(ingested) => (output.ingested, output.distinct) = ingested,
+        Err(error) => {
+            engine.inboxes.put_back(context.task.id, part.range, sorted);
+            return Err(error);
+        }
+    }
+    Ok(output)
+}

@@ -1,0 +1,201 @@
+//! Whether a build is shuffled, and which node gets which keys: a pure function of a sample and of the nodes.
+
+use bytes::Bytes;
+use ilmenite_catalog::IndexId;
+use ilmenite_sort::{Parcel, split_points};
+use serde::{Deserialize, Serialize};
+
+use super::Outbox;
+use crate::backfill::sizing::SCAN_BYTES;
+
+/// Of what a range takes while it is sorted, which nothing interrupts: a few seconds' work.
+const MAX_RANGE_BYTES: u64 = 512 << 20;
+/// Each reader has a parcel for each, and counts them in its output.
+const MAX_RANGES: usize = 1024;
+/// Of what is left of a node's budget beside its readers, one part in so many is planned for its inboxes. The others are for other builds,
+/// and for what the sample did not show.
+const BUDGET_PARTS: u64 = 2;
+
+/// A node that could sort ranges.
+#[derive(Debug, Clone)]
+pub(crate) struct Sorter {
+    pub owner: Owner,
+    /// Subtasks at once.
+    pub threads: u32,
+    pub budget_bytes: u64,
+    /// Of that, what its inboxes have already.
+    pub held_bytes: u64,
+}
+
+/// What is expected of an index. Keys are without its prefix, as they are sorted.
+pub(crate) struct SampledIndex<'a> {
+    pub id: IndexId,
+    pub entries: u64,
+    pub bytes: u64,
+    pub keys: Vec<&'a [u8]>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub node_id: String,
+    pub status_address: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ShuffledRange {
+    pub index_id: IndexId,
+    /// Empty for the first of an index. It ends where the next begins.
+    pub start: Bytes,
+    /// Which of the owners.
+    pub owner: usize,
+}
+
+/// Ranges go by their places in it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    pub owners: Vec<Owner>,
+    /// By index, and then by key.
+    pub ranges: Vec<ShuffledRange>,
+}
+
+impl Layout {
+    /// For a table that is read in so many parts. `Err`: why it is sorted through runs.
+    pub(crate) fn new(
+        indexes: Vec<SampledIndex<'_>>,
+        sorters: &[Sorter],
+        parts: u64,
+    ) -> Result<Layout, String> {
+        // One thread of each node after the other: few ranges are spread, too.
+        let rounds = 0..sorters.iter().map(|sorter| sorter.threads).max().unwrap_or(0);
+        let of_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
+        let threads: Vec<usize> = rounds.flat_map(of_round).collect();
+        if threads.is_empty() {
+            return Err("no node takes part".into());
+        }
+        let at_once = parts.clamp(1, threads.len() as u64);
+        let (mut ranges, mut held_bytes) = (Vec::new(), vec![0; sorters.len()]);
+        for mut index in indexes {
+            let bytes = index.bytes + index.entries * Parcel::ENTRY_BYTES as u64;
+            let wanted = bytes.div_ceil(MAX_RANGE_BYTES).max(1).next_multiple_of(at_once);
+            index.keys.sort_unstable();
+            let points = split_points(&index.keys, wanted.min(MAX_RANGES as u64) as usize);
+            let range_bytes = bytes / (points.len() as u64 + 1);
+            if range_bytes > MAX_RANGE_BYTES || ranges.len() + points.len() >= MAX_RANGES {
+                return Err("its entries are too many to be sorted in memory".into());
+            }
+            for start in std::iter::once(Bytes::new()).chain(points) {
+                let (index_id, owner) = (index.id, threads[ranges.len() % threads.len()]);
+                held_bytes[owner] += range_bytes;
+                ranges.push(ShuffledRange {
+                    index_id,
+                    start,
+                    owner,
+                });
+            }
+        }
+        for (sorter, bytes) in sorters.iter().zip(held_bytes) {
+            let readers_bytes =
+                parts.min(sorter.threads.into()) * (SCAN_BYTES + Outbox::memory_bytes(ranges.len()));
+            let free_bytes = sorter
+                .budget_bytes
+                .saturating_sub(sorter.held_bytes + readers_bytes);
+            if bytes > free_bytes / BUDGET_PARTS {
+                let (mib, free_mib) = (bytes.div_ceil(1 << 20), free_bytes >> 20);
+                return Err(format!(
+                    "a node would hold {mib} MiB of its entries, more than half of the {free_mib} MiB that are left of ilmenite_ddl_memory_budget"
+                ));
+            }
+        }
+        let owners = sorters.iter().map(|sorter| sorter.owner.clone()).collect();
+        Ok(Layout { owners, ranges })
+    }
+
+    pub(crate) fn owner_of(&self, range: usize) -> &Owner {
+        &self.owners[self.ranges[range].owner]
+    }
+
+    /// The places of an index's ranges.
+    pub(crate) fn of_index(&self, id: IndexId) -> std::ops::Range<usize> {
+        let first = self
+            .ranges
+            .iter()
+            .take_while(|range| range.index_id != id)
+            .count();
+        let of_it = self.ranges[first..]
+            .iter()
+            .take_while(|range| range.index_id == id);
+        first..first + of_it.count()
+    }
+
+    /// Which of these, of one index, has the key.
+    #[inline]
+    pub(crate) fn find(&self, of_index: &std::ops::Range<usize>, key: &[u8]) -> usize {
+        let others = &self.ranges[of_index.start + 1..of_index.end];
+        of_index.start + others.partition_point(|range| range.start[..] <= *key)
+    }
+
+    /// For people.
+    pub(crate) fn describe(&self) -> String {
+        let owns = |at: &usize| self.ranges.iter().any(|range| range.owner == *at);
+        match ((0..self.owners.len()).filter(owns).count(), self.ranges.len()) {
+            (1, 1) => "its entries fit in the memory of one node".into(),
+            (1, ranges) => format!("its entries fit in the memory of one node, in {ranges} ranges"),
+            (nodes, ranges) => format!("its entries fit in the memory of {nodes} nodes, in {ranges} ranges"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layout(mib: u64, threads: &[u32], budget_mib: u64, parts: u64) -> Result<Layout, String> {
+        let keys: Vec<[u8; 2]> = (0..8192u16).rev().map(u16::to_be_bytes).collect();
+        let index = |id| SampledIndex {
+            id,
+            entries: 0,
+            bytes: mib << 20,
+            keys: keys.iter().map(|key| &key[..]).collect(),
+        };
+        let sorter = |threads: &u32| Sorter {
+            owner: Owner {
+                node_id: String::new(),
+                status_address: String::new(),
+            },
+            threads: *threads,
+            budget_bytes: budget_mib << 20,
+            held_bytes: 10 << 20,
+        };
+        let sorters: Vec<Sorter> = threads.iter().map(sorter).collect();
+        Layout::new(vec![index(7), index(3)], &sorters, parts)
+    }
+
+    fn owners(layout: Result<Layout, String>) -> Vec<usize> {
+        layout.unwrap().ranges.iter().map(|range| range.owner).collect()
+    }
+
+    #[test]
+    fn each_thread_gets_a_range_of_each_index_and_more_of_a_large_one() {
+        assert_eq!(owners(layout(30, &[2, 1], 1000, 99)), [0, 1, 0, 0, 1, 0]);
+        assert_eq!(owners(layout(30, &[4, 4, 4], 1000, 2)), [0, 1, 2, 0]);
+        assert_eq!(owners(layout(1100, &[1, 1], 9000, 99)), [0, 1, 0, 1, 0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn what_does_not_fit_is_not_shuffled() {
+        assert!(layout(100, &[1, 1], 216, 9).is_ok());
+        let why = layout(101, &[1, 1], 216, 9).unwrap_err();
+        assert!(why.contains("101 MiB") && why.contains("200 MiB"), "{why}");
+        assert!(layout(1 << 20, &[1], 1 << 30, 9).is_err());
+        assert!(layout(1, &[16], 128, 99).is_err(), "its readers take all");
+        assert!(layout(1, &[], 100, 9).is_err());
+    }
+
+    #[test]
+    fn each_key_has_one_range_of_its_index() {
+        let layout = layout(30, &[4], 1000, 9).unwrap();
+        assert_eq!((layout.of_index(7), layout.of_index(3)), (0..4, 4..8));
+        let keys: [&[u8]; 5] = [b"", &[7, 255, 255], &[8], &[16, 0], &[255]];
+        assert_eq!(keys.map(|key| layout.find(&(4..8), key)), [4, 4, 5, 6, 7]);
+    }
+}

@@ -1,0 +1,202 @@
+//! What a subtask of read-index pushes: a parcel for each range, sent when it is full.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use ilmenite_catalog::IndexId;
+use ilmenite_sort::Parcel;
+use ilmenite_store::EntryDigest;
+use ilmenite_task::{SubtaskContext, TaskError};
+use tokio::task::JoinSet;
+
+use super::Layout;
+use super::inbox::Label;
+use crate::backfill::Backfill;
+use crate::backfill::meta::cancelled;
+
+/// Of all parcels that are being filled, and the bounds of one.
+const PARCELS_BYTES: usize = 8 << 20;
+const PARCEL_BYTES: (usize, usize) = (32 << 10, 512 << 10);
+/// For the label, and what a transport adds: so that a parcel is not moved for them.
+const SPARE_BYTES: usize = 256;
+const MAX_IN_FLIGHT: usize = 2;
+/// A node that takes longer for a parcel gets no more.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Of one range.
+#[derive(Default)]
+struct Filling {
+    parcel: Parcel,
+    entries: u64,
+    sent: usize,
+    is_in_flight: bool,
+    is_lost: bool,
+}
+
+pub(crate) struct Outbox<'a> {
+    engine: &'a Backfill,
+    context: &'a SubtaskContext,
+    layout: &'a Layout,
+    /// Of each index its ranges, and all its entries.
+    indexes: Vec<(Range<usize>, EntryDigest)>,
+    ranges: Vec<Filling>,
+    parcel_bytes: usize,
+    in_flight: JoinSet<(usize, Outcome)>,
+}
+
+enum Outcome {
+    Taken,
+    Failed(String),
+    TimedOut,
+}
+
+fn parcel_bytes(ranges: usize) -> usize {
+    (PARCELS_BYTES / ranges.max(1)).clamp(PARCEL_BYTES.0, PARCEL_BYTES.1)
+}
+
+impl<'a> Outbox<'a> {
+    pub(crate) fn memory_bytes(ranges: usize) -> u64 {
+        ((ranges + MAX_IN_FLIGHT) * (parcel_bytes(ranges) + SPARE_BYTES)) as u64
+    }
+
+    pub(crate) fn new(
+        engine: &'a Backfill,
+        context: &'a SubtaskContext,
+        layout: &'a Layout,
+        ids: &[IndexId],
+    ) -> Self {
+        let indexes = ids
+            .iter()
+            .map(|id| (layout.of_index(*id), EntryDigest::default()));
+        Outbox {
+            engine,
+            context,
+            layout,
+            indexes: indexes.collect(),
+            ranges: layout.ranges.iter().map(|_| Filling::default()).collect(),
+            parcel_bytes: parcel_bytes(layout.ranges.len()),
+            in_flight: JoinSet::new(),
+        }
+    }
+
+    /// An entry of the index at `at` among the ids. `Some`: it is not taken yet, and goes to `send_and_push` with that range.
+    #[inline]
+    pub(crate) fn push(&mut self, at: usize, key: &[u8], value: &[u8]) -> Option<usize> {
+        let (of_index, digest) = &mut self.indexes[at];
+        digest.add(key, value);
+        let range = self.layout.find(of_index, key);
+        let filling = &mut self.ranges[range];
+        filling.entries += 1;
+        if filling.parcel.entries() == 0 || !filling.parcel.has_room(key, value, self.parcel_bytes) {
+            return Some(range);
+        }
+        filling.parcel.push(key, value);
+        None
+    }
+
+    pub(crate) async fn send_and_push(
+        &mut self,
+        range: usize,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), TaskError> {
+        self.send(range).await?;
+        let parcel = &mut self.ranges[range].parcel;
+        *parcel = Parcel::with_capacity(self.parcel_bytes + SPARE_BYTES);
+        parcel.push(key, value);
+        Ok(())
+    }
+
+    /// Sends the rest. Of each index all entries, and of each range their number, whether they have arrived or not.
+    pub(crate) async fn finish(mut self) -> Result<(Vec<EntryDigest>, Vec<u64>), TaskError> {
+        for range in 0..self.ranges.len() {
+            self.send(range).await?;
+        }
+        while !self.in_flight.is_empty() {
+            self.wait_for_one().await?;
+        }
+        let digests = self.indexes.iter().map(|(_, digest)| *digest);
+        Ok((
+            digests.collect(),
+            self.ranges.iter().map(|of| of.entries).collect(),
+        ))
+    }
+
+    async fn send(&mut self, range: usize) -> Result<(), TaskError> {
+        // Those of one range arrive in their order.
+        while self.ranges[range].is_in_flight || self.in_flight.len() >= MAX_IN_FLIGHT {
+            self.wait_for_one().await?;
+        }
+        let (filling, owner) = (&mut self.ranges[range], self.layout.owner_of(range));
+        let parcel = std::mem::take(&mut filling.parcel);
+        if parcel.entries() == 0 || filling.is_lost {
+            return Ok(());
+        }
+        let label = Label {
+            node_id: owner.node_id.clone(),
+            task_id: self.context.task.id,
+            range,
+            ordinal: self.context.subtask.ordinal,
+            attempt: self.context.subtask.attempt,
+            number: filling.sent,
+        };
+        filling.sent += 1;
+        if owner.node_id == self.engine.catalog().node_id() {
+            let added = self.engine.inboxes.add(&label, parcel);
+            self.note(range, added.map_or_else(Outcome::Failed, |()| Outcome::Taken));
+            return Ok(());
+        }
+        filling.is_in_flight = true;
+        let (transport, address) = (self.engine.transport.get().cloned(), owner.status_address.clone());
+        let pushed = async move {
+            let transport = transport.ok_or("this node reaches no other")?;
+            transport.push(&address, label.put_on(parcel)?).await
+        };
+        self.in_flight.spawn(async move {
+            match tokio::time::timeout(PUSH_TIMEOUT, pushed).await {
+                Ok(Ok(())) => (range, Outcome::Taken),
+                Ok(Err(why)) => (range, Outcome::Failed(why)),
+                Err(_) => (range, Outcome::TimedOut),
+            }
+        });
+        Ok(())
+    }
+
+    async fn wait_for_one(&mut self) -> Result<(), TaskError> {
+        let joined = self
+            .context
+            .cancel
+            .run_until_cancelled(self.in_flight.join_next())
+            .await;
+        let ended = || crate::DdlError::bug("the task of a push has ended");
+        let (range, outcome) = joined
+            .ok_or_else(cancelled)?
+            .and_then(Result::ok)
+            .ok_or_else(ended)?;
+        self.ranges[range].is_in_flight = false;
+        self.note(range, outcome);
+        Ok(())
+    }
+
+    fn note(&mut self, range: usize, outcome: Outcome) {
+        let owner = self.layout.owner_of(range);
+        let why = match outcome {
+            Outcome::Taken => return,
+            Outcome::Failed(why) => why,
+            Outcome::TimedOut => {
+                let of_owner = (0..self.ranges.len()).filter(|other| self.layout.owner_of(*other) == owner);
+                of_owner.for_each(|other| self.ranges[other].is_lost = true);
+                "no answer in time".into()
+            }
+        };
+        self.ranges[range].is_lost = true;
+        let (subtask, node) = (self.context.name(), &owner.status_address);
+        tracing::warn!(
+            subtask,
+            range,
+            node,
+            why,
+            "a range does not take its entries, which will be read again"
+        );
+    }
+}

@@ -1,0 +1,217 @@
+//! How long a build will take, by the way it will go and by who works on it.
+
+use ilmenite_sort::Forecast;
+
+use super::rates::{Rates, Steps};
+use crate::backfill::meta::{INGEST_STEP, READ_STEP};
+use crate::backfill::shuffle::Sorter;
+use crate::job::BuildCost;
+use crate::statement::Verify;
+
+/// What work costs a processor, in nanoseconds, as measured on one machine: of builds that are not tiny only how these compare
+/// matters. Rows are read for the build and for its verification.
+const ROW_NANOS: f64 = 100.0;
+const ROW_BYTE_NANOS: f64 = 0.5;
+/// A row that is made of text.
+const MADE_BYTE_NANOS: f64 = 5.0;
+/// For an entry, and for each of its bytes.
+const SORTED_NANOS: (f64, f64) = (220.0, 4.0);
+const INGESTED_NANOS: (f64, f64) = (550.0, 2.0);
+const VERIFIED_NANOS: (f64, f64) = (50.0, 1.5);
+/// Shuffled entries are sorted where they are ingested, and not merged.
+const PUSHED_NANOS: (f64, f64) = (90.0, 1.5);
+const SHUFFLED_NANOS: (f64, f64) = (400.0, 2.5);
+/// Runs on object storage are compressed.
+const PACKED_BYTE_NANOS: f64 = 2.5;
+const UNPACKED_BYTE_NANOS: f64 = 1.0;
+/// Of a unique index's entries, while statements take all of the machine.
+const RECONCILED_SHARE: f64 = 0.1;
+/// However busy statements keep the machine, a build has this share of it.
+const LEAST_SHARE: f64 = 0.15;
+
+/// Who could work on the job.
+pub(super) struct Workers {
+    pub nodes: u32,
+    pub slots: u32,
+    pub threads: u32,
+    /// Of the node with most.
+    pub threads_of_one: u32,
+    pub sorters: Vec<Sorter>,
+}
+
+/// How a build will go.
+pub(super) struct Way {
+    /// Subtasks of read-index, and of write&ingest.
+    pub reads: u64,
+    pub ranges: u64,
+    pub made_bytes: u64,
+    pub sorted: Forecast,
+    pub through_storage: bool,
+    pub is_shuffled: bool,
+    pub is_unique: bool,
+    pub verify: Verify,
+}
+
+impl Way {
+    /// Puts down the times of `cost`. Returns how many builds tell of them.
+    pub(super) fn foretell(&self, cost: &mut BuildCost, workers: &Workers, rates: &Rates) -> usize {
+        cost.writing_nodes = u64::from(workers.nodes).min(self.writers()) as u32;
+        cost.free_seconds = self.work_seconds(cost, workers);
+        cost.supposed_seconds = self.by_steps(cost.free_seconds);
+        let Some((steps, waits)) = rates.predict(self.through_storage, cost) else {
+            return 0;
+        };
+        for (work, seconds) in cost.free_seconds.iter_mut().enumerate() {
+            let step = self.step_of(work);
+            if *seconds > 0.0 {
+                *seconds *= steps[step] / cost.supposed_seconds[step];
+            }
+        }
+        cost.step_seconds = self.by_steps(cost.planned_seconds());
+        cost.seconds = cost.step_seconds.iter().sum::<f64>() + waits;
+        rates.known(self.through_storage, cost)
+    }
+
+    /// In which step the work of that one is done: who has sorted in memory ingests, too.
+    fn step_of(&self, work: usize) -> usize {
+        match work {
+            INGEST_STEP if self.readers_ingest() => READ_STEP,
+            _ => work,
+        }
+    }
+
+    fn readers_ingest(&self) -> bool {
+        self.sorted.objects == 0 && !self.is_shuffled
+    }
+
+    fn by_steps(&self, work_seconds: Steps) -> Steps {
+        let mut steps = Steps::default();
+        for (work, seconds) in work_seconds.into_iter().enumerate() {
+            steps[self.step_of(work)] += seconds;
+        }
+        steps
+    }
+
+    /// Subtasks that ingest.
+    fn writers(&self) -> u64 {
+        match self.readers_ingest() {
+            true => self.reads,
+            false => self.ranges,
+        }
+    }
+
+    /// See `BuildCost::supposed_seconds`; but writing counts for write&ingest in any case.
+    fn work_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
+        let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
+        let of_entries = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
+        let packed_bytes = match self.through_storage && self.sorted.objects > 0 {
+            true => cost.bytes as f64,
+            false => 0.0,
+        };
+        let (sorting, ingesting) = match self.is_shuffled {
+            true => (PUSHED_NANOS, SHUFFLED_NANOS),
+            false => (SORTED_NANOS, INGESTED_NANOS),
+        };
+        let sorted = of_entries(sorting) + packed_bytes * PACKED_BYTE_NANOS;
+        let unpacked = packed_bytes * UNPACKED_BYTE_NANOS;
+        let ingested = of_entries(ingesting) + unpacked;
+        // The last round of subtasks takes as long as the others, however few they are.
+        let at_once = |subtasks: u64| {
+            let subtasks = subtasks.max(1);
+            subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
+        };
+        let seconds = |nanos: f64, threads: f64| nanos / workers.processors(threads, cost) / 1e9;
+        let made = self.made_bytes as f64 * MADE_BYTE_NANOS;
+        let reading = seconds(read + made + sorted, at_once(self.reads));
+        // The store writes on a thread of its own, beside each.
+        let ingesting = seconds(ingested, 2.0 * at_once(self.writers()));
+        let merging = match self.sorted.merges {
+            0 => 0.0,
+            merges => seconds(unpacked + sorted, at_once(merges)),
+        };
+        let reconciling = match self.is_unique {
+            true => seconds(RECONCILED_SHARE * cost.load * ingested, 1.0),
+            false => 0.0,
+        };
+        let verifying = match self.verify {
+            Verify::Full => seconds(read + of_entries(VERIFIED_NANOS), at_once(self.reads)),
+            Verify::Sort | Verify::Off => 0.0,
+        };
+        [reading, merging, ingesting, reconciling, verifying]
+    }
+}
+
+impl Workers {
+    /// How many processors so many threads of the build have, in the long run. Threads for all of them get what statements leave; a
+    /// single one waits only while statements have them all.
+    fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
+        let slots = f64::from(self.slots);
+        let threads = threads.min(slots);
+        let kept_to = f64::from(cost.processors * self.nodes.max(1));
+        // To the system a processor with threads of the idle class is idle: statements come to it as to any other.
+        let (usable, free) = match cost.processors {
+            0 => (threads, 1.0 - cost.load.powf(slots / threads)),
+            _ => (threads.min(kept_to), 1.0 - cost.load),
+        };
+        (usable * free.max(LEAST_SHARE)).min(threads * cost.share)
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_step_has_the_processors_that_it_can_keep_busy() {
+    let workers = Workers {
+        nodes: 1,
+        slots: 2,
+        threads: 2,
+        threads_of_one: 2,
+        sorters: Vec::new(),
+    };
+    // In milliseconds of one processor: 480 to read and sort, 630 to ingest, 210 to verify; 100 to pack and 40 to unpack.
+    let supposed = |reads: u64, through_storage: bool, load: f64, share: f64| {
+        let cost = BuildCost {
+            rows: 1_000_000,
+            entries: 1_000_000,
+            bytes: 40_000_000,
+            load,
+            share,
+            ..BuildCost::default()
+        };
+        let way = Way {
+            reads,
+            made_bytes: 0,
+            ranges: 1,
+            sorted: Forecast {
+                objects: reads - 1,
+                ..Forecast::default()
+            },
+            through_storage,
+            is_shuffled: false,
+            is_unique: true,
+            verify: Verify::Full,
+        };
+        let seconds = way.by_steps(way.work_seconds(&cost, &workers));
+        seconds.map(|seconds| (seconds * 1000.0).round() as u64)
+    };
+    assert_eq!(supposed(1, true, 0.0, 1.0), [795, 0, 0, 0, 210], "in memory");
+    assert_eq!(supposed(4, false, 0.0, 1.0), [240, 0, 315, 0, 105]);
+    assert_eq!(supposed(3, false, 0.0, 1.0), [320, 0, 315, 0, 140], "two rounds");
+    assert_eq!(supposed(4, true, 0.0, 1.0), [290, 0, 335, 0, 105]);
+    assert_eq!(supposed(4, false, 0.5, 1.0), [480, 0, 630, 42, 210]);
+    assert_eq!(supposed(1, false, 0.5, 1.0), [1270, 0, 0, 42, 280], "one thread");
+    assert_eq!(supposed(4, false, 0.5, 0.25), [960, 0, 1260, 126, 420]);
+    let aside = BuildCost {
+        load: 0.5,
+        share: 1.0,
+        processors: 1,
+        ..BuildCost::default()
+    };
+    assert_eq!(
+        workers.processors(2.0, &aside),
+        0.5,
+        "half of the one they keep to"
+    );
+    let mut two = workers;
+    (two.nodes, two.slots) = (2, 4);
+    assert_eq!(two.processors(4.0, &aside), 1.0, "on each node");
+}

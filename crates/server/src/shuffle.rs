@@ -1,0 +1,151 @@
+//! How the entries of an index reach another node: a POST to its status port.
+//!
+//! ```text
+//! body := message by AES-256-GCM, tag (16 bytes), salt (16 bytes)
+//! ```
+//!
+//! They are values of rows, and nodes speak to each other in clear. The key of a message is HMAC-SHA256 of its salt by a secret that is
+//! in the store and never sent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use axum::body::to_bytes;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use ilmenite_base::rng;
+use ilmenite_ddl::ShuffleTransport;
+use ilmenite_session::Engine;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::hmac;
+use tokio::sync::Semaphore;
+
+use crate::peers::{client, is_of_a_node};
+
+pub(crate) const PATH: &str = "/shuffle";
+const SALT_BYTES: usize = 16;
+/// Of a body; a parcel is far shorter, unless one entry is not.
+const MAX_BODY_BYTES: usize = 4 << 20;
+/// Bodies that are read at once, and how long one may take: they are in no budget yet.
+const MAX_BODIES: usize = 16;
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+const IDLE_CONNECTIONS: usize = 8;
+
+#[derive(Clone)]
+struct Seal(hmac::Key);
+
+impl Seal {
+    fn new(secret: &str) -> Seal {
+        Seal(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
+    }
+
+    /// Each key is used once, so its nonce may be any.
+    fn of_message(&self, salt: &[u8]) -> Option<(LessSafeKey, Nonce)> {
+        let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&self.0, salt).as_ref()).ok()?;
+        Some((LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12])))
+    }
+
+    fn close(&self, mut message: Vec<u8>) -> Option<Vec<u8>> {
+        let salt = rng::bytes::<SALT_BYTES>();
+        let (key, nonce) = self.of_message(&salt)?;
+        key.seal_in_place_append_tag(nonce, Aad::empty(), &mut message)
+            .ok()?;
+        message.extend_from_slice(&salt);
+        Some(message)
+    }
+
+    fn open(&self, mut body: Vec<u8>) -> Option<Vec<u8>> {
+        let (sealed, salt) = body.split_last_chunk_mut::<SALT_BYTES>()?;
+        let (key, nonce) = self.of_message(salt)?;
+        let length = key.open_in_place(nonce, Aad::empty(), sealed).ok()?.len();
+        body.truncate(length);
+        Some(body)
+    }
+}
+
+pub(crate) struct HttpShuffle {
+    client: reqwest::Client,
+    /// By which the others know that it is one of them.
+    secret: String,
+    seal: Seal,
+}
+
+impl HttpShuffle {
+    pub(crate) fn new(engine: &Engine) -> Result<HttpShuffle, String> {
+        Ok(HttpShuffle {
+            // Not that of waking: a connection is served by the threads that made it, and those of builds may be held back.
+            client: client(IDLE_CONNECTIONS)?,
+            secret: engine.secret().to_owned(),
+            seal: Seal::new(engine.shuffle_secret()),
+        })
+    }
+}
+
+#[async_trait]
+impl ShuffleTransport for HttpShuffle {
+    async fn push(&self, status_address: &str, message: Vec<u8>) -> Result<(), String> {
+        let body = self.seal.close(message).ok_or("it cannot be encrypted")?;
+        let request = self.client.post(format!("http://{status_address}{PATH}"));
+        let answer = request.bearer_auth(&self.secret).body(body).send().await;
+        match answer.map_err(|error| error.to_string())? {
+            answer if answer.status().is_success() => Ok(()),
+            answer => Err(format!(
+                "{}: {}",
+                answer.status(),
+                answer.text().await.unwrap_or_default()
+            )),
+        }
+    }
+}
+
+pub(crate) struct Receiver {
+    engine: Arc<Engine>,
+    seal: Seal,
+    bodies: Semaphore,
+}
+
+impl Receiver {
+    pub(crate) fn new(engine: Arc<Engine>) -> Arc<Receiver> {
+        Arc::new(Receiver {
+            seal: Seal::new(engine.shuffle_secret()),
+            bodies: Semaphore::new(MAX_BODIES),
+            engine,
+        })
+    }
+}
+
+pub(crate) async fn receive(State(at): State<Arc<Receiver>>, request: Request) -> (StatusCode, String) {
+    if !is_of_a_node(&at.engine, request.headers()) {
+        return (StatusCode::UNAUTHORIZED, String::new());
+    }
+    let _turn = at.bodies.acquire().await;
+    let body = tokio::time::timeout(BODY_TIMEOUT, to_bytes(request.into_body(), MAX_BODY_BYTES)).await;
+    let body = body.ok().and_then(Result::ok);
+    let Some(message) = body.and_then(|body| at.seal.open(body.into())) else {
+        return (
+            StatusCode::BAD_REQUEST,
+            "it is too long, too slow, or does not decrypt".into(),
+        );
+    };
+    match at.engine.ddl.receive(message) {
+        Ok(()) => (StatusCode::NO_CONTENT, String::new()),
+        Err(why) => (StatusCode::CONFLICT, why),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn a_message_is_neither_read_nor_changed_on_its_way() {
+    let (seal, message) = (Seal::new("secret"), b"values of rows".to_vec());
+    let body = seal.close(message.clone()).unwrap();
+    assert!(!body.starts_with(&message));
+    assert_ne!(seal.close(message.clone()).unwrap(), body);
+    assert_eq!(Seal::new("another").open(body.clone()), None);
+    for at in 0..body.len() {
+        let mut changed = body.clone();
+        changed[at] ^= 1;
+        assert_eq!((seal.open(changed), seal.open(body[..at].to_vec())), (None, None));
+    }
+    assert_eq!(seal.open(body), Some(message));
+}

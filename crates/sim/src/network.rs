@@ -1,0 +1,52 @@
+//! The way of shuffled entries from one node to another. It is as bad as that to the object store.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use async_trait::async_trait;
+use ilmenite_ddl::{Ddl, ShuffleTransport};
+
+use crate::link::{Link, Target};
+use crate::world::World;
+
+/// By status address.
+pub type Listeners = BTreeMap<String, (Weak<Ddl>, Arc<Link>)>;
+
+pub struct SimShuffle {
+    pub world: Arc<World>,
+    pub link: Arc<Link>,
+}
+
+#[async_trait]
+impl ShuffleTransport for SimShuffle {
+    async fn push(&self, status_address: &str, message: Vec<u8>) -> Result<(), String> {
+        let (world, rates) = (&self.world, self.world.rates());
+        if !self.link.reach(Target::Objects).await {
+            return Err("cut off".into());
+        }
+        world.travel(rates.object_slow).await;
+        let listener = world.listeners.lock().get(status_address).cloned();
+        let (ddl, link) = listener.ok_or("nobody listens")?;
+        if world.draw(rates.object_error) || link.is_dead() || !link.reach(Target::Objects).await {
+            return Err("it does not arrive".into());
+        }
+        let ddl = ddl.upgrade().ok_or("nobody listens")?;
+        let again = world.draw(rates.object_truncated).then(|| message.clone());
+        let received = ddl.receive(message);
+        let twice = again.map(|message| ddl.receive(message));
+        let text = || {
+            format!(
+                "n{} pushes to n{}: {received:?}, again {twice:?}",
+                self.link.node, link.node
+            )
+        };
+        world
+            .log
+            .event(&[401, self.link.node as u64, link.node as u64], text);
+        self.link.running().await;
+        match world.draw(rates.object_lost_reply) {
+            true => Err("the answer is lost".into()),
+            false => received,
+        }
+    }
+}

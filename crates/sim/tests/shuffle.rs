@@ -1,0 +1,139 @@
+//! Builds whose entries go straight to the nodes that sort them, and what becomes of those that are lost there.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ilmenite_ddl::{AlterAction, Job, JobSettings, JobState};
+use ilmenite_sim::node::Node;
+use ilmenite_sim::run::{self, Trace, run_course};
+use ilmenite_sim::settings::Settings;
+use ilmenite_sim::sim::Sim;
+use ilmenite_sim::{jobs, table};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+const ROWS: u64 = 300;
+
+/// What the subtasks of the build have come to: by step, how many there were and their rows.
+type Steps = BTreeMap<&'static str, (u32, u64)>;
+
+/// `trouble` comes while the ranges are ingested, and is told the owner of the jobs.
+fn build<F: Future<Output = ()>>(
+    before: impl FnOnce(&Sim),
+    trouble: impl FnOnce(Arc<Sim>, Arc<Node>, i64) -> F,
+    check: impl FnOnce(Job, Steps),
+) {
+    let mut settings = Settings::still(3, ROWS as i64);
+    settings.node.memory_bytes = 64 << 20;
+    let report = run_course(settings, Trace::Keep, |sim| async move {
+        run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
+        let node = sim
+            .nodes()
+            .into_iter()
+            .find(|node| node.catalog.owner_term().is_some())
+            .unwrap();
+        let index = AlterAction::AddIndex(table::index("i", &["b", "id"], true));
+        let settings = JobSettings {
+            shuffles: true,
+            max_write_speed_bytes: 500,
+            ..jobs::plain_settings()
+        };
+        before(&sim);
+        let statement = table::alter("t0", vec![index]);
+        let id = jobs::submit(&sim, &node, 0, statement, settings, false)
+            .await
+            .unwrap();
+        let (mut trouble, mut steps) = (Some(trouble), Steps::new());
+        while jobs::live_jobs(&sim).iter().any(|job| job.id == id) {
+            let key = format!("ddl/backfill/{id}/0");
+            if let Some(status) = node.tasks.get_by_key(&key).await.unwrap() {
+                let planned = status.steps.iter().filter(|step| step.subtasks > 0);
+                steps.extend(planned.map(|step| (step.name, (step.subtasks, step.progress.rows))));
+                let ingesting = &status.steps[2];
+                let all_are_claimed =
+                    ingesting.running > 0 && ingesting.running + ingesting.succeeded == ingesting.subtasks;
+                if let Some(trouble) = trouble.take_if(|_| all_are_claimed) {
+                    trouble(sim.clone(), node.clone(), id).await;
+                }
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert!(trouble.is_none(), "{steps:?}");
+        let job = jobs::finished_jobs(&sim)
+            .into_iter()
+            .find(|job| job.id == id)
+            .unwrap();
+        assert_eq!(
+            (job.state, &job.error, job.reorg.round),
+            (JobState::Synced, &None, 0)
+        );
+        check(job, steps);
+        run::verdict(&sim).await;
+    });
+    assert!(report.passed(), "{report}");
+}
+
+fn nothing_was_lost(job: Job, steps: Steps) {
+    assert_eq!(
+        steps.keys().copied().collect::<Vec<_>>(),
+        ["read-index", "write&ingest"]
+    );
+    assert_eq!(steps["write&ingest"], (6, ROWS));
+    assert_eq!(
+        job.taken.map(|taken| (taken.is_shuffled, taken.requests)),
+        Some((true, 0))
+    );
+}
+
+#[test]
+fn each_thread_of_each_node_ingests_a_range_and_no_object_is_asked_for() {
+    build(|_| {}, |_, _, _| async {}, nothing_was_lost);
+}
+
+#[test]
+fn a_pause_keeps_the_entries() {
+    let pause = |_, node: Arc<Node>, id| async move {
+        node.ddl.pause(&[id]).await.remove(0).1.unwrap();
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        node.ddl.resume(&[id]).await.remove(0).1.unwrap();
+    };
+    build(|_| {}, pause, nothing_was_lost);
+}
+
+#[test]
+fn the_ranges_of_a_node_that_dies_are_built_through_runs_and_no_others() {
+    let kill = |sim: Arc<Sim>, node: Arc<Node>, _| async move {
+        sim.kill(
+            sim.nodes()
+                .iter()
+                .find(|other| other.number != node.number)
+                .unwrap(),
+        );
+    };
+    build(
+        |_| {},
+        kill,
+        |job, steps| {
+            assert_eq!(steps["read-lost"], steps["read-index"]);
+            assert!(
+                (ROWS / 6..ROWS / 2).contains(&steps["ingest-lost"].1),
+                "{steps:?}"
+            );
+            assert!(job.taken.unwrap().objects > 0);
+        },
+    );
+}
+
+#[test]
+fn so_are_those_of_a_node_that_is_not_reached() {
+    let deafen = |sim: &Sim| drop(sim.world.listeners.lock().pop_last());
+    build(
+        deafen,
+        |_, _, _| async {},
+        |_, steps| {
+            assert_eq!(steps["write&ingest"].1 + steps["ingest-lost"].1, ROWS);
+        },
+    );
+}

@@ -1,0 +1,67 @@
+//! Sorting without runs.
+
+use super::*;
+
+/// As they come out of ranges that a sample has cut, each sorted by itself.
+fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicates) {
+    let mut sample: Vec<&[u8]> = entries.iter().step_by(7).map(|(key, _)| &key[..]).collect();
+    sample.sort_unstable();
+    let points = split_points(&sample, 5);
+    assert!(points.len() < 5 && points.is_sorted_by(|a, b| a < b));
+    let mut ranges: Vec<Vec<Parcel>> = (0..=points.len()).map(|_| vec![Parcel::default()]).collect();
+    for (key, value) in entries {
+        let parcels = &mut ranges[points.partition_point(|point| point[..] <= key[..])];
+        if !parcels.last().unwrap().has_room(key, value, 4096) {
+            parcels.push(Parcel::default());
+        }
+        parcels.last_mut().unwrap().push(key, value);
+    }
+    let (mut all, mut found, mut batch) = (Vec::new(), Duplicates::default(), KvBatch::new());
+    for parcels in ranges {
+        let sent = |parcel: Parcel| Parcel::from_bytes(parcel.into_bytes()).unwrap();
+        let mut parcels: Vec<Parcel> = parcels.into_iter().map(sent).collect();
+        let memory_bytes: usize = parcels.iter_mut().map(Parcel::settle).sum();
+        let (mut sorted, duplicates) = sort_parcels(parcels, policy);
+        assert!(sorted.memory_bytes() <= memory_bytes);
+        while sorted.next_batch(&mut batch, 10_000) {
+            all.extend(batch.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
+        }
+        found.merge(duplicates);
+    }
+    (all, found)
+}
+
+#[test]
+fn ranges_one_after_the_other_are_all_entries_in_order() {
+    for seed in 0..40 {
+        let (mut rng, count) = (rng(seed), [0, 1, 100, 20_000][seed as usize / 4 % 4]);
+        let mut entries = match seed % 4 {
+            0 => wild_entries(&mut rng, count),
+            kind => index_entries(&mut rng, count, [1, 3000, u64::MAX][kind as usize - 1]),
+        };
+        let (all, _) = shuffled(&entries, DuplicatePolicy::Allow);
+        let (different, found) = shuffled(&entries, DETECT);
+        entries.sort();
+        assert!(all == entries, "seed {seed}");
+        let left_out = found.count() + found.collapsed.entries;
+        entries.dedup_by(|a, b| a.0 == b.0);
+        assert!(
+            different == entries && left_out as usize == count - entries.len(),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn bytes_that_end_within_an_entry_are_no_parcel() {
+    let mut parcel = Parcel::default();
+    parcel.push(b"key", b"value");
+    parcel.push(b"", b"");
+    let bytes = parcel.into_bytes();
+    let entries =
+        |end: usize| Parcel::from_bytes(bytes[..end].to_vec()).map(|parcel| (end, parcel.entries()));
+    assert_eq!(
+        (0..=bytes.len()).filter_map(entries).collect::<Vec<_>>(),
+        [(0, 0), (16, 1), (24, 2)]
+    );
+}

@@ -1,0 +1,210 @@
+//! Texts that are written as a column's values usually are, and fit it: nearly all fields of a file. They become what
+//! `convert_for_column` makes of them in any mode, but where they lie, and at a fifth of the cost.
+
+use ilmenite_types::{DateFlags, Datum, Decimal, FieldType, Time, TimeKind, TypeCode};
+
+use super::{int_limits, max_length};
+
+/// So many fit in an `i64`.
+const MAX_DIGITS: usize = 18;
+
+/// What a column takes so.
+#[derive(Debug, Clone, Copy)]
+pub struct PlainText(Kind);
+
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Integer { least: i128, greatest: i128 },
+    Decimal { precision: usize, scale: usize },
+    Date,
+    DateTime { fsp: u8 },
+    Ascii { max_bytes: usize, is_padded: bool },
+    Nothing,
+}
+
+impl PlainText {
+    /// For texts of the type `from`.
+    pub fn new(from: &FieldType, column: &FieldType) -> PlainText {
+        let (precision, scale) = (column.flen as usize, column.decimal as usize);
+        PlainText(match column.tp {
+            TypeCode::Tiny | TypeCode::Short | TypeCode::Int24 | TypeCode::Long | TypeCode::LongLong => {
+                let (least, greatest) = int_limits(column);
+                Kind::Integer { least, greatest }
+            }
+            TypeCode::NewDecimal
+                if !column.is_unsigned() && (1..=MAX_DIGITS).contains(&precision) && scale <= precision =>
+            {
+                Kind::Decimal { precision, scale }
+            }
+            TypeCode::Date if column.decimal <= 0 => Kind::Date,
+            TypeCode::DateTime => Kind::DateTime {
+                fsp: column.decimal.clamp(0, 6) as u8,
+            },
+            _ if column.is_string() && !column.collation.is_binary() && !from.collation.is_binary() => {
+                Kind::Ascii {
+                    max_bytes: max_length(column),
+                    is_padded: column.tp == TypeCode::String,
+                }
+            }
+            _ => Kind::Nothing,
+        })
+    }
+
+    /// `false`: it is no such text, and stays as it is.
+    #[inline]
+    pub fn convert(&self, value: &mut Datum) -> bool {
+        let Datum::Bytes(text) = value else {
+            return false;
+        };
+        match self.0 {
+            Kind::Integer { least, greatest } => match integer(text) {
+                Some(number) if !(least..=greatest).contains(&i128::from(number)) => return false,
+                Some(number) if least == 0 => *value = Datum::UInt(number as u64),
+                Some(number) => *value = Datum::Int(number),
+                None => return false,
+            },
+            Kind::Decimal { precision, scale } => match unscaled(text, precision, scale) {
+                Some(number) => *value = Datum::Decimal(Decimal::of_unscaled(number.into(), scale as u8)),
+                None => return false,
+            },
+            Kind::Date => match time(text, TimeKind::Date, 0) {
+                Some(time) => *value = Datum::Time(time),
+                None => return false,
+            },
+            Kind::DateTime { fsp } => match time(text, TimeKind::DateTime, fsp) {
+                Some(time) => *value = Datum::Time(time),
+                None => return false,
+            },
+            Kind::Ascii { max_bytes, is_padded } => {
+                return text.len() <= max_bytes && !(is_padded && text.ends_with(b" ")) && text.is_ascii();
+            }
+            Kind::Nothing => return false,
+        }
+        true
+    }
+}
+
+/// Of at most `MAX_DIGITS`.
+fn digits(text: &[u8]) -> Option<i64> {
+    let add = |sum: i64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0'));
+    text.iter().try_fold(0, add)
+}
+
+fn signed(text: &[u8]) -> (i64, &[u8]) {
+    text.strip_prefix(b"-").map_or((1, text), |rest| (-1, rest))
+}
+
+/// Of a text that is digits and nothing else but a minus.
+pub(super) fn integer(text: &[u8]) -> Option<i64> {
+    let (sign, text) = signed(text);
+    (1..=MAX_DIGITS).contains(&text.len()).then_some(())?;
+    Some(sign * digits(text)?)
+}
+
+/// The same with a point, perhaps; times 10^`scale`.
+fn unscaled(text: &[u8], precision: usize, scale: usize) -> Option<i64> {
+    let (sign, text) = signed(text);
+    let point = text.iter().position(|byte| *byte == b'.');
+    let (whole, fraction) = point.map_or((text, &[][..]), |at| (&text[..at], &text[at + 1..]));
+    ((1..=precision - scale).contains(&whole.len()) && fraction.len() <= scale).then_some(())?;
+    let power = |digits: usize| 10i64.pow(digits as u32);
+    Some(sign * (digits(whole)? * power(scale) + digits(fraction)? * power(scale - fraction.len())))
+}
+
+/// `YYYY-MM-DD`, and for a DATETIME ` hh:mm:ss`: of the calendar.
+fn time(text: &[u8], kind: TimeKind, fsp: u8) -> Option<Time> {
+    let (date, rest) = text.split_first_chunk::<10>()?;
+    let clock = match (kind, rest) {
+        (TimeKind::Date, []) => b" 00:00:00",
+        (TimeKind::DateTime, [b' ', _, _, b':', _, _, b':', _, _]) => rest,
+        _ => return None,
+    };
+    (date[0] != b'0' && date[4] == b'-' && date[7] == b'-').then_some(())?;
+    let field = |text: &[u8]| digits(text).map(|number| number as u16);
+    let [year, month, day] = [field(&date[..4])?, field(&date[5..7])?, field(&date[8..])?];
+    let [hour, minute, second] = [field(&clock[1..3])?, field(&clock[4..6])?, field(&clock[7..])?];
+    Time::from_fields(
+        kind,
+        [year, month, day, hour, minute, second],
+        0,
+        fsp,
+        DateFlags::STRICT,
+    )
+    .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use ilmenite_types::FieldFlags;
+
+    use super::*;
+    use crate::{EvalContext, SqlMode, StatementFacts, convert_for_column};
+
+    /// Usual ones; and each with any byte left out, put in or changed.
+    fn texts() -> Vec<Vec<u8>> {
+        let usual = "0 -0 127 -128 255 2147483647 -999999999999999999 12.5 -0.00 999.99 9999999999999999.99 2024-02-29 \
+                     1000-01-01 9999-12-31T23:59:59 2023-02-28T00:00:00 abc abcde";
+        let mut texts = Vec::new();
+        for text in usual.split(' ').map(|text| text.replace('T', " ").into_bytes()) {
+            for (at, removed) in (0..=text.len()).flat_map(|at| [(at, 0), (at, 1)]) {
+                let rest = text.get(at + removed..).unwrap_or_default();
+                let put = ["", "0", "1", "3", "6", "9", "-", "+", ".", ":", " ", "e", "é"];
+                texts.extend(put.map(|put| [&text[..at], put.as_bytes(), rest].concat()));
+            }
+        }
+        texts
+    }
+
+    #[test]
+    fn what_is_converted_in_place_is_what_any_mode_makes_of_it_without_a_remark() {
+        use TypeCode::*;
+        let from = FieldType::new(VarString);
+        let modes = [
+            0,
+            SqlMode::TIME_TRUNCATE_FRACTIONAL | SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE,
+        ];
+        let numbers = [
+            (Tiny, 4, 0),
+            (Long, 11, 0),
+            (LongLong, 20, 0),
+            (NewDecimal, 5, 2),
+            (NewDecimal, 18, 2),
+        ];
+        let others = [
+            (NewDecimal, 3, 0),
+            (Date, 10, 0),
+            (Date, -1, -1),
+            (DateTime, 19, 0),
+            (DateTime, 23, 3),
+        ];
+        let strings = [(String, 4, 0), (Varchar, 4, 0), (Blob, 4, 0)];
+        for (tp, flen, decimal) in numbers.into_iter().chain(others).chain(strings) {
+            let mut converted = 0;
+            for (mode, is_unsigned) in modes.into_iter().flat_map(|mode| [(mode, false), (mode, true)]) {
+                let mut column = FieldType::new(tp);
+                (column.flen, column.decimal) = (flen, decimal);
+                column.flags.set(FieldFlags::UNSIGNED, is_unsigned);
+                let ctx = EvalContext::new(StatementFacts {
+                    sql_mode: SqlMode(mode),
+                    ..StatementFacts::default()
+                });
+                for text in texts() {
+                    let text = Datum::Bytes(text.into());
+                    let mut value = text.clone();
+                    let expected = match PlainText::new(&from, &column).convert(&mut value) {
+                        true => convert_for_column(text.clone(), &from, &column, "c", &ctx).unwrap(),
+                        false => text.clone(),
+                    };
+                    assert_eq!(
+                        format!("{value:?}"),
+                        format!("{expected:?}"),
+                        "{text:?} as {column:?}"
+                    );
+                    assert_eq!(ctx.warnings.count(), 0, "{text:?} as {column:?}");
+                    converted += usize::from(PlainText::new(&from, &column).convert(&mut text.clone()));
+                }
+            }
+            assert!(converted > 100, "{tp:?}: {converted}");
+        }
+    }
+}
