@@ -266,7 +266,8 @@ impl Keyspaces {
         map_error(&self.path, error)
     }
 
-    /// What is committed now.
+    /// What is committed now. Of the batch that is being applied it may see more and more, in the batch's order: the engine counts that
+    /// as visible as soon as any flush or compaction ends. Timestamps and locks keep readers from such versions.
     pub(crate) fn view(&self) -> View {
         self.view_of(Timestamp::ZERO)
     }

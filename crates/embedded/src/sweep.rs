@@ -37,6 +37,7 @@ pub(crate) fn sweep(
         rolled_back,
         key: Vec::new(),
         covered: false,
+        markers: Vec::new(),
         marker: None,
         left: 0,
         left_since: Timestamp::MAX,
@@ -46,8 +47,17 @@ pub(crate) fn sweep(
     loop {
         let mut batch = keyspaces.db.batch();
         let ended = sweep.chunk(keyspaces, &mut batch, &mut resume)?;
-        let count = batch.len() as u64;
-        batch.commit().map_err(|e| keyspaces.map_error(e))?;
+        // In a batch of their own: a snapshot may see one while it is applied (see `Keyspaces::view`), and who reads backward
+        // would have the version from before and miss its marker.
+        let mut markers = keyspaces.db.batch();
+        for marker in sweep.markers.drain(..) {
+            markers.remove(&keyspace.inner, marker);
+        }
+        let count = (batch.len() + markers.len()) as u64;
+        batch
+            .commit()
+            .and_then(|()| markers.commit())
+            .map_err(|e| keyspaces.map_error(e))?;
         removed += count;
         METRICS.gc_versions_removed.inc_by(count);
         let dropped = keyspaces
@@ -90,6 +100,8 @@ struct Sweep<'k> {
     /// The delete marker that was that version. It goes last: without it, an older version not yet removed would
     /// be seen again.
     marker: Option<UserKey>,
+    /// Such of the keys that have ended in this chunk.
+    markers: Vec<UserKey>,
     /// Garbage that is not to be removed yet, and since when.
     left: u64,
     left_since: Timestamp,
@@ -124,16 +136,16 @@ impl Sweep<'_> {
                 return Ok(false);
             }
         }
-        self.end_key(batch);
+        self.end_key();
         Ok(true)
     }
 
     /// The key has no more versions.
-    fn end_key(&mut self, batch: &mut OwnedWriteBatch) -> usize {
+    fn end_key(&mut self) -> usize {
         self.covered = false;
         self.marker.take().map_or(0, |marker| {
             let bytes = marker.len();
-            batch.remove(&self.keyspace.inner, marker);
+            self.markers.push(marker);
             bytes
         })
     }
@@ -162,7 +174,7 @@ impl Sweep<'_> {
         let first = self.key != key;
         if first {
             debug_assert!(*self.key < *key, "the versions of a key follow each other");
-            bytes += self.end_key(batch);
+            bytes += self.end_key();
             self.key.clear();
             self.key.extend_from_slice(key);
         }

@@ -199,6 +199,7 @@ impl<'c> Group<'c> {
                 written.insert(w.key.clone());
             }
         }
+        // Behind the versions: who finds a lock gone counts on what it has become.
         for row in std::mem::take(&mut request.rows) {
             self.put(&row.keyspace, row.key.into(), row.value.map(Into::into));
         }

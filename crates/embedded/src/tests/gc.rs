@@ -186,3 +186,33 @@ async fn a_large_sweep_keeps_exactly_the_newest() {
     let after = scan_all(&s, KeyRange::prefix(b"pA"), now, ScanOptions::default()).await;
     assert_eq!(after, before);
 }
+
+#[tokio::test]
+async fn a_snapshot_that_sees_a_sweep_at_work_finds_no_row_that_was_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open_gc(&dir);
+    for _ in 0..9 {
+        write(&s, &[("pA1", Some("old"))]).await;
+    }
+    write(&s, &[("pA1", None), ("pA2", Some("2"))]).await;
+    let (keyspaces, now) = (&s.core.keyspaces, s.timestamp().await.unwrap());
+    // As a flush of any keyspace does that ends while the next batch is applied.
+    let db = &keyspaces.db;
+    db.supervisor.snapshot_tracker.set(db.seqno() + 1);
+    let options = ScanOptions {
+        reverse: true,
+        batch_bytes: 1,
+        ..ScanOptions::default()
+    };
+    let mut scan = s.scan(KeyRange::prefix(b"pA"), now, options).unwrap();
+    let mut batch = KvBatch::new();
+    assert!(scan.next_batch(&mut batch).await.unwrap());
+    let keyspace = keyspaces.lookup(b"pA").unwrap();
+    let removed = crate::sweep::sweep(keyspaces, &keyspace, now, &[], &Default::default());
+    assert_eq!(removed.unwrap(), 10);
+    assert!(
+        !scan.next_batch(&mut batch).await.unwrap(),
+        "{:?}",
+        batch.value(0)
+    );
+}
