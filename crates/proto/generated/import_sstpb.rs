@@ -91,15 +91,6 @@ pub mod pair {
         }
     }
 }
-/// Keys strictly ascending, over all batches of a stream.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WriteBatch {
-    /// Start and commit timestamp of every version written.
-    #[prost(uint64, tag = "1")]
-    pub commit_ts: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub pairs: ::prost::alloc::vec::Vec<Pair>,
-}
 /// `meta` in the first message of a stream, a `batch` in each of the others.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteRequest {
@@ -115,7 +106,7 @@ pub mod write_request {
         #[prost(message, tag = "1")]
         Meta(super::SstMeta),
         #[prost(message, tag = "2")]
-        Batch(super::WriteBatch),
+        Batch(crate::pairs::WriteBatch),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

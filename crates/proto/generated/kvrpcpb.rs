@@ -311,17 +311,6 @@ pub struct ScanRequest {
     #[prost(bytes = "bytes", tag = "7")]
     pub end_key: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ScanResponse {
-    #[prost(message, optional, boxed, tag = "1")]
-    pub region_error: ::core::option::Option<
-        ::prost::alloc::boxed::Box<super::errorpb::Error>,
-    >,
-    #[prost(message, repeated, tag = "2")]
-    pub pairs: ::prost::alloc::vec::Vec<KvPair>,
-    #[prost(message, optional, boxed, tag = "3")]
-    pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Mutation {
     #[prost(enumeration = "Op", tag = "1")]

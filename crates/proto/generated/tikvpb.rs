@@ -86,7 +86,7 @@ pub mod batch_commands_response {
             #[prost(message, tag = "1")]
             Get(super::super::super::kvrpcpb::GetResponse),
             #[prost(message, tag = "2")]
-            Scan(super::super::super::kvrpcpb::ScanResponse),
+            Scan(crate::pairs::ScanResponse),
             #[prost(message, tag = "3")]
             Prewrite(super::super::super::kvrpcpb::PrewriteResponse),
             #[prost(message, tag = "4")]
@@ -257,7 +257,7 @@ pub mod tikv_client {
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::ScanRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ScanResponse>,
+            tonic::Response<crate::pairs::ScanResponse>,
             tonic::Status,
         > {
             self.inner
@@ -778,7 +778,7 @@ pub mod tikv_server {
             &self,
             request: tonic::Request<super::super::kvrpcpb::ScanRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::super::kvrpcpb::ScanResponse>,
+            tonic::Response<crate::pairs::ScanResponse>,
             tonic::Status,
         >;
         async fn kv_prewrite(
@@ -1105,7 +1105,7 @@ pub mod tikv_server {
                         T: Tikv,
                     > tonic::server::UnaryService<super::super::kvrpcpb::ScanRequest>
                     for KvScanSvc<T> {
-                        type Response = super::super::kvrpcpb::ScanResponse;
+                        type Response = crate::pairs::ScanResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,

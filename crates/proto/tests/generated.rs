@@ -14,6 +14,8 @@ fn generate(proto: &Path, into: &Path) {
     let descriptors = protox::compile(&files, [proto]).expect("the files are valid");
     let mut builder = tonic_prost_build::configure()
         .bytes(".")
+        .extern_path(".kvrpcpb.ScanResponse", "crate::pairs::ScanResponse")
+        .extern_path(".import_sstpb.WriteBatch", "crate::pairs::WriteBatch")
         .out_dir(into)
         .emit_rerun_if_changed(false);
     for file in &descriptors.file {

@@ -354,7 +354,8 @@ fn import() {
                         key: bytes("k"),
                         value: bytes("v"),
                         op: import_sstpb::pair::Op::Delete.into(),
-                    }],
+                    }]
+                    .into(),
                 },
             )),
             context: Some(kvrpcpb::Context::default()),
@@ -432,7 +433,7 @@ fn fields_we_do_not_know_are_skipped() {
 
 #[test]
 fn values_are_not_copied() {
-    let encoded: Bytes = kvrpcpb::ScanResponse {
+    let encoded: Bytes = kvrpcpb::BatchGetResponse {
         pairs: vec![kvrpcpb::KvPair {
             error: None,
             key: bytes("key"),
@@ -442,11 +443,11 @@ fn values_are_not_copied() {
     }
     .encode_to_vec()
     .into();
-    let decoded = kvrpcpb::ScanResponse::decode(encoded.clone()).expect("decodes");
+    let decoded = kvrpcpb::BatchGetResponse::decode(encoded.clone()).expect("decodes");
     assert!(encoded.as_ptr_range().contains(&decoded.pairs[0].value.as_ptr()));
 }
 
-/// A scan answers with tens of thousands of pairs: each must be little more than its two byte strings.
+/// A batch get answers with tens of thousands of pairs: each must be little more than its two byte strings.
 #[test]
 fn errors_cost_nothing_where_there_are_none() {
     let two = 2 * size_of::<Bytes>() + size_of::<usize>();

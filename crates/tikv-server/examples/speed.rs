@@ -104,7 +104,7 @@ impl Remote {
                 value: value(i, bytes).into(),
                 op: 0,
             });
-            let pairs = pairs.collect();
+            let pairs = Vec::from_iter(pairs).into();
             chunk(write_request::Chunk::Batch(WriteBatch { commit_ts: ts, pairs }))
         });
         let messages = tokio_stream::iter(std::iter::once(first).chain(batches));
@@ -138,12 +138,12 @@ impl Remote {
             entries += answer.pairs.len() as u64;
             bytes += answer
                 .pairs
-                .iter()
-                .map(|p| (p.key.len() + p.value.len()) as u64)
+                .plain()
+                .map(|(key, value)| (key.len() + value.len()) as u64)
                 .sum::<u64>();
-            match answer.pairs.last() {
-                Some(last) if answer.pairs.len() == SCAN_PAIRS as usize => {
-                    start = [&last.key[..], &[0]].concat().into();
+            match answer.pairs.last_plain() {
+                Some((last, _)) if answer.pairs.len() == SCAN_PAIRS as usize => {
+                    start = [last, &[0]].concat().into();
                 }
                 _ => return Ok((entries, bytes)),
             }

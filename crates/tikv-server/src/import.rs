@@ -136,7 +136,7 @@ impl<'c> Writer<'c> {
         }
     }
 
-    async fn take(&mut self, batch: WriteBatch) -> Result<(), Status> {
+    async fn take(&mut self, mut batch: WriteBatch) -> Result<(), Status> {
         if batch.commit_ts == 0 {
             return Err(Status::invalid_argument("commit_ts is 0"));
         }
@@ -145,11 +145,11 @@ impl<'c> Writer<'c> {
         } else if self.commit_ts != batch.commit_ts {
             return Err(Status::invalid_argument("two commit timestamps in one file"));
         }
-        for pair in batch.pairs {
-            if pair.op() != pair::Op::Put {
-                return Err(Status::unimplemented("only puts can be imported"));
-            }
-            let prefix = &pair.key[..partition_prefix_len(&pair.key).unwrap_or(0)];
+        if !batch.pairs.take_rest().is_empty() {
+            return Err(Status::unimplemented("only puts can be imported"));
+        }
+        for (key, value) in batch.pairs.plain() {
+            let prefix = &key[..partition_prefix_len(key).unwrap_or(0)];
             if self.prefix.as_deref() != Some(prefix) {
                 self.flush().await?;
                 let opened = self
@@ -161,7 +161,7 @@ impl<'c> Writer<'c> {
                 self.prefix = Some(prefix.to_vec());
             }
             self.pairs += 1;
-            self.batch.push(&pair.key, &pair.value);
+            self.batch.push(key, value);
             if self.batch.bytes() >= BATCH_BYTES {
                 self.flush().await?;
             }

@@ -537,10 +537,10 @@ impl Bank {
                 ..Default::default()
             };
             let answer = self.teller.c.kv.clone().kv_scan(request).await.ok()?.into_inner();
-            if answer.region_error.is_some() || answer.pairs.iter().any(|p| p.error.is_some()) {
+            if answer.region_error.is_some() || answer.pairs.to_vec().iter().any(|p| p.error.is_some()) {
                 return None;
             }
-            for pair in answer.pairs {
+            for pair in answer.pairs.to_vec() {
                 sum += String::from_utf8_lossy(&pair.value)
                     .parse::<i64>()
                     .expect("a number");

@@ -210,7 +210,12 @@ async fn scans_go_past_many_flushed_locks() {
         };
         let answer = c.kv.clone().kv_scan(request).await.expect("scan").into_inner();
         assert_eq!((answer.region_error, answer.error), (None, None));
-        answer.pairs.into_iter().map(|p| p.key).collect::<Vec<_>>()
+        answer
+            .pairs
+            .to_vec()
+            .into_iter()
+            .map(|p| p.key)
+            .collect::<Vec<_>>()
     };
     let past = Context {
         resolved_locks: vec![start_ts],

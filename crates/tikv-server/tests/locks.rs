@@ -223,9 +223,10 @@ async fn what_becomes_of_a_transaction() {
             .await
             .expect("scan")
             .into_inner()
-            .pairs;
+            .pairs
+            .to_vec();
     assert_eq!(pairs.iter().map(|p| &p.key[..]).collect::<Vec<_>>(), [b"a", b"b"]);
-    let scanned = c.scan("", "", commit_ts, false, 10).await.pairs;
+    let scanned = c.scan("", "", commit_ts, false, 10).await.pairs.to_vec();
     assert_eq!((scanned.len(), &scanned[0].key[..]), (2, &b"a"[..]));
     assert_eq!(
         &scanned[1]
@@ -406,7 +407,7 @@ async fn a_lock_without_a_value_stands_in_the_way_of_older_writers() {
     let now = c.ts().await;
     assert_eq!(c.value("a", now).await.as_deref(), Some("1"));
     for reverse in [false, true] {
-        let pairs = c.scan("a", "c", now, reverse, 10).await.pairs;
+        let pairs = c.scan("a", "c", now, reverse, 10).await.pairs.to_vec();
         assert_eq!(pairs.len(), 2, "reverse {reverse}");
     }
     let request = MvccGetByKeyRequest {

@@ -56,10 +56,10 @@ async fn commits_in_one_phase_and_in_two() {
     assert_eq!(c.value("b", commit_ts).await, None);
     assert_eq!(c.value("b", commit_ts - 1).await.as_deref(), Some("2"));
 
-    let scanned = c.scan("a", "z", commit_ts, false, 10).await.pairs;
+    let scanned = c.scan("a", "z", commit_ts, false, 10).await.pairs.to_vec();
     let pairs: Vec<_> = scanned.iter().map(|p| (&p.key[..], &p.value[..])).collect();
     assert_eq!(pairs, [(&b"a"[..], &b"3"[..]), (b"c", b"4")]);
-    let scanned = c.scan("a", "z", commit_ts - 1, true, 1).await.pairs;
+    let scanned = c.scan("a", "z", commit_ts - 1, true, 1).await.pairs.to_vec();
     assert_eq!(&scanned[0].key[..], b"b");
 }
 

@@ -114,7 +114,7 @@ impl Cluster {
             ..ScanRequest::default()
         };
         let answer = self.send(region, request, SIZE_TIMEOUT).await.ok()?;
-        let rows = answer.pairs.iter().filter(|p| p.error.is_none());
+        let rows = answer.pairs.to_vec().into_iter().filter(|p| p.error.is_none());
         let bytes: usize = rows.map(|p| p.key.len() + p.value.len()).sum();
         (bytes as u64).checked_div(answer.pairs.len() as u64)
     }

@@ -24,6 +24,8 @@ use tower::{Service, service_fn};
 pub(crate) const MAX_MESSAGE_BYTES: usize = 128 << 20;
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Each frame is a system call at both ends, and HTTP/2's own 16 KiB are an eighth of a batch.
+const FRAME_BYTES: u32 = 256 << 10;
 /// Carrying rows is the lesser part of what is done with them.
 const PROCESSORS_A_THREAD: usize = 4;
 /// For the connection, and again for the TLS handshake on it.
@@ -103,6 +105,7 @@ impl Dialer {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(false)
+            .max_frame_size(FRAME_BYTES)
             .initial_stream_window_size(stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let Some(tls) = self.tls.clone() else {

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::background;
 use ilmenite_proto::kvrpcpb::{self, KvPair, LockInfo, ScanRequest};
+use ilmenite_proto::pairs::Pairs;
 use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -47,7 +48,7 @@ pub(crate) struct TikvScan {
 
 enum State {
     Idle(Box<Cursor>),
-    Ahead(AbortOnDropHandle<Result<(Box<Cursor>, Vec<KvPair>)>>),
+    Ahead(AbortOnDropHandle<Result<(Box<Cursor>, Pairs<KvPair>)>>),
     Failed(Error),
 }
 
@@ -98,8 +99,8 @@ impl Scan for TikvScan {
                 return Err(error);
             }
         };
-        for pair in &pairs {
-            batch.push(&pair.key, &pair.value);
+        for (key, value) in pairs.plain() {
+            batch.push(key, value);
         }
         self.given += 1;
         self.state = if cursor.ended || self.given < 2 || background::is_held() {
@@ -113,8 +114,8 @@ impl Scan for TikvScan {
 
 impl Cursor {
     /// The next pairs in scan order; none at the end.
-    async fn fetch(mut self: Box<Self>) -> Result<(Box<Self>, Vec<KvPair>)> {
-        let mut pairs = Vec::new();
+    async fn fetch(mut self: Box<Self>) -> Result<(Box<Self>, Pairs<KvPair>)> {
+        let mut pairs = Pairs::default();
         while pairs.is_empty() && !self.ended {
             pairs = self.fetch_some().await?;
         }
@@ -131,7 +132,7 @@ impl Cursor {
     }
 
     /// From one region. May be nothing, which is not the end.
-    async fn fetch_some(&mut self) -> Result<Vec<KvPair>> {
+    async fn fetch_some(&mut self) -> Result<Pairs<KvPair>> {
         let cluster = self.cluster.clone();
         let mut backoff = cluster.backoff("scan");
         let reverse = self.options.reverse;
@@ -215,17 +216,16 @@ impl Cursor {
     }
 
     /// `more`: the region may hold further pairs; otherwise it was read as far as `to`.
-    fn advance(&mut self, pairs: &[KvPair], more: bool, to: Bytes) {
+    fn advance(&mut self, pairs: &Pairs<KvPair>, more: bool, to: Bytes) {
         let reverse = self.options.reverse;
-        if let Some(last) = pairs.last() {
-            let bytes: usize = pairs.iter().map(|p| p.key.len() + p.value.len()).sum();
-            self.pair_bytes = (bytes / pairs.len()).max(1);
+        if let Some((last, _)) = pairs.last_plain() {
+            self.pair_bytes = pairs.plain_bytes() / pairs.len();
             self.remaining -= pairs.len().min(self.remaining);
             if more {
                 if reverse {
-                    self.range.end = last.key.clone();
+                    self.range.end = Bytes::copy_from_slice(last);
                 } else {
-                    self.range.start = key::after(&last.key);
+                    self.range.start = key::after(last);
                 }
             }
         }
@@ -248,12 +248,9 @@ impl Cursor {
 }
 
 /// Keeps the pairs before the first locked key, and returns the locks met.
-fn cut_at_lock(pairs: &mut Vec<KvPair>, ts: Timestamp) -> Result<Vec<LockInfo>> {
-    let Some(first) = pairs.iter().position(|p| p.error.is_some()) else {
-        return Ok(Vec::new());
-    };
+fn cut_at_lock(pairs: &mut Pairs<KvPair>, ts: Timestamp) -> Result<Vec<LockInfo>> {
     let mut locks = Vec::new();
-    for pair in pairs.drain(first..) {
+    for pair in pairs.take_rest() {
         if let Some(e) = pair.error {
             match e.locked {
                 Some(lock) => locks.push(lock),

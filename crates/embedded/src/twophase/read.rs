@@ -11,8 +11,8 @@ use crate::scan::EmbeddedScan;
 use crate::staged::View;
 use ilmenite_store::{Error, KeyRange, KvBatch, Result, ScanOptions, Timestamp};
 
-/// About what a scan reads from the engine at a time.
-const BATCH_BYTES: usize = 1 << 20;
+/// About what a scan reads from the engine at a time: it is still in the processor's cache when it is given on.
+const BATCH_BYTES: usize = 32 << 10;
 /// Locks looked at together, even where fewer pairs are wanted.
 const LEAST_LOCKS: usize = 1024;
 /// What one answer may hold.
@@ -61,9 +61,9 @@ pub type Pair = (Bytes, TxnResult<Bytes>);
 
 /// A pair of a scan.
 #[derive(Debug)]
-pub enum ScannedPair {
-    Value(Bytes, Bytes),
-    Locked(LockInfo),
+pub enum ScannedPair<'a> {
+    Value(&'a [u8], &'a [u8]),
+    Locked(Box<LockInfo>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,7 +178,7 @@ impl TwoPhase {
         Ok(Some((lock.kind == LockKind::Put).then_some(value)))
     }
 
-    /// The first `limit` pairs of the range. A lock that is in the way takes the place of its key's pair.
+    /// Gives `found` the first `limit` pairs of the range. A lock that is in the way takes the place of its key's pair.
     pub fn scan(
         &self,
         range: &KeyRange,
@@ -186,14 +186,16 @@ impl TwoPhase {
         limit: usize,
         reverse: bool,
         key_only: bool,
-    ) -> TxnResult<Vec<ScannedPair>> {
+        found: &mut dyn FnMut(ScannedPair<'_>),
+    ) -> TxnResult<()> {
         self.core.check_open()?;
         let mut range = range.clone();
         let mut answer = Answer {
             limit,
             reverse,
             key_only,
-            pairs: Vec::with_capacity(limit.min(1024)),
+            found,
+            pairs: 0,
             bytes: 0,
         };
         // There may be many more locks than pairs are wanted, and the reader may have nothing to do with any of them.
@@ -205,7 +207,7 @@ impl TwoPhase {
                 false => range.start = next,
             }
         }
-        Ok(answer.pairs)
+        Ok(())
     }
 
     /// `scan` of a part of the range; returns the key of the lock where it ended early.
@@ -213,7 +215,7 @@ impl TwoPhase {
         &self,
         range: &KeyRange,
         options: &ReadOptions,
-        answer: &mut Answer,
+        answer: &mut Answer<'_>,
     ) -> TxnResult<Option<Bytes>> {
         let (limit, reverse) = (answer.limit, answer.reverse);
         let met = |key: &Bytes, lock: &LockRecord| !matches!(options.meets(key, lock), Meets::Nothing);
@@ -247,7 +249,7 @@ impl TwoPhase {
             reverse,
             key_only: answer.key_only,
             // A pair under a lock is read in vain.
-            limit: (limit - answer.pairs.len()).saturating_add(overlay.len()),
+            limit: (limit - answer.pairs).saturating_add(overlay.len()),
             batch_bytes: BATCH_BYTES,
             bypass_cache,
         };
@@ -295,25 +297,31 @@ fn behind(key: &Bytes) -> Bytes {
 }
 
 /// What a scan has found so far.
-struct Answer {
+struct Answer<'f> {
     limit: usize,
     reverse: bool,
     key_only: bool,
-    pairs: Vec<ScannedPair>,
+    found: &'f mut dyn FnMut(ScannedPair<'_>),
+    pairs: usize,
     /// Read for it.
     bytes: usize,
 }
 
-impl Answer {
+impl Answer<'_> {
+    fn give(&mut self, pair: ScannedPair<'_>) {
+        self.pairs += 1;
+        (self.found)(pair);
+    }
+
     fn is_full(&self) -> bool {
-        self.pairs.len() >= self.limit
+        self.pairs >= self.limit
     }
 
     /// Lays what locks say over what the engine has.
     fn take(&mut self, mut scan: EmbeddedScan, overlay: Overlay) -> TxnResult<()> {
         let mut overlay = overlay.into_iter().peekable();
+        let mut batch = KvBatch::new();
         while !self.is_full() {
-            let mut batch = KvBatch::new();
             if !scan.read_batch(&mut batch)? {
                 while !self.is_full()
                     && let Some(next) = overlay.next()
@@ -331,9 +339,7 @@ impl Answer {
                 }
                 .into());
             }
-            let (data, entries) = batch.into_parts();
-            for (start, mid, end) in entries {
-                let key = data.slice(start as usize..mid as usize);
+            for (key, value) in batch.iter() {
                 let mut hidden = false;
                 while !self.is_full()
                     && let Some((at, _)) = overlay.peek()
@@ -348,8 +354,7 @@ impl Answer {
                     break;
                 }
                 if !hidden {
-                    let value = data.slice(mid as usize..end as usize);
-                    self.pairs.push(ScannedPair::Value(key, value));
+                    self.give(ScannedPair::Value(key, value));
                 }
             }
         }
@@ -360,10 +365,10 @@ impl Answer {
         match what {
             Ok(Some(value)) => {
                 let value = if self.key_only { Bytes::new() } else { value };
-                self.pairs.push(ScannedPair::Value(key, value));
+                self.give(ScannedPair::Value(&key, &value));
             }
             Ok(None) => {}
-            Err(info) => self.pairs.push(ScannedPair::Locked(info)),
+            Err(info) => self.give(ScannedPair::Locked(info.into())),
         }
     }
 }

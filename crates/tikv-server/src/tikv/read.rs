@@ -125,27 +125,28 @@ pub(super) async fn scan(
     let range = region.clip(&range);
     let options = convert::read_options(request.context.as_ref(), request.version);
     let limit = request.limit as usize;
-    let scanned =
-        s.0.txns
-            .scan(&range, &options, limit, request.reverse, request.key_only);
-    match scanned {
-        Ok(scanned) => {
-            let pair = |scanned| match scanned {
-                ScannedPair::Value(key, value) => Ok(found(key, value)),
-                ScannedPair::Locked(info) => failed(TxnError::Locked(info.into())),
-            };
-            Ok(ScanResponse {
-                pairs: scanned.into_iter().map(pair).collect::<Refused<_>>()?,
-                ..Default::default()
-            })
-        }
+    let (mut answer, mut refused) = (ScanResponse::default(), None);
+    let found = &mut |pair: ScannedPair<'_>| match pair {
+        ScannedPair::Value(key, value) => answer.pairs.push_plain(key, value),
+        ScannedPair::Locked(info) => match failed(TxnError::Locked(info)) {
+            Ok(pair) => answer.pairs.push(pair),
+            Err(error) => refused = Some(error),
+        },
+    };
+    match s
+        .0
+        .txns
+        .scan(&range, &options, limit, request.reverse, request.key_only, found)
+    {
+        Ok(()) => refused.map_or(Ok(answer), Err),
         Err(e) => {
             let error = key_error(e)?;
             Ok(ScanResponse {
                 pairs: vec![KvPair {
                     error: Some(error.clone()),
                     ..Default::default()
-                }],
+                }]
+                .into(),
                 error: Some(error),
                 ..Default::default()
             })

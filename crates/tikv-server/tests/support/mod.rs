@@ -417,7 +417,8 @@ pub(crate) async fn send_file(
                     key: b(pair.0),
                     value: b(pair.1),
                     ..Default::default()
-                }],
+                }]
+                .into(),
             })),
             context: None,
         });

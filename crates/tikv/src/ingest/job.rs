@@ -10,11 +10,11 @@ use futures::stream;
 use ilmenite_base::rng;
 use ilmenite_proto::errorpb;
 use ilmenite_proto::import_sstpb::{
-    MultiIngestRequest, Pair, Range, SstMeta, WriteBatch, WriteRequest, write_request::Chunk,
+    MultiIngestRequest, Range, SstMeta, WriteBatch, WriteRequest, write_request::Chunk,
 };
 use ilmenite_proto::kvrpcpb::{Context, SplitRegionRequest};
 use ilmenite_proto::metapb::Peer;
-use ilmenite_store::{Error, Hindered, Result, Timestamp};
+use ilmenite_store::{Error, Hindered, KvBatch, Result, Timestamp};
 use tonic::{Request, Status};
 
 use crate::backoff::{Backoff, Pause};
@@ -34,13 +34,6 @@ pub(super) const JOB_TIME: Duration = Duration::from_secs(180);
 /// The leader is asked to take in written files this often, before they are written anew.
 const MAX_INGEST_ATTEMPTS: u32 = 20;
 
-/// Keys and values in one buffer.
-pub(super) struct Pairs {
-    pub data: Bytes,
-    /// (start of key, start of value, end of value).
-    pub entries: Vec<(u32, u32, u32)>,
-}
-
 /// Where the last pairs went, and how much went there since it was last split.
 #[derive(Default, Clone, Copy)]
 pub(crate) struct Placed {
@@ -53,14 +46,14 @@ pub(super) type At = (usize, usize);
 
 pub(super) struct Job {
     pub cluster: Arc<Cluster>,
-    pub pieces: Arc<Vec<Pairs>>,
+    pub pieces: Arc<Vec<KvBatch>>,
     pub ts: Timestamp,
     pub told: Option<Hindered>,
 }
 
 pub(super) async fn run(
     cluster: Arc<Cluster>,
-    pieces: Vec<Pairs>,
+    pieces: Vec<KvBatch>,
     ts: Timestamp,
     mut placed: Placed,
     told: Option<Hindered>,
@@ -144,11 +137,12 @@ impl Job {
     }
 
     pub(super) fn key(&self, at: At) -> Bytes {
-        self.pieces[at.0].key(at.1)
+        Bytes::copy_from_slice(self.pieces[at.0].key(at.1))
     }
 
     pub(super) fn bytes(&self, at: At) -> usize {
-        self.pieces[at.0].bytes(at.1)
+        let piece = &self.pieces[at.0];
+        piece.key(at.1).len() + piece.value(at.1).len()
     }
 
     pub(super) fn next(&self, at: At) -> At {
@@ -163,7 +157,7 @@ impl Job {
     fn up_to(&self, at: At, region: &Region) -> (At, usize) {
         let mut bytes = 0;
         let mut end = at;
-        while end.0 < self.pieces.len() && region.contains(&self.key(end)) {
+        while end.0 < self.pieces.len() && region.contains(self.pieces[end.0].key(end.1)) {
             bytes += self.bytes(end);
             end = self.next(end);
         }
@@ -207,12 +201,10 @@ impl Job {
     ) -> std::result::Result<(), Failure> {
         let uuid = uuid::Builder::from_random_bytes(rng::bytes()).into_uuid();
         let uuid = Bytes::copy_from_slice(uuid.as_bytes());
-        let mut last = from;
-        let mut next = self.next(from);
-        while next != end {
-            last = next;
-            next = self.next(next);
-        }
+        let last = match end {
+            (piece, 0) => (piece - 1, self.pieces[piece - 1].len() - 1),
+            (piece, pair) => (piece, pair - 1),
+        };
         let meta = SstMeta {
             uuid,
             range: Some(Range {
@@ -361,20 +353,14 @@ impl Job {
     }
 }
 
-fn message(pieces: &[Pairs], mut at: At, end: At, commit_ts: u64) -> (WriteBatch, At) {
+fn message(pieces: &[KvBatch], mut at: At, end: At, commit_ts: u64) -> (WriteBatch, At) {
     let mut batch = WriteBatch {
         commit_ts,
-        pairs: Vec::new(),
+        ..WriteBatch::default()
     };
-    let mut bytes = 0;
-    while at != end && bytes < MESSAGE_BYTES {
+    while at != end && batch.pairs.plain_bytes() < MESSAGE_BYTES {
         let piece = &pieces[at.0];
-        batch.pairs.push(Pair {
-            key: piece.key(at.1),
-            value: piece.value(at.1),
-            ..Pair::default()
-        });
-        bytes += piece.bytes(at.1);
+        batch.pairs.push_plain(piece.key(at.1), piece.value(at.1));
         at = if at.1 + 1 < piece.len() {
             (at.0, at.1 + 1)
         } else {

@@ -17,7 +17,6 @@ mod log;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use ilmenite_store::{Error, Hindered, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -25,7 +24,7 @@ use crate::key::check_key;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::registry::Registry;
-use job::{Pairs, Placed};
+use job::Placed;
 
 /// Pairs lie in pieces of this size, so that collecting them never moves much.
 const PIECE_BYTES: usize = 1 << 20;
@@ -46,7 +45,7 @@ pub(crate) struct TikvIngest {
     engine: Arc<Engine>,
     range: KeyRange,
     ts: Timestamp,
-    pieces: Vec<Pairs>,
+    pieces: Vec<KvBatch>,
     piece: KvBatch,
     bytes: usize,
     last_key: Vec<u8>,
@@ -114,14 +113,15 @@ impl TikvIngest {
             self.check(key, self.summary.entries == 0)?;
             self.last_key.clear();
             self.last_key.extend_from_slice(key);
+            let bytes = key.len() + value.len();
+            if self.piece.bytes() + bytes > PIECE_BYTES {
+                self.end_piece();
+                self.piece.reserve(0, PIECE_BYTES);
+            }
             self.piece.push(key, value);
             self.summary.entries += 1;
-            let bytes = key.len() + value.len();
             self.summary.bytes += bytes as u64;
             self.bytes += bytes;
-            if self.piece.bytes() >= PIECE_BYTES {
-                self.end_piece();
-            }
             if self.bytes >= self.engine.cluster.options.ingest_job_bytes {
                 self.send().await?;
             }
@@ -131,8 +131,7 @@ impl TikvIngest {
 
     fn end_piece(&mut self) {
         if !self.piece.is_empty() {
-            let (data, entries) = std::mem::take(&mut self.piece).into_parts();
-            self.pieces.push(Pairs { data, entries });
+            self.pieces.push(std::mem::take(&mut self.piece));
         }
     }
 
@@ -190,26 +189,5 @@ impl Ingest for TikvIngest {
         METRICS.ingest_entries.inc_by(self.summary.entries);
         METRICS.ingest_bytes.inc_by(self.summary.bytes);
         Ok(self.summary)
-    }
-}
-
-impl Pairs {
-    pub(crate) fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    pub(crate) fn key(&self, i: usize) -> Bytes {
-        let (start, mid, _) = self.entries[i];
-        self.data.slice(start as usize..mid as usize)
-    }
-
-    pub(crate) fn value(&self, i: usize) -> Bytes {
-        let (_, mid, end) = self.entries[i];
-        self.data.slice(mid as usize..end as usize)
-    }
-
-    pub(crate) fn bytes(&self, i: usize) -> usize {
-        let (start, _, end) = self.entries[i];
-        (end - start) as usize
     }
 }

@@ -327,6 +327,24 @@ async fn a_region_that_got_much_is_split() {
     assert!(fake.calls("ScatterRegion") > 3);
 }
 
+/// Against I02 of docs/faults.md.
+#[tokio::test(flavor = "multi_thread")]
+async fn while_a_job_is_tried_again_no_third_is_taken() {
+    let fake = Fake::start(1).await;
+    let s = fake.connect_with(small()).await;
+    let ts = s.ingest_timestamp().await.unwrap();
+    let mut ingest = s.ingest(KeyRange::prefix(b"i"), ts).await.unwrap();
+    fake.refuse("MultiIngest", usize::MAX, |e| {
+        e.server_is_busy = Some(Default::default())
+    });
+    for (key, is_taken) in [(b"i1", true), (b"i2", false)] {
+        let mut job = KvBatch::new();
+        job.push(key, &vec![0; small().ingest_job_bytes]);
+        let written = tokio::time::timeout(Duration::from_millis(500), ingest.write(&job)).await;
+        assert_eq!(written.is_ok(), is_taken);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn one_that_is_dropped_stops() {
     let fake = Fake::start(1).await;

@@ -32,6 +32,7 @@ async fn connecting_says_what_is_wrong_within_its_time() {
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
 }
 
+/// Against I25 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_several_endpoints_is_enough() {
     let fake = Fake::start(1).await;

@@ -42,7 +42,13 @@ impl ImportSst for Store {
                 Some(Chunk::Meta(m)) => meta = m,
                 Some(Chunk::Batch(batch)) => {
                     assert!(batch.commit_ts > 0);
-                    pairs.extend(batch.pairs.into_iter().map(|p| (p.key, p.value, batch.commit_ts)));
+                    pairs.extend(
+                        batch
+                            .pairs
+                            .to_vec()
+                            .into_iter()
+                            .map(|p| (p.key, p.value, batch.commit_ts)),
+                    );
                 }
                 None => {}
             }

@@ -1,0 +1,309 @@
+//! The two messages that all rows and entries of a build go through. Their pairs stay as they are on the wire, in one buffer: as
+//! messages of their own, each with two counted references, they took more time than all else that a build does with them.
+
+use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::{
+    DecodeContext, WireType, encode_varint, encoded_len_varint, message, skip_field, uint64,
+};
+use prost::{DecodeError, Message};
+
+use crate::errorpb;
+use crate::import_sstpb::Pair;
+use crate::kvrpcpb::{KeyError, KvPair};
+
+/// The field of pairs, in both messages.
+const PAIRS: u8 = 2;
+
+/// A message with a key and, in the next field, a value. It is *plain* if it has nothing else.
+pub trait KeyValue: Message + Default + Clone {
+    const KEY: u8;
+    fn plain(key: Bytes, value: Bytes) -> Self;
+    fn as_plain(&self) -> Option<(&[u8], &[u8])>;
+}
+
+impl KeyValue for KvPair {
+    const KEY: u8 = 2;
+
+    fn plain(key: Bytes, value: Bytes) -> Self {
+        KvPair {
+            error: None,
+            key,
+            value,
+        }
+    }
+
+    fn as_plain(&self) -> Option<(&[u8], &[u8])> {
+        self.error.is_none().then_some((&self.key, &self.value))
+    }
+}
+
+impl KeyValue for Pair {
+    const KEY: u8 = 1;
+
+    fn plain(key: Bytes, value: Bytes) -> Self {
+        Pair { key, value, op: 0 }
+    }
+
+    fn as_plain(&self) -> Option<(&[u8], &[u8])> {
+        (self.op == 0).then_some((&self.key, &self.value))
+    }
+}
+
+/// A repeated field of such.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Pairs<P> {
+    /// Those before the first that is not plain, encoded; how many they are, and where the last begins.
+    encoded: Vec<u8>,
+    count: usize,
+    last_at: usize,
+    rest: Vec<P>,
+}
+
+const fn tag(field: u8) -> u8 {
+    field << 3 | WireType::LengthDelimited as u8
+}
+
+#[inline]
+fn put_head(out: &mut Vec<u8>, field: u8, length: usize) {
+    match length {
+        ..0x80 => out.extend_from_slice(&[tag(field), length as u8]),
+        0x80..0x4000 => out.extend_from_slice(&[tag(field), length as u8 | 0x80, (length >> 7) as u8]),
+        _ => {
+            out.push(tag(field));
+            encode_varint(length as u64, out);
+        }
+    }
+}
+
+/// What a length announces, and what follows that.
+#[inline]
+fn delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    match bytes {
+        [length @ ..0x80, rest @ ..] => rest.split_at_checked(usize::from(*length)),
+        [low, high @ ..0x80, rest @ ..] => {
+            rest.split_at_checked(usize::from(low & 0x7f) | usize::from(*high) << 7)
+        }
+        _ => {
+            let length = prost::decode_length_delimiter(&mut bytes).ok()?;
+            bytes.split_at_checked(length)
+        }
+    }
+}
+
+/// The same of a field; one that does not come next is empty.
+#[inline]
+fn field(bytes: &[u8], number: u8) -> Option<(&[u8], &[u8])> {
+    match bytes {
+        [first, rest @ ..] if *first == tag(number) => delimited(rest),
+        _ => Some((&[], bytes)),
+    }
+}
+
+impl<P: KeyValue> Pairs<P> {
+    pub fn len(&self) -> usize {
+        self.count + self.rest.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    #[inline]
+    pub fn push_plain(&mut self, key: &[u8], value: &[u8]) {
+        if !self.rest.is_empty() {
+            return self.rest.push(Self::copied((key, value)));
+        }
+        let length = |bytes: &[u8]| match bytes.len() {
+            0 => 0,
+            length => 1 + encoded_len_varint(length as u64) + length,
+        };
+        self.begin(length(key) + length(value));
+        for (number, bytes) in [(P::KEY, key), (P::KEY + 1, value)] {
+            if !bytes.is_empty() {
+                put_head(&mut self.encoded, number, bytes.len());
+                self.encoded.extend_from_slice(bytes);
+            }
+        }
+    }
+
+    pub fn push(&mut self, pair: P) {
+        match pair.as_plain().filter(|_| self.rest.is_empty()) {
+            Some((key, value)) => self.push_plain(key, value),
+            None => self.rest.push(pair),
+        }
+    }
+
+    /// Keys and values of those before the first that is not plain.
+    pub fn plain(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        Self::decoded(&self.encoded)
+    }
+
+    pub fn last_plain(&self) -> Option<(&[u8], &[u8])> {
+        Self::decoded(&self.encoded[self.last_at..]).next()
+    }
+
+    /// On the wire.
+    pub fn plain_bytes(&self) -> usize {
+        self.encoded.len()
+    }
+
+    /// Takes away all from the first on that is not plain.
+    pub fn take_rest(&mut self) -> Vec<P> {
+        std::mem::take(&mut self.rest)
+    }
+
+    pub fn to_vec(&self) -> Vec<P> {
+        self.plain()
+            .map(Self::copied)
+            .chain(self.rest.iter().cloned())
+            .collect()
+    }
+
+    fn copied((key, value): (&[u8], &[u8])) -> P {
+        P::plain(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))
+    }
+
+    #[inline]
+    fn begin(&mut self, length: usize) {
+        (self.count, self.last_at) = (self.count + 1, self.encoded.len());
+        put_head(&mut self.encoded, PAIRS, length);
+    }
+
+    /// `None`: it is not plain, or not written as usual.
+    #[inline]
+    fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
+        let (key, rest) = field(pair, P::KEY)?;
+        let (value, rest) = field(rest, P::KEY + 1)?;
+        rest.is_empty().then_some((key, value))
+    }
+
+    fn decoded(mut encoded: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+        std::iter::from_fn(move || {
+            let pair;
+            (pair, encoded) = delimited(encoded.get(1..)?)?;
+            Self::split(pair)
+        })
+    }
+
+    /// Takes the next one; whatever is unusual about it is left to the generated code.
+    #[inline]
+    fn merge(
+        &mut self,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        ctx: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        let bytes = buf.chunk();
+        if wire_type == WireType::LengthDelimited
+            && self.rest.is_empty()
+            && let Some((pair, after)) = delimited(bytes)
+            && Self::split(pair).is_some()
+        {
+            if self.count == 0 {
+                self.encoded.reserve(1 + bytes.len());
+            }
+            self.begin(pair.len());
+            self.encoded.extend_from_slice(pair);
+            buf.advance(bytes.len() - after.len());
+            return Ok(());
+        }
+        let mut pair = P::default();
+        message::merge(wire_type, &mut pair, buf, ctx)?;
+        self.push(pair);
+        Ok(())
+    }
+
+    fn encode(&self, buf: &mut impl BufMut) {
+        buf.put_slice(&self.encoded);
+        message::encode_repeated(PAIRS.into(), &self.rest, buf);
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.encoded.len() + message::encoded_len_repeated(PAIRS.into(), &self.rest)
+    }
+}
+
+impl<P: KeyValue> From<Vec<P>> for Pairs<P> {
+    fn from(all: Vec<P>) -> Self {
+        let mut pairs = Pairs::default();
+        all.into_iter().for_each(|pair| pairs.push(pair));
+        pairs
+    }
+}
+
+/// `kvrpcpb.ScanResponse`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ScanResponse {
+    pub region_error: Option<Box<errorpb::Error>>,
+    pub pairs: Pairs<KvPair>,
+    pub error: Option<Box<KeyError>>,
+}
+
+impl Message for ScanResponse {
+    fn encode_raw(&self, buf: &mut impl BufMut) {
+        message::encode_repeated(1, self.region_error.as_slice(), buf);
+        self.pairs.encode(buf);
+        message::encode_repeated(3, self.error.as_slice(), buf);
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        ctx: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        match tag {
+            1 => message::merge(wire_type, self.region_error.get_or_insert_default(), buf, ctx),
+            2 => self.pairs.merge(wire_type, buf, ctx),
+            3 => message::merge(wire_type, self.error.get_or_insert_default(), buf, ctx),
+            _ => skip_field(wire_type, tag, buf, ctx),
+        }
+    }
+
+    fn encoded_len(&self) -> usize {
+        message::encoded_len_repeated(1, self.region_error.as_slice())
+            + self.pairs.encoded_len()
+            + message::encoded_len_repeated(3, self.error.as_slice())
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
+
+/// `import_sstpb.WriteBatch`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct WriteBatch {
+    pub commit_ts: u64,
+    pub pairs: Pairs<Pair>,
+}
+
+impl Message for WriteBatch {
+    fn encode_raw(&self, buf: &mut impl BufMut) {
+        uint64::encode(1, &self.commit_ts, buf);
+        self.pairs.encode(buf);
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        ctx: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        match tag {
+            1 => uint64::merge(wire_type, &mut self.commit_ts, buf, ctx),
+            2 => self.pairs.merge(wire_type, buf, ctx),
+            _ => skip_field(wire_type, tag, buf, ctx),
+        }
+    }
+
+    fn encoded_len(&self) -> usize {
+        uint64::encoded_len(1, &self.commit_ts) + self.pairs.encoded_len()
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
