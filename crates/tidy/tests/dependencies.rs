@@ -160,3 +160,16 @@ fn names(text: &str, name: &str) -> bool {
         !before.is_some_and(is_part) && !after.is_some_and(is_part)
     })
 }
+
+#[test]
+fn what_is_shipped_inherits_no_package_that_is_left_unoptimised() {
+    let manifest = read(&root().join("Cargo.toml"));
+    let (others, dist) = manifest
+        .split_once("[profile.dist.package]")
+        .expect("the profile");
+    for section in others.split("[profile.release.package.").skip(1) {
+        let (name, settings) = section.split_once("]\n").expect("a heading");
+        let is_raised = dist.contains(&format!("\n{name}.opt-level = 3"));
+        assert!(is_raised || settings.starts_with("opt-level = 3"), "{name}");
+    }
+}
