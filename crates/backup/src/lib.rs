@@ -32,6 +32,7 @@ pub use error::{Error, Result};
 pub use export::{ExportSpec, Exported};
 pub use files::{ExportedFile, Files, Layout, delete_files, file_stem, write_sums};
 pub use ids::Ids;
+pub use ilmenite_ship::pinned;
 pub use jobs::{Backups, BackupsConfig, JobStatus, Request, Work, forget_places};
 pub use log::back_up_log;
 pub use manifest::{DatabaseBackup, Manifest, TableBackup};

@@ -224,9 +224,7 @@ impl Manifest {
             Manifest::paths(storage, cancel).await?,
             at.unwrap_or(Timestamp::MAX),
         );
-        let path = paths
-            .iter()
-            .rfind(|path| snapshot_in(path).is_none_or(|snapshot| snapshot <= at));
+        let path = paths.iter().rfind(|path| is_no_later(path, at));
         let manifest =
             Manifest::read_object(storage, path.or(paths.first()).ok_or(Error::Missing)?, cancel).await?;
         match manifest.snapshot <= at {
@@ -238,14 +236,17 @@ impl Manifest {
         }
     }
 
-    /// Deletes all but the newest so many, and the runs that only they have. A manifest goes before its runs.
+    /// Deletes all but the newest so many, and the runs that only they have; none from one on that is being restored. A manifest goes before its runs.
     pub(crate) async fn expire(
         storage: &ObjectStorage,
         keep: usize,
         cancel: &CancellationToken,
     ) -> Result<()> {
         let paths = Manifest::paths(storage, cancel).await?;
-        let (old, kept) = paths.split_at(paths.len().saturating_sub(keep.max(1)));
+        let pinned = ilmenite_ship::pinned_since(storage).await?;
+        let first_needed = paths.iter().rposition(|path| is_no_later(path, pinned));
+        let too_many = paths.len().saturating_sub(keep.max(1));
+        let (old, kept) = paths.split_at(too_many.min(first_needed.unwrap_or(0)));
         let needed = Manifest::runs_of(storage, kept, cancel).await?;
         for path in old {
             let runs = Manifest::read_object(storage, path, cancel).await?.runs;
@@ -271,6 +272,11 @@ fn snapshot_in(path: &str) -> Option<Timestamp> {
         .parse()
         .ok()
         .map(Timestamp)
+}
+
+/// The first of a place is taken to be: its name does not tell.
+fn is_no_later(path: &str, than: Timestamp) -> bool {
+    snapshot_in(path).is_none_or(|snapshot| snapshot <= than)
 }
 
 fn is_missing(error: &SortError) -> bool {

@@ -4,6 +4,7 @@
 //! log/GROUP/NUMBER        a segment; GROUP is NUMBER / 4096, so that the last is found by two short lists
 //! base/NUMBER-ID/PART     records of a base; what follows it is in the segments from NUMBER on
 //! base/NUMBER-ID/manifest written last, deleted first
+//! pins/ID                 of a restore that reads
 //!
 //! object := "ilmenite log FORMAT CHECKSUM\n"  JSON "\n"  records, by zstd
 //! ```
@@ -67,9 +68,16 @@ pub(crate) struct Manifest {
     pub bytes: u64,
 }
 
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Pin {
+    pub since: Timestamp,
+    /// By the clock of who reads.
+    pub renewed_ms: u64,
+}
+
 #[derive(Clone)]
 pub(crate) struct Archive {
-    storage: ObjectStorage,
+    pub storage: ObjectStorage,
     /// Requests end by being dropped.
     never: CancellationToken,
 }
@@ -296,6 +304,38 @@ impl Archive {
         // The log may have gone on meanwhile.
         bases.retain(|base| base.first_segment <= last.number + 1);
         Ok((bases, Some(last)))
+    }
+
+    pub(crate) async fn put_pin(&self, name: &str, pin: &Pin) -> Result<()> {
+        let path = format!("pins/{name}");
+        Ok(self
+            .storage
+            .put(&path, encode(&path, pin, &[])?, &self.never)
+            .await?)
+    }
+
+    /// With their names.
+    pub(crate) async fn pins(&self) -> Result<Vec<(String, Pin)>> {
+        let mut pins = Vec::new();
+        for object in self.storage.list("pins", &self.never).await? {
+            // A directory lists what is being put, too.
+            let is_id = |name: &&str| name.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if let Some(name) = object.path.strip_prefix("pins/").filter(is_id) {
+                pins.extend(
+                    self.get(&object.path)
+                        .await?
+                        .map(|(pin, _)| (name.to_owned(), pin)),
+                );
+            }
+        }
+        Ok(pins)
+    }
+
+    pub(crate) async fn delete_pin(&self, name: &str) -> Result<()> {
+        Ok(self
+            .storage
+            .delete(&[format!("pins/{name}")], &self.never)
+            .await?)
     }
 
     pub(crate) async fn delete_base(&self, name: &str) -> Result<()> {

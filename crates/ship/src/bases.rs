@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use crate::archive::{Archive, Manifest, new_base_name};
 use crate::error::{Error, Result};
 use crate::leader::AGAIN;
+use crate::pins::pinned_since;
 
 const PART_BYTES: usize = 16 << 20;
 /// Another is due when the log behind the last is longer than that, and than this: so making the store again reads at most twice
@@ -90,14 +91,17 @@ impl Keeper {
             || age >= MAX_AGE.min(self.retention / 2)
     }
 
-    /// Keeps the last base before the retention begins, and all since. `bases` is left with these.
+    /// Keeps the last base before the retention begins, or one that is being restored, and all since. `bases` is left with these.
     async fn expire(&self, bases: &mut Vec<Manifest>, newest: &Manifest) -> Result<()> {
         // By the store's own time: a clock that jumps ahead deletes nothing before a base is there that was taken then.
         let begin_ms = newest
             .ts
             .millis()
             .saturating_sub(self.retention.as_millis() as u64);
-        let first = bases.iter().rposition(|base| base.ts.millis() <= begin_ms);
+        let pinned = pinned_since(&self.archive.storage).await?;
+        let first = bases
+            .iter()
+            .rposition(|base| base.ts.millis() <= begin_ms && base.ts <= pinned);
         bases.drain(..first.unwrap_or(0).min(bases.len().saturating_sub(2)));
         for name in self.archive.base_names().await? {
             // One that was begun later may be that of a store which has taken over.

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use crate::archive::{Archive, Manifest, Segment, segment_path, unpack};
 use crate::error::{Error, Result};
 use crate::leader::{AGAIN, Leader, known_writer, writer};
+use crate::pins::pinned;
 use crate::{ShipOptions, blocking};
 
 /// Objects asked for at once.
@@ -189,7 +190,7 @@ pub async fn restore(
             End::OfLog => Err(out_of_reach("ends at", follower.until)),
         }
     };
-    let applied = applied.await;
+    let applied = pinned(storage, base.ts, applied).await;
     if applied.is_err() {
         follower.with(|replica| Ok(replica.clear()?)).await?;
     }

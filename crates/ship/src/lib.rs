@@ -2,7 +2,8 @@
 //! another machine can follow it and take its place ([`Standby`]).
 //!
 //! `archive` is what lies there: *segments* of the log under numbers without gaps, and *bases*, each of all that the store had at one
-//! position. `leader` writes segments, `bases` writes bases and deletes what is too old; `follower` applies both to a replica.
+//! position. `leader` writes segments, `bases` writes bases and deletes what is too old, unless `pins` keep it;
+//! `follower` applies both to a replica.
 //!
 //! **One leader.** A segment is put only if there is none of its number. Whoever wants to lead puts the next one, with a greater
 //! epoch: from then on the former leader's next put is refused, and it stops. With `sync` nothing is acknowledged before its segment
@@ -15,6 +16,7 @@ mod bases;
 mod error;
 mod follower;
 mod leader;
+mod pins;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +27,7 @@ use ilmenite_sort::ObjectStorage;
 pub use error::{Error, Result};
 pub use follower::{Standby, restore};
 pub use leader::Leader;
+pub use pins::{pinned, pinned_since};
 
 #[derive(Debug, Clone)]
 pub struct ShipOptions {

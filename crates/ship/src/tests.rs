@@ -412,6 +412,64 @@ async fn what_is_too_old_goes_and_the_rest_is_enough() {
     assert!(!archive.append(2, "late".into(), false).await.unwrap());
 }
 
+/// Against F432 of docs/faults.md.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_being_restored_outlasts_the_retention() {
+    let mut world = World::new();
+    let leader = world.lead().await;
+    until("there is a base", || {
+        leader.store.shipping().unwrap().since > Timestamp::ZERO
+    })
+    .await;
+    let ts = put(&leader.store, "t1a", "then").await.unwrap();
+    shipped(&leader).await;
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    let first = world.objects("base").remove(0);
+    world.ship.retention = Duration::from_millis(200);
+
+    let (options, path, slow) = (options(), world.path("restored"), Faults::new());
+    slow.add(Rule::always(Op::Get, Fault::Delay(Duration::from_millis(200))));
+    let storage = slow.wrap(&world.ship.storage);
+    let mut restoring = Box::pin(restore(&storage, &path, &options, Some(ts)));
+    let is_pinned = async { while crate::pinned_since(&world.ship.storage).await.unwrap() > ts {} };
+    tokio::select! {
+        _ = &mut restoring => panic!("it has had no pin"),
+        () = is_pinned => {}
+    }
+    let leader = world.lead().await;
+    let write_until = async |what: &str, holds: &dyn Fn() -> bool| {
+        for round in (0..).take_while(|_| !holds()) {
+            assert!(round < 3000, "{what}");
+            put(&leader.store, "t1a", "later").await.unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    write_until("bases pile up", &|| world.bases() > 8).await;
+    // Of one that has died long ago.
+    let stale = crate::archive::Pin {
+        since: ts,
+        renewed_ms: 0,
+    };
+    crate::archive::Archive::new(&storage)
+        .put_pin("0", &stale)
+        .await
+        .unwrap();
+    restoring.await.unwrap();
+    assert_eq!(
+        rows(&EmbeddedStore::open(&path, options.clone()).unwrap()).await[&b"t1a"[..]],
+        "then"
+    );
+    write_until("the first base goes", &|| !first.exists()).await;
+    leader.close(Duration::from_secs(60)).await.unwrap();
+
+    slow.clear();
+    slow.add(Rule::always(Op::Put, Fault::Fail(StorageErrorKind::Permission)));
+    slow.add(Rule::deny_deletes());
+    restore(&storage, &world.path("by keys that only read"), &options, None)
+        .await
+        .unwrap();
+}
+
 fn copy(from: &std::path::Path, to: &std::path::Path) {
     let mut cp = std::process::Command::new("cp");
     assert!(cp.arg("-a").args([from, to]).status().unwrap().success());

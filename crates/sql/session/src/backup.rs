@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use ilmenite_backup::{
     BackupSpec, Backups, Error as BackupError, Ids, JobStatus, Manifest, Request, Scope, TableBackup, Work,
-    back_up_log,
+    back_up_log, pinned,
 };
 use ilmenite_catalog::{Name, SchemaView, TableId};
 use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
@@ -289,7 +289,11 @@ async fn restore(
         checksum: backup.checksum,
     };
     let uri = scratch.as_ref().map_or(&backup.uri, |scratch| &scratch.uri);
-    let done = wait_for(ctx, request(ctx, backup, uri, work)).await;
+    let restoring = wait_for(ctx, request(ctx, backup, uri, work));
+    let done = match scratch {
+        Some(_) => restoring.await,
+        None => pinned(&storage, manifest.snapshot, restoring).await,
+    };
     let done = done.map_err(|error| failed(ctx, Transfer::Restore, error));
     let task = match done {
         Ok(task) => {

@@ -164,6 +164,40 @@ async fn what_is_dropped_while_a_backup_runs_is_in_it() {
     node.stop().await;
 }
 
+/// Against F432 of docs/faults.md.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_another_cluster_restores_is_kept_until_that_is_over() {
+    let (node, other) = (Node::open().await, Node::open().await);
+    let (s, elsewhere) = (&mut node.session(), &mut other.session());
+    numbers(s).await;
+    all(s, KEPT).await;
+    let directory = tempfile::tempdir().unwrap();
+    let place = format!("'file://{}'", directory.path().display());
+    let backup = format!("BACKUP DATABASE d TO {place} INCREMENTAL KEEP = 1");
+    ok(s, &backup).await;
+    let restore = format!("RESTORE DATABASE d FROM {place} RATE_LIMIT = 1 MB/SECOND");
+    let mut restoring = Box::pin(ok(elsewhere, &restore));
+    let is_pinned = async {
+        let pins = || directory.path().join("pins").read_dir().into_iter().flatten();
+        while !pins().any(|pin| pin.unwrap().path().extension().is_none()) {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::select! {
+        _ = &mut restoring => panic!("it has had no pin"),
+        () = is_pinned => {}
+    }
+    all(s, &format!("DROP TABLE d.a; {backup}")).await;
+    let first = directory.path().join("backup.manifest");
+    assert!(first.exists());
+    restoring.await;
+    ok(elsewhere, "ADMIN CHECK TABLE d.a").await;
+    ok(s, &backup).await;
+    assert!(!first.exists());
+    node.stop().await;
+    other.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_the_past_is_whole_or_refused() {
     let node = Node::open().await;
