@@ -1,6 +1,8 @@
 //! Several SQL nodes over one store, as processes: any takes a statement, one owns the DDL, all do the subtasks, and
 //! none is needed.
 
+#[path = "cluster/shuffle.rs"]
+mod shuffle;
 mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -538,72 +540,6 @@ async fn three_nodes_of_one_slot_share_a_build() {
         assert_eq!(at_work.len(), 3, "{at_work:?}");
         assert!(ratio > 1.0);
         admin_check(&mut cluster.nodes[1].connect().await, TABLE).await;
-    })
-    .await;
-}
-
-/// Entries go from node to node, and to object storage only when one is killed with them.
-#[tokio::test(flavor = "multi_thread")]
-async fn what_fits_in_memory_is_shuffled_and_the_ranges_of_a_killed_node_are_repeated() {
-    let _turn = TURN.lock().await;
-    within(280, "the builds", async {
-        let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[]).await;
-        let mut conn = cluster.nodes[0].connect().await;
-        run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c TEXT)").await;
-        for from in (0..20_000).step_by(1000) {
-            let row = |a| format!("({a}, {}, REPEAT('x', 4000))", a * 7919 % 20_011);
-            let rows: Vec<String> = (from..from + 1000).map(row).collect();
-            run(&mut conn, &format!("INSERT INTO t VALUES {}", rows.join(", "))).await;
-        }
-        let unique = "ALTER TABLE t ADD UNIQUE INDEX u (b)";
-        let deadline = Instant::now() + Duration::from_secs(90);
-        // Once the store has told how large its regions are.
-        loop {
-            let told = format!("{:?}", rows(&mut conn, &format!("EXPLAIN {unique}")).await);
-            if told.contains("fit in the memory of 3 nodes") {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{told}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
-        let taken = async |node: &Server, conn: &mut Conn| {
-            let job = node
-                .get(&format!("/api/ddl/jobs/{}", job::newest(conn).await.id))
-                .await;
-            let job: serde_json::Value = serde_json::from_str(&job).expect("JSON");
-            job["taken"]["objects"].as_u64()
-        };
-        run(&mut conn, unique).await;
-        assert_eq!(taken(&cluster.nodes[0], &mut conn).await, Some(0));
-        let refused = support::error(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX same (c(9))").await;
-        assert_eq!(refused.code, 1062, "{refused}");
-
-        let slowly = "SET GLOBAL tidb_ddl_reorg_max_write_speed = 20000";
-        run(&mut conn, slowly).await;
-        run(&mut conn, "SET ilmenite_ddl_async = ON").await;
-        let id = rows(&mut conn, "ALTER TABLE t ADD INDEX i (b)")
-            .await
-            .remove(0)
-            .remove(0);
-        let ingesting = "SELECT COUNT(DISTINCT NODE) FROM information_schema.ddl_subtasks \
-                         WHERE STEP = 'write&ingest' AND STATE = 'running'";
-        while rows(&mut conn, ingesting).await != [["3"]] {
-            assert!(
-                !job::newest(&mut conn).await.is_over(),
-                "not all nodes have had a range"
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        cluster.nodes[2].kill();
-        run(
-            &mut conn,
-            &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
-        )
-        .await;
-        run(&mut conn, &format!("ADMIN WAIT FOR DDL JOBS {id}")).await;
-        assert!(taken(&cluster.nodes[0], &mut conn).await > Some(0));
-        run(&mut conn, "ADMIN CHECK TABLE t").await;
-        assert!(cluster.objects().is_empty());
     })
     .await;
 }

@@ -9,6 +9,7 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use support::cluster::Cluster;
 use support::{Server, admin_check, code, job, rows, run, seed, value, wait_until, within};
 
 const FILES: usize = 4;
@@ -159,6 +160,7 @@ async fn wait_for_ingest(server: &Server, id: i64) {
     .await;
 }
 
+/// Against I12 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over() {
     let server = Server::with_small_slots().await;
@@ -289,4 +291,27 @@ async fn times_stay_what_they_are_in_any_zone_of_the_system() {
         }
         assert_eq!(rows(conn, "SHOW IMPORT JOBS").await.len(), imports, "{zone}");
     }
+}
+
+/// Against I02 of docs/faults.md.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_on_several_nodes_outlives_its_owner_and_a_restart_of_the_store() {
+    let mut cluster = Cluster::start(2, &[], &[]).await;
+    let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
+    let mut conn = cluster.nodes[1 - owner].connect().await;
+    let import = prepare(&cluster.nodes[1 - owner], &mut conn).await;
+    run(&mut conn, &format!("{import}, max_write_speed = 100000")).await;
+    let id = job::newest(&mut conn).await.id;
+    wait_for_ingest(&cluster.nodes[1 - owner], id).await;
+    cluster.nodes[owner].kill();
+    run(
+        &mut conn,
+        &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
+    )
+    .await;
+    cluster.store.kill();
+    cluster.store.restart().await;
+    let jobs = job::wait_for_all(&mut conn, 180).await;
+    assert_eq!(jobs[0].state, "synced", "{:?}", jobs[0]);
+    check_all_there(&mut conn).await;
 }

@@ -18,6 +18,7 @@ fn fault_numbers() -> Vec<String> {
         ('F', 201..=227),
         ('F', 251..=303),
         ('F', 401..=480),
+        ('I', 1..=25),
         ('P', 1..=19),
         ('S', 1..=36),
     ];
@@ -86,7 +87,7 @@ fn every_fault_has_its_row_and_its_test() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         if let ["", number, _what, kind, by, ""] = cells[..]
             && (3..=4).contains(&number.len())
-            && number.starts_with(['F', 'P', 'S'])
+            && number.starts_with(['F', 'I', 'P', 'S'])
         {
             let row = (kind.to_owned(), by.to_owned());
             rows.entry(number.to_owned()).or_default().push(row);

@@ -272,6 +272,7 @@ mod tests {
         assert!((build.request_dollars() - dollars).abs() < 1e-12);
     }
 
+    /// Against I04 of docs/faults.md.
     #[tokio::test]
     async fn what_grows_and_where_it_ends() {
         let machinery = machinery().await;

@@ -323,7 +323,7 @@ mod tests {
         assert_eq!(cut, [range("b", "m"), range("m", "n"), range("n", "y")]);
     }
 
-    /// Against F02 of docs/faults.md.
+    /// Against F02, I07 of docs/faults.md.
     #[test]
     fn a_gap_or_an_overlap_is_a_bug() {
         let whole = range("b", "y");

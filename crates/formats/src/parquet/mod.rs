@@ -2,6 +2,8 @@
 //! each type is as a value of ours, `write` goes the other way.
 
 mod read;
+#[cfg(test)]
+mod tests;
 mod values;
 mod write;
 

@@ -182,6 +182,7 @@ async fn whatever_takes_memory_ends_before_the_server() {
 }
 
 /// Against F461 of docs/faults.md. Of 30 KB of text come 180 MB of entries, where builds have 64 MiB.
+/// Against I01 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
     const ROWS: usize = 6000;

@@ -120,6 +120,7 @@ fn what_fits_in_memory_is_not_written() {
 }
 
 /// Of several times the budget, in ranges as they are planned.
+/// Against I10 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_put_once_and_read_once_without_a_merge() {
     const BUDGET: usize = 96 << 20;

@@ -164,6 +164,7 @@ async fn every_changed_byte_is_found() {
 }
 
 /// As an attacker or a bug of ours would write it: checksums right, content wrong.
+/// Against I05 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consistent_lie_is_no_panic() {
     let (dir, storage) = directory();

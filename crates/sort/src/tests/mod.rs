@@ -89,6 +89,10 @@ async fn read_all(merge: &mut Merge) -> Result<Vec<Entry>> {
     while merge.next_batch(&mut batch).await? {
         out.extend(batch.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
     }
+    assert!(
+        !merge.next_batch(&mut batch).await? && batch.is_empty(),
+        "the end stays the end"
+    );
     Ok(out)
 }
 

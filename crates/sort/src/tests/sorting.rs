@@ -197,6 +197,7 @@ fn the_buffer_stays_within_its_limit() {
     }
 }
 
+/// Against I08 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn spilled_runs_merge_to_the_reference() {
     for seed in 0..4 {
@@ -579,6 +580,7 @@ async fn a_cancel_ends_sorting_and_merging() {
     assert!(matches!(result, Err(Error::Cancelled)));
 }
 
+/// Against I03 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_are_errors() {
     let (_dir, storage) = directory();

@@ -537,6 +537,7 @@ mod tests {
         assert_eq!(records(&doubled, 2, "\"a\"\"b\",\"c\"\n"), ["a\"b|c"]);
     }
 
+    /// Against I22 of docs/faults.md.
     #[test]
     fn separators_that_overlap_or_are_equal() {
         let table = format("|", "", "|\n");

@@ -73,6 +73,7 @@ async fn table_id(s: &mut SessionContext) -> String {
     ok(s, "ADMIN SHOW DDL JOBS 1").await.column("TABLE_ID").remove(0)
 }
 
+/// Against I12 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn others_go_on_to_write_but_for_the_keys_that_are_imported() {
     let (import, mut s) = Import::held("").await;

@@ -4,6 +4,7 @@ use super::imports::{uri, write};
 use super::{fails, ok, rows};
 use crate::testing::{Node, run, run_with_file};
 
+/// Against I23, I24, I25 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_is_divided_where_records_begin_or_not_at_all() {
     let node = Node::open().await;
@@ -54,6 +55,7 @@ async fn a_file_is_divided_where_records_begin_or_not_at_all() {
     node.stop().await;
 }
 
+/// Against I21 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_are_there_stay() {
     let node = Node::open().await;

@@ -28,6 +28,7 @@ pub(super) fn chance() -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
+/// Against I09 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_become_the_rows_of_an_empty_table() {
     let node = Node::open().await;
@@ -254,6 +255,7 @@ async fn outcome(s: &mut SessionContext, statement: &str, table: &str) -> Result
 }
 
 /// However a file is written, both statements make the same table of it, or end with the same error.
+/// Against I22 of docs/faults.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_and_loaded_files_are_the_same_tables() {
     let mut rng = chance();

@@ -9,6 +9,7 @@ mod estimates;
 mod exports;
 mod foreign_keys;
 mod import_conflicts;
+mod import_faults;
 mod import_for_insert;
 mod import_for_load;
 mod import_in_place;

@@ -1,0 +1,147 @@
+//! Files as others write them, with types that an export never has.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use ilmenite_types::Datum;
+use jiff::tz::{TimeZone, offset};
+use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int32Type, Int64Type, Int96, Int96Type};
+use parquet::file::metadata::KeyValue;
+use parquet::file::properties::WriterProperties;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
+
+use super::{ParquetFile, ParquetRows, ReadAt};
+
+struct File {
+    bytes: Bytes,
+    read_bytes: AtomicU64,
+}
+
+impl ReadAt for File {
+    fn bytes(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
+    fn read_at(&self, range: Range<u64>) -> io::Result<Bytes> {
+        self.read_bytes
+            .fetch_add(range.end - range.start, Ordering::Relaxed);
+        Ok(self.bytes.slice(range.start as usize..range.end as usize))
+    }
+}
+
+/// One column and one row group, with a dictionary while that is small.
+fn file<T: DataType>(column: &str, values: &[T::T], footer: Option<(&str, &str)>) -> Arc<File> {
+    let schema = parse_message_type(&format!("message m {{ REQUIRED {column}; }}")).unwrap();
+    let footer = footer.map(|(key, value)| vec![KeyValue::new(key.to_owned(), value.to_owned())]);
+    let properties = WriterProperties::builder().set_key_value_metadata(footer).build();
+    let mut writer = SerializedFileWriter::new(Vec::new(), schema.into(), properties.into()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    column.typed::<T>().write_batch(values, None, None).unwrap();
+    column.close().unwrap();
+    group.close().unwrap();
+    Arc::new(File {
+        bytes: writer.into_inner().unwrap().into(),
+        read_bytes: AtomicU64::new(0),
+    })
+}
+
+/// For a session two hours ahead of UTC.
+fn rows(file: Arc<File>) -> ParquetRows {
+    ParquetFile::open(file)
+        .unwrap()
+        .rows(0..u64::MAX, TimeZone::fixed(offset(2)))
+}
+
+/// And whether nanoseconds were lost.
+fn value<T: DataType>(column: &str, value: T::T) -> (Datum, bool) {
+    let mut rows = rows(file::<T>(column, &[value], None));
+    (
+        rows.next_batch().unwrap().remove(0).remove(0),
+        rows.lost_nanoseconds(),
+    )
+}
+
+/// Against I14 of docs/faults.md.
+#[test]
+fn days_of_an_old_calendar_are_refused_where_they_would_be_others() {
+    let day = |days, footer| rows(file::<Int32Type>("INT32 c (DATE)", &[days], Some(footer))).next_batch();
+    for old in [
+        ("org.apache.spark.legacyDateTime", ""),
+        ("org.apache.spark.version", "2.4.8"),
+    ] {
+        let refused = day(-141_428, old).unwrap_err().to_string();
+        assert!(
+            refused.contains("column 'c'") && refused.contains("old calendar"),
+            "{refused}"
+        );
+        assert_eq!(day(-141_427, old).unwrap(), [[Datum::text("1582-10-15")]]);
+    }
+    let new = ("org.apache.spark.version", "3.5.0");
+    assert_eq!(day(-719_162, new).unwrap(), [[Datum::text("0001-01-01")]]);
+}
+
+/// Against I15, I16, I17, I19 of docs/faults.md.
+#[test]
+fn times_go_by_their_logical_types() {
+    for (logical, number, text, is_cut) in [
+        ("TIMESTAMP(MILLIS,false)", 1, "1970-01-01 00:00:00.001000", false),
+        ("TIMESTAMP(MILLIS,true)", 1, "1970-01-01 02:00:00.001000", false),
+        ("TIMESTAMP_MICROS", 1, "1970-01-01 02:00:00.000001", false),
+        (
+            "TIMESTAMP(NANOS,false)",
+            1000,
+            "1970-01-01 00:00:00.000001",
+            false,
+        ),
+        ("TIMESTAMP(NANOS,false)", -1, "1969-12-31 23:59:59.999999", true),
+        ("TIME(NANOS,false)", 3_723_000_004_005, "01:02:03.000004", true),
+    ] {
+        let read = value::<Int64Type>(&format!("INT64 c ({logical})"), number);
+        assert_eq!(read, (Datum::text(text), is_cut), "{logical}");
+    }
+    let (noon_nanos, julian_day) = (12 * 3_600_000_000_000u64, 2_451_545);
+    let words = Int96::from(vec![noon_nanos as u32, (noon_nanos >> 32) as u32, julian_day]);
+    assert_eq!(
+        value::<Int96Type>("INT96 c", words).0,
+        Datum::text("2000-01-01 14:00:00.000000")
+    );
+    let unknown = file::<ByteArrayType>("BYTE_ARRAY c (BSON)", &["x".into()], None);
+    let refused = ParquetFile::open(unknown).err().unwrap().to_string();
+    assert!(refused.contains("column 'c'"), "{refused}");
+}
+
+/// Against I18 of docs/faults.md.
+#[test]
+fn unsigned_numbers_have_no_sign() {
+    for column in ["INT32 c (UINT_32)", "INT32 c (INTEGER(32,false))"] {
+        assert_eq!(value::<Int32Type>(column, i32::MIN).0, Datum::UInt(1 << 31));
+    }
+    assert_eq!(
+        value::<Int64Type>("INT64 c (UINT_64)", -1).0,
+        Datum::UInt(u64::MAX)
+    );
+    assert_eq!(value::<Int32Type>("INT32 c", -1).0, Datum::Int(-1));
+}
+
+/// Against I20 of docs/faults.md.
+#[test]
+fn a_row_group_is_read_as_its_rows_are_wanted() {
+    const ROW_BYTES: usize = 1000;
+    let text = |n: usize| format!("{n:08}").repeat(ROW_BYTES / 8);
+    let values: Vec<ByteArray> = (0..50_000).map(|n| text(n).into_bytes().into()).collect();
+    let file = file::<ByteArrayType>("BYTE_ARRAY c", &values, None);
+    let (mut rows, mut given) = (rows(file.clone()), 0);
+    while given < values.len() {
+        let batch = rows.next_batch().unwrap();
+        assert_eq!(batch[0], [Datum::text(text(given))]);
+        let read_bytes = file.read_bytes.swap(0, Ordering::Relaxed);
+        assert!(read_bytes < 16 << 20, "{read_bytes} after {given} rows");
+        given += batch.len();
+    }
+    assert!(rows.next_batch().unwrap().is_empty());
+}
