@@ -1,5 +1,5 @@
 //! The two messages that all rows and entries of a build go through. Their pairs stay as they are on the wire, in one buffer: as
-//! messages of their own, each with two counted references, they took more time than all else that a build does with them.
+//! messages of their own, each with two counted references, they were a good part of its time.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{
