@@ -31,11 +31,6 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
         "a list of independent cases",
     ),
     (
-        "crates/sort/src/tests/sorting.rs",
-        632,
-        "a list of independent cases",
-    ),
-    (
         "crates/task/tests/framework.rs",
         695,
         "a list of independent cases",
@@ -47,7 +42,7 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
     ),
     (
         "crates/tikv-server/tests/locks.rs",
-        609,
+        605,
         "a list of independent cases",
     ),
 ];

@@ -217,14 +217,8 @@ async fn what_becomes_of_a_transaction() {
         version: commit_ts,
         ..Default::default()
     };
-    let pairs =
-        c.kv.clone()
-            .kv_scan(request)
-            .await
-            .expect("scan")
-            .into_inner()
-            .pairs
-            .to_vec();
+    let answer = c.kv.clone().kv_scan(request).await.expect("scan");
+    let pairs = answer.into_inner().pairs.to_vec();
     assert_eq!(pairs.iter().map(|p| &p.key[..]).collect::<Vec<_>>(), [b"a", b"b"]);
     let scanned = c.scan("", "", commit_ts, false, 10).await.pairs.to_vec();
     assert_eq!((scanned.len(), &scanned[0].key[..]), (2, &b"a"[..]));

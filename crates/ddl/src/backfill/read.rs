@@ -22,7 +22,7 @@ use super::meta::{
     sort_error, store_error, value,
 };
 use super::shuffle::{Layout, Outbox};
-use super::sizing::{SCAN_BYTES, sorters};
+use super::sizing::{SCAN_BYTES, outbox_bytes, sorters};
 use super::{Backfill, statistics};
 use crate::error::DdlError;
 use crate::import::READING_BYTES;
@@ -61,7 +61,7 @@ pub(super) async fn run(
         None => sorters(slot_bytes, meta.index_ids.len(), least),
     };
     let needed = per_index * at_once as u64 + SCAN_BYTES + source_bytes + statistics_bytes;
-    let needed = needed + pushes_to.map_or(0, |layout| Outbox::memory_bytes(layout.ranges.len()));
+    let needed = needed + pushes_to.map_or(0, |layout| outbox_bytes(layout.ranges.len()));
     let _memory = engine.take_memory(needed, context).await?;
 
     let reading = Reading {

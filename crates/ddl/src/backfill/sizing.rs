@@ -34,3 +34,19 @@ pub fn ingest_target_bytes(total_bytes: u64, slots: u32, least_bytes: u64) -> u6
         .max(least_bytes)
         .min(MAX_INGEST_BYTES)
 }
+
+/// Of all parcels that a reader of a shuffle fills, and the bounds of one.
+const PARCELS_BYTES: usize = 8 << 20;
+const PARCEL_BYTES: (usize, usize) = (32 << 10, 512 << 10);
+/// For the label, and what a transport adds: so that a parcel is not moved for them.
+pub(crate) const PARCEL_SPARE_BYTES: usize = 256;
+pub(crate) const PARCELS_IN_FLIGHT: usize = 2;
+
+pub(crate) fn parcel_bytes(ranges: usize) -> usize {
+    (PARCELS_BYTES / ranges.max(1)).clamp(PARCEL_BYTES.0, PARCEL_BYTES.1)
+}
+
+/// What a reader's parcels take, for so many ranges.
+pub(crate) fn outbox_bytes(ranges: usize) -> u64 {
+    ((ranges + PARCELS_IN_FLIGHT) * (parcel_bytes(ranges) + PARCEL_SPARE_BYTES)) as u64
+}

@@ -2,10 +2,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use ilmenite_base::RetryPolicy;
+use ilmenite_store::{EntryDigest, entry_hash};
 
 use super::*;
 use crate::format::{MAGIC, TRAILER_BYTES, VERSION};
-use crate::writer::RunEncoder;
+use crate::writer::{RunEncoder, WriterOptions};
 
 fn encode(entries: &[Entry], path: &str) -> (Vec<u8>, RunMeta) {
     let mut encoder = RunEncoder::new(1 << 20, Some(1)).unwrap();
@@ -193,4 +194,41 @@ async fn a_consistent_lie_is_no_panic() {
             .await;
         }
     }
+}
+
+#[test]
+fn the_encoder_stays_within_what_the_writer_counts() {
+    let writing = WriterOptions {
+        part_bytes: 1 << 20,
+        max_in_flight: 2,
+        target_run_bytes: 1 << 30,
+        zstd_level: Some(1),
+    };
+    let mut encoder = RunEncoder::new(writing.part_bytes, writing.zstd_level).unwrap();
+    let mut rng = rng(8);
+    let mut most = 0;
+    for i in 0..200_000u64 {
+        encoder.push(&i.to_be_bytes(), &rng.random::<[u8; 24]>()).unwrap();
+        most = most.max(encoder.memory_bytes());
+        if encoder.has_part() {
+            encoder.take_part();
+        }
+    }
+    let one_part = writing.memory_bytes() - 2 * writing.part_bytes;
+    assert!(most <= one_part, "{most} bytes where {one_part} were counted");
+}
+
+#[test]
+fn digests_are_free_of_order_and_tell_cuts_apart() {
+    let entries = wild_entries(&mut rng(6), 1000);
+    let mut reversed = entries.clone();
+    reversed.reverse();
+    assert_eq!(digest_of(&entries), digest_of(&reversed));
+    assert_ne!(entry_hash(b"ab", b"c"), entry_hash(b"a", b"bc"));
+    assert_ne!(entry_hash(b"", b""), 0);
+    let text = serde_json::to_string(&digest_of(&entries)).unwrap();
+    assert_eq!(
+        serde_json::from_str::<EntryDigest>(&text).unwrap(),
+        digest_of(&entries)
+    );
 }

@@ -5,8 +5,7 @@ use ilmenite_catalog::IndexId;
 use ilmenite_sort::{Parcel, split_points};
 use serde::{Deserialize, Serialize};
 
-use super::Outbox;
-use crate::backfill::sizing::SCAN_BYTES;
+use crate::backfill::sizing::{SCAN_BYTES, outbox_bytes};
 
 /// Of what a range takes while it is sorted, which nothing interrupts: a few seconds' work.
 const MAX_RANGE_BYTES: u64 = 512 << 20;
@@ -94,8 +93,7 @@ impl Layout {
             }
         }
         for (sorter, bytes) in sorters.iter().zip(held_bytes) {
-            let readers_bytes =
-                parts.min(sorter.threads.into()) * (SCAN_BYTES + Outbox::memory_bytes(ranges.len()));
+            let readers_bytes = parts.min(sorter.threads.into()) * (SCAN_BYTES + outbox_bytes(ranges.len()));
             let free_bytes = sorter
                 .budget_bytes
                 .saturating_sub(sorter.held_bytes + readers_bytes);

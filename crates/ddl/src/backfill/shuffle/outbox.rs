@@ -13,13 +13,8 @@ use super::Layout;
 use super::inbox::Label;
 use crate::backfill::Backfill;
 use crate::backfill::meta::cancelled;
+use crate::backfill::sizing::{PARCEL_SPARE_BYTES, PARCELS_IN_FLIGHT, parcel_bytes};
 
-/// Of all parcels that are being filled, and the bounds of one.
-const PARCELS_BYTES: usize = 8 << 20;
-const PARCEL_BYTES: (usize, usize) = (32 << 10, 512 << 10);
-/// For the label, and what a transport adds: so that a parcel is not moved for them.
-const SPARE_BYTES: usize = 256;
-const MAX_IN_FLIGHT: usize = 2;
 /// A node that takes longer for a parcel gets no more.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -50,15 +45,7 @@ enum Outcome {
     TimedOut,
 }
 
-fn parcel_bytes(ranges: usize) -> usize {
-    (PARCELS_BYTES / ranges.max(1)).clamp(PARCEL_BYTES.0, PARCEL_BYTES.1)
-}
-
 impl<'a> Outbox<'a> {
-    pub(crate) fn memory_bytes(ranges: usize) -> u64 {
-        ((ranges + MAX_IN_FLIGHT) * (parcel_bytes(ranges) + SPARE_BYTES)) as u64
-    }
-
     pub(crate) fn new(
         engine: &'a Backfill,
         context: &'a SubtaskContext,
@@ -102,7 +89,7 @@ impl<'a> Outbox<'a> {
     ) -> Result<(), TaskError> {
         self.send(range).await?;
         let parcel = &mut self.ranges[range].parcel;
-        *parcel = Parcel::with_capacity(self.parcel_bytes + SPARE_BYTES);
+        *parcel = Parcel::with_capacity(self.parcel_bytes + PARCEL_SPARE_BYTES);
         parcel.push(key, value);
         Ok(())
     }
@@ -124,7 +111,7 @@ impl<'a> Outbox<'a> {
 
     async fn send(&mut self, range: usize) -> Result<(), TaskError> {
         // Those of one range arrive in their order.
-        while self.ranges[range].is_in_flight || self.in_flight.len() >= MAX_IN_FLIGHT {
+        while self.ranges[range].is_in_flight || self.in_flight.len() >= PARCELS_IN_FLIGHT {
             self.wait_for_one().await?;
         }
         let (filling, owner) = (&mut self.ranges[range], self.layout.owner_of(range));

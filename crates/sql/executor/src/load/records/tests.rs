@@ -1,0 +1,135 @@
+use super::*;
+
+fn format(field_end: &str, quote: &str, line_end: &str) -> Format {
+    let line_ends = super::line_ends(line_end.as_bytes(), field_end.as_bytes());
+    Format {
+        field_end: field_end.into(),
+        quote: quote.bytes().next(),
+        escape: Some(b'\\'),
+        line_start: Vec::new(),
+        line_ends,
+        null: None,
+        widths: None,
+        special: [false; 256],
+        separator: None,
+    }
+    .with_special()
+}
+
+/// Records as text, `-` for NULL and `+` behind what was cut; the same however the bytes come.
+fn records(format: &Format, fields: usize, text: &str) -> Vec<String> {
+    let read = |piece: usize| {
+        let mut reader = RecordReader::new(format, fields);
+        let mut found = Vec::new();
+        let mut take = |reader: &mut RecordReader<'_>, ended: bool| {
+            while let Some(record) = reader.next(ended).unwrap() {
+                let shown = record.fields.iter().map(|field| match field {
+                    Datum::Bytes(text) => String::from_utf8_lossy(text).into_owned(),
+                    _ => "-".into(),
+                });
+                let end = if record.cut { "+" } else { "" };
+                found.push(shown.collect::<Vec<_>>().join("|") + end);
+            }
+        };
+        for piece in text.as_bytes().chunks(piece) {
+            reader.feed(piece);
+            take(&mut reader, false);
+        }
+        take(&mut reader, true);
+        found
+    };
+    let whole = read(text.len().max(1));
+    for piece in [1, 2, 3, 7] {
+        assert_eq!(read(piece), whole, "pieces of {piece}");
+    }
+    whole
+}
+
+#[test]
+fn quotes() {
+    let csv = format(",", "\"", "\r\n");
+    let text = "1,\"a, \"\"b\"\"\",\\N\r\n2,x\\,y,\"\"\r\n3,NULL,\"NULL\"\r\n4,\"a\"b,\",c\r\n";
+    assert_eq!(
+        records(&csv, 3, text),
+        ["1|a, \"b\"|-", "2|x,y|", "3|-|NULL", "4|a\"b,|c"]
+    );
+    assert_eq!(records(&csv, 3, "5,\"last\",\"z\""), ["5|last|z"]);
+    let doubled = Format {
+        escape: Some(b'"'),
+        ..format(",", "\"", "\n")
+    };
+    assert_eq!(records(&doubled, 2, "\"a\"\"b\",\"c\"\n"), ["a\"b|c"]);
+}
+
+/// Against I22 of docs/faults.md.
+#[test]
+fn separators_that_overlap_or_are_equal() {
+    let table = format("|", "", "|\n");
+    assert_eq!(records(&table, 3, "1||x|\n2|y|\n3|z|"), ["1||x", "2|y", "3|z"]);
+    let equal = format(";", "", ";");
+    assert_eq!(records(&equal, 2, "1;2;3;4;5;"), ["1|2", "3|4", "5"]);
+    let none = format(",", "", "");
+    assert_eq!(records(&none, 2, "1,2\n,3,4"), ["1|2\n", "3|4"]);
+}
+
+#[test]
+fn lines_that_end_anyhow() {
+    let any = Format {
+        line_ends: COMMON_LINE_ENDS.map(<[u8]>::to_vec).into(),
+        ..format(",", "\"", "\n")
+    }
+    .with_special();
+    let text = "1,a\r\n2,\"b\r\nc\"\n3,\"d\"\r4,e\r";
+    assert_eq!(records(&any, 2, text), ["1|a", "2|b\r\nc", "3|d", "4|e"]);
+}
+
+#[test]
+fn what_null_is_can_be_said() {
+    let said = |null: &str| Format {
+        null: Some(null.into()),
+        ..format(",", "\"", "\n")
+    };
+    let text = "NULL,-,\"-\",,\\N\n";
+    assert_eq!(records(&said("-"), 5, text), ["NULL|-|-||N"]);
+    assert_eq!(records(&said(""), 5, text), ["NULL|-|-|-|N"]);
+    assert_eq!(records(&said("\\N"), 5, text), ["NULL|-|-||-"]);
+}
+
+#[test]
+fn too_many_and_too_few() {
+    let tsv = format("\t", "", "\n");
+    assert_eq!(records(&tsv, 2, "a\\tb\tc\\\\d\n\t\\N\n"), ["a\tb|c\\d", "|-"]);
+    assert_eq!(
+        records(&tsv, 2, "1\t2\t3\\\n\n\n4\n5\t6\t\n"),
+        ["1|2+", "", "4", "5|6"]
+    );
+}
+
+#[test]
+fn fields_of_fixed_width() {
+    let fixed = Format {
+        widths: Some(vec![3, 2]),
+        ..format("", "", "\n")
+    };
+    assert_eq!(
+        records(&fixed, 2, "1  ab\n22\n333cdx\n4  ef"),
+        ["1  |ab", "22", "333|cd+", "4  |ef"]
+    );
+    let endless = Format {
+        widths: Some(vec![3, 2]),
+        ..format("", "", "")
+    };
+    assert_eq!(records(&endless, 2, "1  ab333cd"), ["1  |ab", "333|cd"]);
+}
+
+#[test]
+fn lines_with_a_beginning() {
+    let begun = Format {
+        line_start: b"xxx".to_vec(),
+        ..format(",", "", "\n")
+    };
+    assert_eq!(
+        records(&begun, 2, "xxxa,1\nsomething xxxb,2\nc,3\n"),
+        ["a|1", "b|2"]
+    );
+}
