@@ -1,5 +1,8 @@
 //! Locks that nobody has met. Only the record at a transaction's primary key says that it is committed: before garbage collection
 //! or the deletion of a range removes that, its other locks must have become versions. Whoever met one later would roll it back.
+//!
+//! And who reads through the lock of a committed transaction takes it for the newest version of its key, which an ingest, passing by
+//! locks, would make untrue.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +10,7 @@ use futures::stream::{self, TryStreamExt};
 use ilmenite_proto::kvrpcpb::{LockInfo, ScanLockRequest};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
+use crate::backoff::Pause;
 use crate::cluster::Cluster;
 use crate::key;
 use crate::key_error::to_error;
@@ -35,13 +39,27 @@ impl Cluster {
                 let mut locks;
                 (locks, rest) = self.first_locks(range, began).await?;
                 locks.retain(wanted);
-                self.end_owners(locks).await?;
+                self.resolve_owners(locks, None).await?;
             }
             Ok(())
         };
         stream::iter(ranges)
             .try_for_each_concurrent(self.options.concurrency.max(1), resolve)
             .await
+    }
+
+    /// Before pairs are ingested at `ts`: afterwards no lock in the range becomes an older version.
+    pub(crate) async fn resolve_under(&self, range: KeyRange, ts: Timestamp) -> Result<()> {
+        // Not those of the ingest itself, where it goes through the log.
+        let began = ts.prev().prev();
+        let mut rest = Some(range);
+        while let Some(range) = rest {
+            let mut locks;
+            (locks, rest) = self.first_locks(range, began).await?;
+            locks.retain(|lock| !is_pessimistic(lock));
+            self.resolve_owners(locks, Some(ts)).await?;
+        }
+        Ok(())
     }
 
     /// Those of one request, and what is left of the range.
@@ -80,7 +98,8 @@ impl Cluster {
         }
     }
 
-    async fn end_owners(&self, locks: Vec<LockInfo>) -> Result<()> {
+    /// Transactions that live may go on, to commit `after` that; `None`: they end now.
+    async fn resolve_owners(&self, locks: Vec<LockInfo>, after: Option<Timestamp>) -> Result<()> {
         // A pessimistic lock may name a key that is the primary no more: what is found there says nothing of the others.
         let mut alike: BTreeMap<_, Vec<LockInfo>> = BTreeMap::new();
         for lock in locks {
@@ -93,13 +112,20 @@ impl Cluster {
         }
         for ((start_ts, ..), locks) in alike {
             let mut backoff = self.backoff(WHAT);
-            let status = self.txn_status(&locks[0], Timestamp::ZERO, true, &mut backoff);
-            let Status::Ended(outcome) = status.await? else {
-                return Err(Error::Unavailable(format!(
-                    "the store does not end the transaction {start_ts}"
-                )));
-            };
-            self.clear_locks(&locks, outcome, &mut backoff).await?;
+            loop {
+                let reader = after.unwrap_or(Timestamp::ZERO);
+                match self
+                    .txn_status(&locks[0], reader, after.is_none(), &mut backoff)
+                    .await?
+                {
+                    Status::Ended(outcome) => break self.clear_locks(&locks, outcome, &mut backoff).await?,
+                    Status::Alive { pushed: true, .. } if after.is_some() => break,
+                    Status::Alive { .. } => {
+                        let why = Error::Unavailable(format!("the transaction {start_ts} does not end"));
+                        backoff.wait(Pause::Lock, "lock", why).await?;
+                    }
+                }
+            }
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! and `reaction` (one request to one region, and what to do when it is refused), `cluster` (requests by key, retried),
 //! `resolve` (locks met on the way; `outcome`: how their transactions ended). On them stand `read` and `scan`, `lock` and `commit` over `registry` (what this
 //! node's transactions hold), `flush` (what is too large for a commit), `ingest`, `admin` (regions, versions, delete range) and `gc`;
-//! the last two see to `left_locks` first.
+//! the last three see to `left_locks` first.
 //!
 //! Every call has a deadline, every retry a bound in count and time. Dropping a future cancels what it waits for;
 //! commits and clean-ups, once begun, run on by themselves.

@@ -14,7 +14,7 @@ use ilmenite_proto::import_sstpb::{
 };
 use ilmenite_proto::kvrpcpb::{Context, SplitRegionRequest};
 use ilmenite_proto::metapb::Peer;
-use ilmenite_store::{Error, Hindered, KvBatch, Result, Timestamp};
+use ilmenite_store::{Error, Hindered, KeyRange, KvBatch, Result, Timestamp};
 use tonic::{Request, Status};
 
 use crate::backoff::{Backoff, Pause};
@@ -233,6 +233,11 @@ impl Job {
             let text = format!("region {} has no peer on its leader's store {leader}", region.id);
             return Err(Failure::NotSent(Error::Unavailable(text)));
         };
+        let range = KeyRange::new(self.key(from), key::after(&self.key(last)));
+        self.cluster
+            .resolve_under(range, self.ts)
+            .await
+            .map_err(Failure::NotSent)?;
         self.take_in(region, metas, backoff).await
     }
 

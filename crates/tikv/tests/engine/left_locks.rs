@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ilmenite_proto::kvrpcpb::Op;
-use ilmenite_store::conformance::b;
+use ilmenite_store::conformance::{b, ingest};
 use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 
@@ -89,4 +89,42 @@ async fn a_region_that_tells_no_locks_is_not_asked_for_ever() {
     let round = tokio::time::timeout(Duration::from_secs(20), s.run_gc()).await;
     assert!(matches!(round, Ok(Err(Error::Unavailable(_)))), "{round:?}");
     assert_eq!(fake.world.lock().safe_point, 0);
+}
+
+/// Who read through such a lock took it for the newest version of its key: verification missed an entry that was there.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_older_commit_is_left_as_a_lock_over_what_is_ingested() {
+    for op in [Op::Del, Op::Put] {
+        let fake = Fake::start(1).await;
+        let s = fake.connect().await;
+        let start_ts = half_committed(&fake, &s).await;
+        leave(&fake, op, start_ts, "z", "d");
+        let living = s.timestamp().await.unwrap();
+        leave(&fake, Op::Put, living, "y", "y");
+        if let Some(lock) = &mut fake.world.lock().mvcc.keys.entry(b("y")).or_default().lock {
+            (lock.ttl_ms, lock.min_commit_ts) = (600_000, living.0 + 1);
+        }
+        // A reader does not wait for that.
+        fake.plan(
+            "KvResolveLock",
+            usize::MAX,
+            Trouble::Delay(Duration::from_millis(200)),
+        );
+        let ts = s.ingest_timestamp().await.unwrap();
+        ingest(
+            &*s,
+            KeyRange::new("x", "zz"),
+            ts,
+            &[("y", "ingested"), ("z", "ingested")],
+        )
+        .await;
+        let now = s.timestamp().await.unwrap();
+        assert_eq!(s.get(b"z", now).await.unwrap(), Some(b("ingested")));
+        let world = fake.world.lock();
+        let lock = world.mvcc.keys[&b("y")].lock.as_ref();
+        assert!(
+            lock.is_some_and(|lock| lock.min_commit_ts > ts.0),
+            "it lives on, and commits later"
+        );
+    }
 }
