@@ -1,7 +1,7 @@
 //! Locks of other transactions, met by reads and writes: what became of their owner (its primary key tells), and their
 //! removal when it ended.
 //!
-//! A reader never waits for a committed or rolled-back transaction's locks to be removed: it is told to read through
+//! But for those of an ingest, a reader never waits for a committed or rolled-back transaction's locks to be removed: it is told to read through
 //! them or past them, and they are removed in the background. A lock whose owner gave no sign of life for its time to
 //! live is rolled back.
 
@@ -352,7 +352,9 @@ impl Cluster {
             let again = view.knows(start_ts);
             match status {
                 Status::Ended(outcome) => {
-                    if !again {
+                    // Its locks may lie over newer versions: see `ingest::log`.
+                    let may_be_ingest = outcome == Outcome::Committed(Timestamp(start_ts).next());
+                    if !again && !may_be_ingest {
                         match outcome {
                             Outcome::Committed(commit_ts) if commit_ts <= ts => view.committed.push(start_ts),
                             _ => view.resolved.push(start_ts),

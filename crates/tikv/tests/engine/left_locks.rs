@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ilmenite_proto::kvrpcpb::Op;
-use ilmenite_store::conformance::{b, ingest};
+use ilmenite_store::conformance::{b, ingest, write};
 use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 
@@ -35,6 +35,8 @@ async fn half_committed(fake: &Fake, s: &TikvStore) -> Timestamp {
     let start_ts = s.timestamp().await.unwrap();
     leave(fake, Op::Put, start_ts, "d", "d");
     leave(fake, Op::Put, start_ts, "z", "d");
+    // Not the very next one, as of an ingest.
+    s.timestamp().await.unwrap();
     let commit_ts = s.timestamp().await.unwrap();
     let primary = |key: &[u8]| key == b"d";
     fake.world
@@ -127,4 +129,23 @@ async fn no_older_commit_is_left_as_a_lock_over_what_is_ingested() {
             "it lives on, and commits later"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_of_an_ingest_through_the_log_hides_no_newer_version() {
+    let fake = Fake::start(1).await;
+    let s = fake.connect().await;
+    let ts = s.ingest_timestamp().await.unwrap();
+    let now = write(&*s, &[("z", Some("newer"))]).await;
+    for key in ["d", "z"] {
+        leave(&fake, Op::Put, ts.prev(), key, "d");
+    }
+    let primary = |key: &[u8]| key == b"d";
+    fake.world.lock().mvcc.resolve(ts.prev().0, ts.0, primary, &[]);
+    fake.plan(
+        "KvResolveLock",
+        usize::MAX,
+        Trouble::Delay(Duration::from_millis(200)),
+    );
+    assert_eq!(s.get(b"z", now).await.unwrap(), Some(b("newer")));
 }
