@@ -9,6 +9,9 @@ use crate::testing::{Fault, Faults, Rule};
 
 const BUDGET: usize = 4 << 20;
 
+/// For a request, where retries are counted: a slow disk is to cause none.
+const PATIENT: Duration = Duration::from_secs(60);
+
 fn quick() -> RetryPolicy {
     RetryPolicy {
         max_attempts: 6,
@@ -150,6 +153,7 @@ async fn permanent_and_resource_errors_are_not_retried() {
     ] {
         for op in [Op::Put, Op::Get] {
             let (_dir, storage, faults) = faulty();
+            let storage = storage.with_retry(quick(), PATIENT);
             faults.add(Rule::nth(op, 2, Fault::Fail(kind)));
             let error = round_trip(&storage).await.unwrap_err();
             assert_eq!(error.class(), class, "{error}");
@@ -170,6 +174,7 @@ async fn permanent_and_resource_errors_are_not_retried() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_bit_on_the_way_is_read_again() {
     let (_dir, storage, faults) = faulty();
+    let storage = storage.with_retry(quick(), PATIENT);
     for nth in 1..4 {
         faults.add(Rule::nth(Op::Get, nth, Fault::FlipBit));
         let before = storage.stats().retries;
