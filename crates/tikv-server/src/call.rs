@@ -3,7 +3,9 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ilmenite_base::background;
+use ilmenite_codec::key::decode_table_id;
 use ilmenite_proto::errorpb;
 use ilmenite_proto::kvrpcpb::*;
 use tonic::Status;
@@ -24,10 +26,21 @@ pub(crate) trait Command {
 
     fn context(&self) -> Option<&Context>;
     fn refused(error: Box<errorpb::Error>) -> Self::Answer;
+
+    /// One that it reads, locks or writes. `None`: it only follows such requests.
+    fn key(&self) -> Option<&Bytes> {
+        None
+    }
+
+    /// Nodes keep their leases, jobs and tasks outside of tables: hundreds of requests a second during a build, which must not step
+    /// aside for them.
+    fn is_of_statement(&self) -> bool {
+        !background::entered() && self.key().is_some_and(|key| decode_table_id(key).is_some())
+    }
 }
 
 macro_rules! commands {
-    ($($method:literal: $request:ident => $answer:ident;)+) => {
+    ($($method:literal: $request:ident => $answer:ident $(, |$of:ident| $key:expr)?;)+) => {
         $(impl Command for $request {
             const METHOD: &'static str = $method;
             type Answer = $answer;
@@ -42,20 +55,25 @@ macro_rules! commands {
                     ..Default::default()
                 }
             }
+
+            $(fn key(&self) -> Option<&Bytes> {
+                let $of = self;
+                $key
+            })?
         })+
     };
 }
 
 commands! {
-    "KvGet": GetRequest => GetResponse;
-    "KvBatchGet": BatchGetRequest => BatchGetResponse;
-    "KvScan": ScanRequest => ScanResponse;
-    "KvPrewrite": PrewriteRequest => PrewriteResponse;
-    "KvFlush": FlushRequest => FlushResponse;
+    "KvGet": GetRequest => GetResponse, |r| Some(&r.key);
+    "KvBatchGet": BatchGetRequest => BatchGetResponse, |r| r.keys.last();
+    "KvScan": ScanRequest => ScanResponse, |r| Some(&r.start_key);
+    "KvPrewrite": PrewriteRequest => PrewriteResponse, |r| r.mutations.last().map(|m| &m.key);
+    "KvFlush": FlushRequest => FlushResponse, |r| r.mutations.last().map(|m| &m.key);
     "KvBufferBatchGet": BufferBatchGetRequest => BufferBatchGetResponse;
-    "KvCommit": CommitRequest => CommitResponse;
+    "KvCommit": CommitRequest => CommitResponse, |r| r.keys.last();
     "KvBatchRollback": BatchRollbackRequest => BatchRollbackResponse;
-    "KvPessimisticLock": PessimisticLockRequest => PessimisticLockResponse;
+    "KvPessimisticLock": PessimisticLockRequest => PessimisticLockResponse, |r| r.mutations.last().map(|m| &m.key);
     "KVPessimisticRollback": PessimisticRollbackRequest => PessimisticRollbackResponse;
     "KvTxnHeartBeat": TxnHeartBeatRequest => TxnHeartBeatResponse;
     "KvCheckTxnStatus": CheckTxnStatusRequest => CheckTxnStatusResponse;
@@ -116,7 +134,7 @@ impl TikvService {
         F: FnOnce(TikvService, Arc<RegionInfo>, C) -> W,
         W: Future<Output = Refused<C::Answer>>,
     {
-        if !background::entered() {
+        if command.is_of_statement() {
             background::note_statement();
         }
         let target = target(C::METHOD, command.context());
@@ -130,4 +148,21 @@ impl TikvService {
         };
         with_faults(&self.0, target, C::refused, checked).await
     }
+}
+
+#[cfg(test)]
+#[test]
+fn builds_step_aside_only_for_who_waits_for_a_table() {
+    let scan = |start: &[u8]| ScanRequest {
+        start_key: Bytes::copy_from_slice(start),
+        ..Default::default()
+    };
+    let of_rows = scan(&ilmenite_codec::key::record_prefix(7));
+    assert!(of_rows.is_of_statement());
+    assert!(!scan(b"i/ddl/rates").is_of_statement());
+    let in_background = std::thread::spawn(move || {
+        background::enter();
+        of_rows.is_of_statement()
+    });
+    assert!(!in_background.join().unwrap());
 }
