@@ -63,31 +63,37 @@ const fn tag(field: u8) -> u8 {
     field << 3 | WireType::LengthDelimited as u8
 }
 
-#[inline]
+#[inline(always)]
 fn put_head(out: &mut Vec<u8>, field: u8, length: usize) {
     match length {
         ..0x80 => out.extend_from_slice(&[tag(field), length as u8]),
         0x80..0x4000 => out.extend_from_slice(&[tag(field), length as u8 | 0x80, (length >> 7) as u8]),
-        _ => {
-            out.push(tag(field));
-            encode_varint(length as u64, out);
-        }
+        _ => put_long_head(out, field, length),
     }
 }
 
+#[cold]
+fn put_long_head(out: &mut Vec<u8>, field: u8, length: usize) {
+    out.push(tag(field));
+    encode_varint(length as u64, out);
+}
+
 /// What a length announces, and what follows that.
-#[inline]
-fn delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+#[inline(always)]
+fn delimited(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match bytes {
         [length @ ..0x80, rest @ ..] => rest.split_at_checked(usize::from(*length)),
         [low, high @ ..0x80, rest @ ..] => {
             rest.split_at_checked(usize::from(low & 0x7f) | usize::from(*high) << 7)
         }
-        _ => {
-            let length = prost::decode_length_delimiter(&mut bytes).ok()?;
-            bytes.split_at_checked(length)
-        }
+        _ => long_delimited(bytes),
     }
+}
+
+#[cold]
+fn long_delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let length = prost::decode_length_delimiter(&mut bytes).ok()?;
+    bytes.split_at_checked(length)
 }
 
 /// The same of a field; one that does not come next is empty.
@@ -135,11 +141,26 @@ impl<P: KeyValue> Pairs<P> {
 
     /// Keys and values of those before the first that is not plain.
     pub fn plain(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        Self::decoded(&self.encoded)
+        let mut at = 0;
+        std::iter::from_fn(move || self.next_plain(&mut at))
+    }
+
+    /// The same one by one: `at` begins as 0, and ends as `plain_bytes`.
+    #[inline]
+    pub fn next_plain(&self, at: &mut usize) -> Option<(&[u8], &[u8])> {
+        let (pair, after) = delimited(self.encoded.get(*at + 1..)?)?;
+        *at = self.encoded.len() - after.len();
+        Self::split(pair)
     }
 
     pub fn last_plain(&self) -> Option<(&[u8], &[u8])> {
-        Self::decoded(&self.encoded[self.last_at..]).next()
+        let mut at = self.last_at;
+        self.next_plain(&mut at)
+    }
+
+    /// Makes room for so many more `plain_bytes`.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.encoded.reserve(bytes);
     }
 
     /// On the wire.
@@ -175,14 +196,6 @@ impl<P: KeyValue> Pairs<P> {
         let (key, rest) = field(pair, P::KEY)?;
         let (value, rest) = field(rest, P::KEY + 1)?;
         rest.is_empty().then_some((key, value))
-    }
-
-    fn decoded(mut encoded: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-        std::iter::from_fn(move || {
-            let pair;
-            (pair, encoded) = delimited(encoded.get(1..)?)?;
-            Self::split(pair)
-        })
     }
 
     /// Takes the next one; whatever is unusual about it is left to the generated code.

@@ -1,5 +1,5 @@
-//! Scans: region after region, batch after batch, the next one on its way while the last is looked at; but for a build that is held
-//! back, since reading is most of its work.
+//! Scans: region after region, answer after answer, the next one on its way while the last is given out in batches; but for a build that
+//! is held back, since reading is most of its work.
 
 use std::sync::Arc;
 
@@ -23,6 +23,10 @@ const MAX_PAIRS: usize = 64 << 10;
 const GROWTH: usize = 4;
 /// A batch is never asked to be larger than this.
 const MAX_BATCH_BYTES: usize = 8 << 20;
+/// A build that is not held back asks for so many batches at once, up to so many bytes: a request wakes several threads on both sides,
+/// which costs about as much as a batch's rows do.
+const BUILD_BATCHES: usize = 8;
+const BUILD_ANSWER_BYTES: usize = 1 << 20;
 
 /// What is left of a scan, between two requests.
 struct Cursor {
@@ -42,8 +46,12 @@ struct Cursor {
 
 pub(crate) struct TikvScan {
     state: State,
-    /// Batches given out: reading ahead begins with the second.
-    given: usize,
+    /// So far: reading ahead begins with the second.
+    answers: usize,
+    /// The last, and how far it is given out.
+    answer: Pairs<KvPair>,
+    given_bytes: usize,
+    batch_bytes: usize,
 }
 
 enum State {
@@ -72,15 +80,19 @@ impl TikvScan {
                 last_pairs: FIRST_PAIRS,
                 view,
             })),
-            given: 0,
+            answers: 0,
+            answer: Pairs::default(),
+            given_bytes: 0,
+            // Others may stop after a batch, and would have to ask again for what had come with it.
+            batch_bytes: match options.bypass_cache {
+                true => options.batch_bytes.max(1),
+                false => usize::MAX,
+            },
         }
     }
-}
 
-#[async_trait]
-impl Scan for TikvScan {
-    async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
-        batch.clear();
+    /// Empty at the end.
+    async fn next_answer(&mut self) -> Result<Pairs<KvPair>> {
         let gone = || State::Failed(Error::Cancelled);
         let fetched = match std::mem::replace(&mut self.state, gone()) {
             State::Failed(error) => {
@@ -99,15 +111,31 @@ impl Scan for TikvScan {
                 return Err(error);
             }
         };
-        for (key, value) in pairs.plain() {
-            batch.push(key, value);
-        }
-        self.given += 1;
-        self.state = if cursor.ended || self.given < 2 || background::is_held() {
+        self.answers += 1;
+        self.state = if cursor.ended || self.answers < 2 || background::is_held() {
             State::Idle(cursor)
         } else {
             State::Ahead(AbortOnDropHandle::new(tokio::spawn(cursor.fetch())))
         };
+        Ok(pairs)
+    }
+}
+
+#[async_trait]
+impl Scan for TikvScan {
+    async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
+        batch.clear();
+        if self.answer.is_empty() {
+            self.answer = self.next_answer().await?;
+        }
+        while batch.bytes() < self.batch_bytes
+            && let Some((key, value)) = self.answer.next_plain(&mut self.given_bytes)
+        {
+            batch.push(key, value);
+        }
+        if self.given_bytes == self.answer.plain_bytes() {
+            (self.answer, self.given_bytes) = Default::default();
+        }
         Ok(!batch.is_empty())
     }
 }
@@ -122,10 +150,18 @@ impl Cursor {
         Ok((self, pairs))
     }
 
+    fn wanted_bytes(&self) -> usize {
+        let batch_bytes = self.options.batch_bytes.min(MAX_BATCH_BYTES);
+        match self.options.bypass_cache && background::entered() && !background::is_held() {
+            true => batch_bytes.max(BUILD_ANSWER_BYTES.min(batch_bytes * BUILD_BATCHES)),
+            false => batch_bytes,
+        }
+    }
+
     fn wanted_pairs(&self) -> usize {
         let wanted = match self.pair_bytes {
             0 => FIRST_PAIRS,
-            bytes => self.options.batch_bytes.min(MAX_BATCH_BYTES) / bytes,
+            bytes => self.wanted_bytes() / bytes,
         };
         let most = self.last_pairs.saturating_mul(GROWTH).clamp(1, MAX_PAIRS);
         wanted.clamp(1, most).min(self.remaining)

@@ -13,6 +13,10 @@ use crate::regions::RegionInfo;
 
 /// Longer values stand apart from their version's record.
 const SHORT_VALUE_BYTES: usize = 255;
+/// A scan that has found so many pairs will likely find all that it wants: its answer gets room for them at once, up to so many bytes,
+/// instead of being copied again and again as it grows.
+const TELLING_PAIRS: usize = 256;
+const MAX_RESERVED_BYTES: usize = 2 << 20;
 
 pub(super) async fn get(
     s: TikvService,
@@ -127,7 +131,17 @@ pub(super) async fn scan(
     let limit = request.limit as usize;
     let (mut answer, mut refused) = (ScanResponse::default(), None);
     let found = &mut |pair: ScannedPair<'_>| match pair {
-        ScannedPair::Value(key, value) => answer.pairs.push_plain(key, value),
+        ScannedPair::Value(key, value) => {
+            if answer.pairs.len() == TELLING_PAIRS {
+                let bytes = answer
+                    .pairs
+                    .plain_bytes()
+                    .div_ceil(TELLING_PAIRS)
+                    .saturating_mul(limit);
+                answer.pairs.reserve(bytes.min(MAX_RESERVED_BYTES));
+            }
+            answer.pairs.push_plain(key, value);
+        }
         ScannedPair::Locked(info) => match failed(TxnError::Locked(info)) {
             Ok(pair) => answer.pairs.push(pair),
             Err(error) => refused = Some(error),

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_base::background::Background;
 use ilmenite_base::rng;
+use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
 use ilmenite_store::conformance::{ingest, mutation, scan_all, write};
-use ilmenite_store::{Check, CommitRequest, KeyRange, ScanOptions, Store, StoreRef, Timestamp};
+use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store, StoreRef, Timestamp};
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
@@ -167,4 +169,53 @@ async fn what_is_ingested_beside_writers_equals_the_rows_in_every_snapshot() {
     }
     stop.cancel();
     others.join_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_build_asks_for_several_batches_at_once_and_gets_them_one_by_one() {
+    const BATCH_BYTES: usize = 16 << 10;
+    let served = Served::start().await;
+    let (store, mut chaos) = (served.connect().await, served.chaos().await);
+    let keys: Vec<String> = (0..20_000).map(|id| format!("{TABLE}{id:048}")).collect();
+    let pairs: Vec<_> = keys.iter().map(|key| (&key[..], &key[..])).collect();
+    let (range, ts) = (
+        KeyRange::prefix(TABLE.as_bytes()),
+        store.ingest_timestamp().await.unwrap(),
+    );
+    ingest(&*store, range.clone(), ts, &pairs).await;
+    let options = ScanOptions {
+        batch_bytes: BATCH_BYTES,
+        bypass_cache: true,
+        ..ScanOptions::default()
+    };
+    let background = Background::new("build", 1).unwrap();
+    for (runtime, expected) in [
+        (tokio::runtime::Handle::current(), 120..150),
+        (background.handle(), 15..30),
+    ] {
+        let counting = Fault {
+            kind: FaultKind::Delay as i32,
+            method: "KvScan".into(),
+            requests: 1000,
+            delay_ms: 1,
+            ..Fault::default()
+        };
+        chaos.fault(counting).await.unwrap();
+        let mut scan = store.scan(range.clone(), ts, options).unwrap();
+        let read = runtime.spawn(async move {
+            let (mut batch, mut read) = (KvBatch::new(), Vec::new());
+            while scan.next_batch(&mut batch).await.unwrap() {
+                assert!(batch.bytes() < BATCH_BYTES + 100, "{}", batch.bytes());
+                read.extend(
+                    batch
+                        .iter()
+                        .map(|(_, value)| String::from_utf8_lossy(value).into_owned()),
+                );
+            }
+            read
+        });
+        assert!(read.await.unwrap() == keys);
+        let requests = chaos.clear().await.unwrap();
+        assert!(expected.contains(&requests), "{requests} requests");
+    }
 }
