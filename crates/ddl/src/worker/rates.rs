@@ -39,6 +39,8 @@ const OTHER_LENGTH: f64 = 0.5;
 const LOAD_STEP: f64 = 0.1;
 /// And sorting in another way, as one by so many such factors.
 const OTHER_WAY: f64 = 2.0;
+/// A build that is so many times as large has also waited behind its own writes: of such only the least waits tell.
+const MUCH_LARGER: f64 = 4.0;
 
 pub(super) type Steps = [f64; BUILD_STEPS.len()];
 
@@ -145,7 +147,7 @@ impl Rates {
     }
 
     /// The newest first. To what is sorted in memory it is all the same where runs would go.
-    fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &Build> {
+    fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &Build> + Clone {
         let builds = self.builds.iter().rev();
         let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
         builds.filter(move |build| {
@@ -161,9 +163,15 @@ impl Rates {
             return Some((Steps::default(), beside.min_by(f64::total_cmp)?));
         }
         let (mut waits, mut rates) = (Vec::new(), BUILD_STEPS.map(|_| Vec::new()));
+        let is_larger = |build: &Build| build.times_as_large(cost) > MUCH_LARGER;
+        let larger = builds.clone().filter(|build| is_larger(build));
+        let of_larger = larger.map(Build::idle_waits_seconds).fold(f64::MAX, f64::min);
         for (age, build) in builds.enumerate() {
             let weight = WEIGHT_BY_AGE.powi(age as i32) * build.likeness(cost);
-            let value = build.waits_seconds() / waits_stretch(&build.reckoned);
+            let value = match is_larger(build) {
+                true => of_larger,
+                false => build.idle_waits_seconds(),
+            };
             waits.push(Told { value, weight });
             for (of_step, mut told) in rates.iter_mut().zip(build.rates()) {
                 told.weight *= weight;
@@ -201,6 +209,10 @@ impl Build {
         })
     }
 
+    fn times_as_large(&self, cost: &BuildCost) -> f64 {
+        (self.work_seconds + TELLING_SECONDS) / (work_seconds(cost) + TELLING_SECONDS)
+    }
+
     /// Up to 1. Builds tell most that were of about the same size, with entries as long, beside about the same load, held back as
     /// much and sorted in the same way.
     fn likeness(&self, cost: &BuildCost) -> f64 {
@@ -208,7 +220,7 @@ impl Build {
         let way = |of: &BuildCost| (is_sorted_in_memory(of), of.is_shuffled);
         let is_other_way = way(&self.reckoned) != way(cost);
         let distances = [
-            ((self.work_seconds + TELLING_SECONDS) / (work_seconds(cost) + TELLING_SECONDS)).ln(),
+            self.times_as_large(cost).ln(),
             (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln() * OTHER_LENGTH,
             (self.reckoned.load - cost.load) / LOAD_STEP,
             (self.reckoned.share / cost.share).ln(),
@@ -240,12 +252,12 @@ impl Build {
         })
     }
 
-    /// All of its time that its rates do not account for.
-    fn waits_seconds(&self) -> f64 {
+    /// All of its time that its rates do not account for, had there been no statements.
+    fn idle_waits_seconds(&self) -> f64 {
         let steps = self.rates().into_iter().zip(self.reckoned.supposed_seconds);
         let worked: f64 = steps.map(|(rate, supposed)| rate.value * supposed).sum();
         let in_steps = self.step_seconds.iter().sum::<f64>() - worked;
-        self.beside_seconds.max(LEAST_BESIDE_SECONDS) + in_steps.max(0.0)
+        (self.beside_seconds.max(LEAST_BESIDE_SECONDS) + in_steps.max(0.0)) / waits_stretch(&self.reckoned)
     }
 }
 
@@ -335,6 +347,13 @@ mod tests {
         assert_eq!(whole_millis(vec![waiting(10.0, 0.2)], 0.0), 200, "no rows");
         let after_a_tiny_one = whole_millis(vec![waiting(1e-6, 0.01)], 10.0);
         assert!((40_000..42_000).contains(&after_a_tiny_one), "{after_a_tiny_one}");
+    }
+
+    #[test]
+    fn a_small_build_does_not_wait_behind_the_writes_of_large_ones() {
+        let large = [0.1, 0.02, 0.1, 0.1, 0.1].map(|beside_seconds| waiting(1.0, beside_seconds));
+        assert_eq!(whole_millis(large.to_vec(), 0.001), 44);
+        assert_eq!(whole_millis(large.to_vec(), 1.0), 4200);
     }
 
     #[test]
