@@ -39,7 +39,7 @@ const PIECE: usize = 8 << 10;
 const PIECE_KEYS: usize = 1 << 10;
 
 /// See [`SortBuffer::touch`].
-pub(crate) const TOUCHED_AT_ONCE: usize = 16;
+pub(crate) const TOUCHED_AT_ONCE: usize = 64;
 const MAX_TOUCHED_LINES: usize = 4;
 const CACHE_LINE_BYTES: usize = 64;
 
@@ -51,8 +51,8 @@ pub(crate) struct SortBuffer {
     slots: Vec<Slot>,
     /// Capacities of the chunks.
     arena_bytes: usize,
-    /// Of them, what entries were pushed with.
-    used_bytes: usize,
+    /// Of an entry there, as of the last sort.
+    typical_bytes: usize,
     limit_bytes: usize,
     order: Order,
 }
@@ -140,7 +140,7 @@ impl SortBuffer {
             chunk_bytes: chunk_bytes_for(limit_bytes),
             slots: Vec::new(),
             arena_bytes: 0,
-            used_bytes: 0,
+            typical_bytes: 0,
             limit_bytes,
             order: Order::OF_NONE,
         }
@@ -161,7 +161,6 @@ impl SortBuffer {
         }
         SortBuffer {
             arena_bytes: chunks.iter().map(Vec::capacity).sum(),
-            used_bytes: chunks.iter().map(Vec::len).sum(),
             chunks,
             slots,
             order,
@@ -202,7 +201,6 @@ impl SortBuffer {
         let chunk = &mut self.chunks[self.filling];
         let offset = chunk.len() as u32;
         put_record(chunk, key, value);
-        self.used_bytes += RECORD_HEADER + len;
         self.slots.push(Slot {
             word: 0,
             chunk: self.filling as u32,
@@ -286,12 +284,18 @@ impl SortBuffer {
     /// [`TOUCHED_AT_ONCE`] at the same time takes little longer than waiting for one.
     pub(crate) fn touch(&self, from: usize) {
         let to = self.slots.len().min(from + TOUCHED_AT_ONCE);
-        let typical_bytes = self.used_bytes / self.slots.len().max(1);
-        let lines = (typical_bytes / CACHE_LINE_BYTES + 1).min(MAX_TOUCHED_LINES);
+        self.touch_slots(self.slots.get(from..to).unwrap_or_default());
+    }
+
+    fn touch_slots(&self, slots: &[Slot]) {
+        let bytes = self.typical_bytes.min(MAX_TOUCHED_LINES * CACHE_LINE_BYTES);
         let mut sum = 0u8;
-        for slot in self.slots.get(from..to).unwrap_or_default() {
+        for slot in slots {
             let record = &self.chunks[slot.chunk as usize][slot.offset as usize..];
-            for line in record.iter().step_by(CACHE_LINE_BYTES).take(lines) {
+            let record = record.get(..bytes).unwrap_or(record);
+            // It begins anywhere in a line: a short one, too, often ends in the next.
+            sum ^= record.last().unwrap_or(&0);
+            for line in record.iter().step_by(CACHE_LINE_BYTES) {
                 sum ^= line;
             }
         }
@@ -303,6 +307,7 @@ impl SortBuffer {
         if self.slots.len() < 2 {
             return true;
         }
+        self.typical_bytes = self.chunks.iter().map(Vec::len).sum::<usize>() / self.slots.len();
         let mut slots = std::mem::take(&mut self.slots);
         if self.order.ascending {
             // Equal keys may still be out of the order of their values.
@@ -355,7 +360,25 @@ impl SortBuffer {
             slots.sort_unstable_by(|a, b| self.entry(a).cmp(&self.entry(b)));
             return;
         }
+        let at = at + self.shared_bytes(slots, at);
         self.sort_by(slots, |key| key_word(key, at), at + 8, depth);
+    }
+
+    /// How far from `at` on all these keys are the same. Those of a long value that many rows have differ only in their handles.
+    fn shared_bytes(&self, slots: &[Slot], at: usize) -> usize {
+        let rest = |slot| self.key(slot).get(at..).unwrap_or_default();
+        let mut shared = rest(&slots[0]);
+        for piece in slots.chunks(TOUCHED_AT_ONCE) {
+            if shared.is_empty() {
+                break;
+            }
+            background::let_others_run();
+            self.touch_slots(piece);
+            for slot in piece {
+                shared = &shared[..common_prefix_len(shared, rest(slot))];
+            }
+        }
+        shared.len()
     }
 
     /// By words that order keys as their bytes before `end` do, and then by the rest.
@@ -428,7 +451,6 @@ impl SortBuffer {
         self.chunks.retain(|chunk| chunk.capacity() <= 2 * chunk_bytes);
         self.arena_bytes = self.chunks.iter().map(Vec::capacity).sum();
         self.filling = 0;
-        self.used_bytes = 0;
         self.slots.clear();
         self.order = Order::OF_NONE;
     }
@@ -491,7 +513,8 @@ fn partition(slots: &mut [Slot], left: impl Fn(u64) -> bool) -> usize {
 
 #[inline]
 fn length(record: &[u8], at: usize) -> usize {
-    u32::from_le_bytes([record[at], record[at + 1], record[at + 2], record[at + 3]]) as usize
+    let bytes = &record[at..at + 4];
+    u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize
 }
 
 #[cfg(test)]

@@ -183,9 +183,10 @@ pub fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
 #[inline]
 pub(crate) fn key_word(key: &[u8], at: usize) -> u64 {
     let rest = key.get(at..).unwrap_or_default();
-    match rest.first_chunk::<8>() {
-        Some(chunk) => u64::from_be_bytes(*chunk),
-        None => {
+    match (rest.first_chunk(), key.last_chunk()) {
+        (Some(chunk), _) => u64::from_be_bytes(*chunk),
+        (None, Some(last)) => u64::from_be_bytes(*last).unbounded_shl(8 * (8 - rest.len() as u32)),
+        (None, None) => {
             let mut word = [0; 8];
             word[..rest.len()].copy_from_slice(rest);
             u64::from_be_bytes(word)

@@ -65,3 +65,21 @@ fn bytes_that_end_within_an_entry_are_no_parcel() {
         [(0, 0), (16, 1), (24, 2)]
     );
 }
+
+/// What a group of keys shares is skipped: but for one of them, the first or the last, which ends or differs anywhere.
+#[test]
+fn long_values_of_many_rows_are_sorted_with_one_that_is_nearly_the_same() {
+    let value = |first: u8| [[first; 8], [0; 8], [7; 8], [0; 8], [7; 8]].concat();
+    for at in 0..40 {
+        for (end, place) in [(&[][..], 0), (&[], 200), (&[1], 0), (&[9], 200)] {
+            let key = |row: u8| [value(row % 2), vec![row.wrapping_mul(37)]].concat();
+            let mut keys: Vec<Vec<u8>> = (0..200).map(key).collect();
+            keys.insert(place, [&value(1)[..at], end].concat());
+            let mut parcel = Parcel::default();
+            keys.iter().for_each(|key| parcel.push(key, b""));
+            let (sorted, _) = sort_parcels(vec![parcel], DuplicatePolicy::Allow);
+            keys.sort();
+            assert!(sorted.iter().map(|(key, _)| key).eq(&keys), "{end:?} at {at}");
+        }
+    }
+}
