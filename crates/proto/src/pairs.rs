@@ -1,6 +1,8 @@
 //! The two messages that all rows and entries of a build go through. Their pairs stay as they are on the wire, in one buffer: as
 //! messages of their own, each with two counted references, they were a good part of its time.
 
+use std::ops::{Deref, Range};
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{
     DecodeContext, WireType, encode_varint, encoded_len_varint, message, skip_field, uint64,
@@ -53,10 +55,53 @@ impl KeyValue for Pair {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Pairs<P> {
     /// Those before the first that is not plain, encoded; how many they are, and where the last begins.
-    encoded: Vec<u8>,
+    encoded: Encoded,
     count: usize,
     last_at: usize,
     rest: Vec<P>,
+}
+
+/// What has come in stays in the buffer that it came in, and what goes to several stores is there once.
+#[derive(Debug, Clone)]
+enum Encoded {
+    Own(Vec<u8>),
+    Shared(Bytes),
+}
+
+impl Encoded {
+    #[inline]
+    fn to_mut(&mut self) -> &mut Vec<u8> {
+        loop {
+            match self {
+                Encoded::Own(bytes) => return bytes,
+                Encoded::Shared(bytes) => *self = Encoded::Own(bytes.to_vec()),
+            }
+        }
+    }
+}
+
+impl Default for Encoded {
+    fn default() -> Self {
+        Encoded::Own(Vec::new())
+    }
+}
+
+impl Deref for Encoded {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Encoded::Own(bytes) => bytes,
+            Encoded::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl PartialEq for Encoded {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
 }
 
 const fn tag(field: u8) -> u8 {
@@ -97,7 +142,7 @@ fn long_delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// The same of a field; one that does not come next is empty.
-#[inline]
+#[inline(always)]
 fn field(bytes: &[u8], number: u8) -> Option<(&[u8], &[u8])> {
     match bytes {
         [first, rest @ ..] if *first == tag(number) => delimited(rest),
@@ -123,11 +168,11 @@ impl<P: KeyValue> Pairs<P> {
             0 => 0,
             length => 1 + encoded_len_varint(length as u64) + length,
         };
-        self.begin(length(key) + length(value));
+        let out = self.begin(length(key) + length(value));
         for (number, bytes) in [(P::KEY, key), (P::KEY + 1, value)] {
             if !bytes.is_empty() {
-                put_head(&mut self.encoded, number, bytes.len());
-                self.encoded.extend_from_slice(bytes);
+                put_head(out, number, bytes.len());
+                out.extend_from_slice(bytes);
             }
         }
     }
@@ -160,7 +205,39 @@ impl<P: KeyValue> Pairs<P> {
 
     /// Makes room for so many more `plain_bytes`.
     pub fn reserve(&mut self, bytes: usize) {
-        self.encoded.reserve(bytes);
+        self.encoded.to_mut().reserve(bytes);
+    }
+
+    /// Its clones copy no plain pairs.
+    pub fn into_shared(mut self) -> Self {
+        self.encoded = Encoded::Shared(std::mem::take(self.encoded.to_mut()).into());
+        self
+    }
+
+    /// The plain ones between two places of `next_plain`.
+    pub fn part(&self, places: Range<usize>) -> Self {
+        match places.len() == self.plain_bytes() && self.rest.is_empty() {
+            true => self.clone(),
+            false => Self::take_plain(&mut &self.encoded[places]),
+        }
+    }
+
+    /// Those that `buf` begins with. It must end where their message does.
+    fn take_plain(buf: &mut impl Buf) -> Self {
+        let (all, mut count, mut last_at) = (buf.chunk(), 0, 0);
+        let mut left = all;
+        while let Some(bytes) = left.strip_prefix(&[tag(PAIRS)])
+            && let Some((pair, after)) = delimited(bytes)
+            && Self::split(pair).is_some()
+        {
+            (count, last_at, left) = (count + 1, all.len() - left.len(), after);
+        }
+        Pairs {
+            encoded: Encoded::Shared(buf.copy_to_bytes(all.len() - left.len())),
+            count,
+            last_at,
+            rest: Vec::new(),
+        }
     }
 
     /// On the wire.
@@ -185,13 +262,15 @@ impl<P: KeyValue> Pairs<P> {
     }
 
     #[inline]
-    fn begin(&mut self, length: usize) {
-        (self.count, self.last_at) = (self.count + 1, self.encoded.len());
-        put_head(&mut self.encoded, PAIRS, length);
+    fn begin(&mut self, length: usize) -> &mut Vec<u8> {
+        let out = self.encoded.to_mut();
+        (self.count, self.last_at) = (self.count + 1, out.len());
+        put_head(out, PAIRS, length);
+        out
     }
 
     /// `None`: it is not plain, or not written as usual.
-    #[inline]
+    #[inline(always)]
     fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
         let (key, rest) = field(pair, P::KEY)?;
         let (value, rest) = field(rest, P::KEY + 1)?;
@@ -213,10 +292,9 @@ impl<P: KeyValue> Pairs<P> {
             && Self::split(pair).is_some()
         {
             if self.count == 0 {
-                self.encoded.reserve(1 + bytes.len());
+                self.reserve(1 + bytes.len());
             }
-            self.begin(pair.len());
-            self.encoded.extend_from_slice(pair);
+            self.begin(pair.len()).extend_from_slice(pair);
             buf.advance(bytes.len() - after.len());
             return Ok(());
         }
@@ -253,6 +331,15 @@ pub struct ScanResponse {
 }
 
 impl Message for ScanResponse {
+    /// Only here is it known where the message ends: within another one, its fields come one by one.
+    fn decode(mut buf: impl Buf) -> Result<Self, DecodeError> {
+        let mut answer = ScanResponse {
+            pairs: Pairs::take_plain(&mut buf),
+            ..Self::default()
+        };
+        answer.merge(buf).map(|()| answer)
+    }
+
     fn encode_raw(&self, buf: &mut impl BufMut) {
         message::encode_repeated(1, self.region_error.as_slice(), buf);
         self.pairs.encode(buf);

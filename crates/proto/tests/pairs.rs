@@ -4,6 +4,7 @@ use bytes::{Buf, Bytes};
 use ilmenite_proto::errorpb;
 use ilmenite_proto::import_sstpb::{Pair, WriteBatch};
 use ilmenite_proto::kvrpcpb::{KeyError, KvPair, ScanResponse};
+use ilmenite_proto::pairs::Pairs;
 use prost::Message;
 
 #[derive(PartialEq, Message)]
@@ -96,8 +97,10 @@ fn they_are_written_alike() {
 
 #[test]
 fn they_are_read_alike_however_they_are_cut_or_changed() {
-    let (scan, write) = derived(&[0, 1, 130, 2, 0, 3, 4], 5);
-    for whole in [scan.encode_to_vec(), write.encode_to_vec()] {
+    let (mut scan, write) = derived(&[0, 1, 130, 2, 0, 3, 4], 5);
+    let refused = scan.encode_to_vec();
+    scan.region_error = None;
+    for whole in [refused, scan.encode_to_vec(), write.encode_to_vec()] {
         for at in 0..whole.len() {
             assert_read_alike(&whole[..at], &whole[at..]);
             assert_read_alike(&whole[..at], &[]);
@@ -106,6 +109,38 @@ fn they_are_read_alike_however_they_are_cut_or_changed() {
                 changed[at] = byte;
                 assert_read_alike(&changed, &[]);
             }
+        }
+    }
+}
+
+#[test]
+fn what_is_received_or_sent_again_is_not_copied() {
+    let (mut scan, write) = derived(&[1, 200, 20_000], usize::MAX);
+    scan.region_error = None;
+    let received = Bytes::from(scan.encode_to_vec());
+    let pairs = ScanResponse::decode(received.clone()).unwrap().pairs;
+    assert!(
+        received
+            .as_ptr_range()
+            .contains(&pairs.last_plain().unwrap().1.as_ptr())
+    );
+
+    let pairs = Pairs::from(write.pairs).into_shared();
+    let again = pairs.part(0..pairs.plain_bytes());
+    assert!(std::ptr::eq(
+        again.last_plain().unwrap().1,
+        pairs.last_plain().unwrap().1
+    ));
+}
+
+#[test]
+fn any_part_is_as_if_its_pairs_were_pushed() {
+    let all = derived(&[0, 1, 130, 2, 20_000], usize::MAX).1.pairs;
+    let of = |some: &[Pair]| Pairs::from(some.to_vec());
+    for to in 0..=all.len() {
+        for from in 0..=to {
+            let places = of(&all[..from]).plain_bytes()..of(&all[..to]).plain_bytes();
+            assert_eq!(of(&all).into_shared().part(places), of(&all[from..to]));
         }
     }
 }

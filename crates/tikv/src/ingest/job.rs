@@ -10,11 +10,12 @@ use futures::stream;
 use ilmenite_base::rng;
 use ilmenite_proto::errorpb;
 use ilmenite_proto::import_sstpb::{
-    MultiIngestRequest, Range, SstMeta, WriteBatch, WriteRequest, write_request::Chunk,
+    MultiIngestRequest, Pair, Range, SstMeta, WriteBatch, WriteRequest, write_request::Chunk,
 };
 use ilmenite_proto::kvrpcpb::{Context, SplitRegionRequest};
 use ilmenite_proto::metapb::Peer;
-use ilmenite_store::{Error, Hindered, KeyRange, KvBatch, Result, Timestamp};
+use ilmenite_proto::pairs::Pairs;
+use ilmenite_store::{Error, Hindered, KeyRange, Result, Timestamp};
 use tonic::{Request, Status};
 
 use crate::backoff::{Backoff, Pause};
@@ -24,8 +25,6 @@ use crate::metrics::METRICS;
 use crate::reaction::Failure;
 use crate::region::Region;
 
-/// Bytes of pairs in one message.
-const MESSAGE_BYTES: usize = 64 << 10;
 /// A store writes a file of a job within this, or is taken for dead.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 const INGEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -41,26 +40,29 @@ pub(crate) struct Placed {
     bytes: usize,
 }
 
-/// A pair's place in a job: (piece, pair).
+/// At least one pair, and all of them plain.
+pub(super) type Piece = Pairs<Pair>;
+
+/// A pair's place in a job: (piece, byte).
 pub(super) type At = (usize, usize);
 
 pub(super) struct Job {
     pub cluster: Arc<Cluster>,
-    pub pieces: Arc<Vec<KvBatch>>,
+    pub pieces: Vec<Piece>,
     pub ts: Timestamp,
     pub told: Option<Hindered>,
 }
 
 pub(super) async fn run(
     cluster: Arc<Cluster>,
-    pieces: Vec<KvBatch>,
+    pieces: Vec<Piece>,
     ts: Timestamp,
     mut placed: Placed,
     told: Option<Hindered>,
 ) -> Result<Placed> {
     let job = Job {
         cluster,
-        pieces: Arc::new(pieces),
+        pieces,
         ts,
         told,
     };
@@ -75,7 +77,7 @@ pub(super) async fn run(
             job.split(&region, first.clone(), &mut backoff).await;
             region = job.cluster.regions.locate(&first, &mut backoff).await?;
         }
-        let (end, bytes) = job.up_to(at, &region);
+        let end = job.up_to(at, &region);
         if let Err(failure) = job.bring_in(&region, at, end, &mut backoff).await? {
             job.cluster.react(&region, &failure, &mut backoff).await?;
             continue;
@@ -86,7 +88,7 @@ pub(super) async fn run(
                 bytes: 0,
             };
         }
-        placed.bytes += bytes;
+        placed.bytes += job.between(at, end).iter().map(Piece::plain_bytes).sum::<usize>();
         at = end;
         // What went well does not count against what comes.
         backoff = Backoff::new("ingest", JOB_TIME);
@@ -136,32 +138,43 @@ impl Job {
         }
     }
 
+    pub(super) fn pair(&self, (piece, mut byte): At) -> (&[u8], &[u8]) {
+        self.pieces[piece].next_plain(&mut byte).unwrap_or_default()
+    }
+
     pub(super) fn key(&self, at: At) -> Bytes {
-        Bytes::copy_from_slice(self.pieces[at.0].key(at.1))
+        Bytes::copy_from_slice(self.pair(at).0)
     }
 
     pub(super) fn bytes(&self, at: At) -> usize {
-        let piece = &self.pieces[at.0];
-        piece.key(at.1).len() + piece.value(at.1).len()
+        let (key, value) = self.pair(at);
+        key.len() + value.len()
     }
 
-    pub(super) fn next(&self, at: At) -> At {
-        if at.1 + 1 < self.pieces[at.0].len() {
-            (at.0, at.1 + 1)
-        } else {
-            (at.0 + 1, 0)
+    pub(super) fn next(&self, (piece, mut byte): At) -> At {
+        self.pieces[piece].next_plain(&mut byte);
+        match byte < self.pieces[piece].plain_bytes() {
+            true => (piece, byte),
+            false => (piece + 1, 0),
         }
     }
 
-    /// The place behind the last pair from `at` on that lies in the region, and the bytes of those.
-    fn up_to(&self, at: At, region: &Region) -> (At, usize) {
-        let mut bytes = 0;
-        let mut end = at;
-        while end.0 < self.pieces.len() && region.contains(self.pieces[end.0].key(end.1)) {
-            bytes += self.bytes(end);
+    /// The place behind the last pair that lies in the region, as that at `at` does.
+    fn up_to(&self, at: At, region: &Region) -> At {
+        let ends_within = |piece: &Piece| piece.last_plain().is_some_and(|(key, _)| region.contains(key));
+        let mut end = at.max((at.0 + self.pieces[at.0..].partition_point(ends_within), 0));
+        while end.0 < self.pieces.len() && region.contains(self.pair(end).0) {
             end = self.next(end);
         }
-        (end, bytes)
+        end
+    }
+
+    fn between(&self, from: At, end: At) -> Vec<Piece> {
+        let part = |nth: usize| {
+            let piece = &self.pieces[nth];
+            piece.part(from.max((nth, 0)).1..end.min((nth, piece.plain_bytes())).1)
+        };
+        (from.0..end.0 + usize::from(end.1 > 0)).map(part).collect()
     }
 
     /// Cuts off what comes, so that it does not all pile up in one region. Not having done so is no error.
@@ -201,15 +214,13 @@ impl Job {
     ) -> std::result::Result<(), Failure> {
         let uuid = uuid::Builder::from_random_bytes(rng::bytes()).into_uuid();
         let uuid = Bytes::copy_from_slice(uuid.as_bytes());
-        let last = match end {
-            (piece, 0) => (piece - 1, self.pieces[piece - 1].len() - 1),
-            (piece, pair) => (piece, pair - 1),
-        };
+        let pieces = self.between(from, end);
+        let (last, _) = pieces.last().and_then(Piece::last_plain).unwrap_or_default();
         let meta = SstMeta {
             uuid,
             range: Some(Range {
                 start: key::encode(&self.key(from)),
-                end: key::encode(&self.key(last)),
+                end: key::encode(last),
             }),
             region_id: region.id,
             region_epoch: Some(region.epoch),
@@ -217,7 +228,7 @@ impl Job {
         };
         let peers = region.peers.iter().filter(|peer| !peer.is_witness);
         let writes = peers.map(|peer| async {
-            let written = self.write(*peer, meta.clone(), from, end).await;
+            let written = self.write(*peer, meta.clone(), pieces.clone()).await;
             if written.is_ok() {
                 self.cluster.links.answered(peer.store_id);
             }
@@ -233,7 +244,7 @@ impl Job {
             let text = format!("region {} has no peer on its leader's store {leader}", region.id);
             return Err(Failure::NotSent(Error::Unavailable(text)));
         };
-        let range = KeyRange::new(self.key(from), key::after(&self.key(last)));
+        let range = KeyRange::new(self.key(from), key::after(last));
         self.cluster
             .resolve_under(range, self.ts)
             .await
@@ -246,8 +257,7 @@ impl Job {
         &self,
         peer: Peer,
         meta: SstMeta,
-        from: At,
-        end: At,
+        pieces: Vec<Piece>,
     ) -> std::result::Result<Vec<SstMeta>, Failure> {
         let store_id = peer.store_id;
         let link = self.cluster.links.get(store_id).await.map_err(Failure::NotSent)?;
@@ -255,26 +265,15 @@ impl Job {
             peer: Some(peer),
             ..self.cluster.of_build()
         };
-        let head = WriteRequest {
-            chunk: Some(Chunk::Meta(meta)),
+        let commit_ts = self.ts.0;
+        let batches = pieces
+            .into_iter()
+            .map(move |pairs| Chunk::Batch(WriteBatch { commit_ts, pairs }));
+        let chunks = std::iter::once(Chunk::Meta(meta)).chain(batches);
+        let messages = stream::iter(chunks.map(move |chunk| WriteRequest {
+            chunk: Some(chunk),
             context: Some(context.clone()),
-        };
-        let (pieces, commit_ts) = (self.pieces.clone(), self.ts.0);
-        let messages = stream::unfold((Some(head), from), move |(head, at)| {
-            let next = match head {
-                Some(head) => Some((head, (None, at))),
-                None if at == end => None,
-                None => {
-                    let (batch, next) = message(&pieces, at, end, commit_ts);
-                    let request = WriteRequest {
-                        chunk: Some(Chunk::Batch(batch)),
-                        context: Some(context.clone()),
-                    };
-                    Some((request, (None, next)))
-                }
-            };
-            std::future::ready(next)
-        });
+        }));
         let mut client = link.import();
         let answer = tokio::time::timeout(WRITE_TIMEOUT, client.write(Request::new(messages))).await;
         let answer = match answer {
@@ -356,23 +355,6 @@ impl Job {
             ..errorpb::Error::default()
         })))
     }
-}
-
-fn message(pieces: &[KvBatch], mut at: At, end: At, commit_ts: u64) -> (WriteBatch, At) {
-    let mut batch = WriteBatch {
-        commit_ts,
-        ..WriteBatch::default()
-    };
-    while at != end && batch.pairs.plain_bytes() < MESSAGE_BYTES {
-        let piece = &pieces[at.0];
-        batch.pairs.push_plain(piece.key(at.1), piece.value(at.1));
-        at = if at.1 + 1 < piece.len() {
-            (at.0, at.1 + 1)
-        } else {
-            (at.0 + 1, 0)
-        };
-    }
-    (batch, at)
 }
 
 fn count(method: &str, ok: bool) {

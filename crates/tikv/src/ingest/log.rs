@@ -75,7 +75,7 @@ impl Job {
         let mutation = |at: &At| Mutation {
             op: Op::Put as i32,
             key: self.key(*at),
-            value: self.pieces[at.0].value(at.1).to_vec().into(),
+            value: self.pair(*at).1.to_vec().into(),
             ..Mutation::default()
         };
         let make = |some: &[At]| PrewriteRequest {

@@ -24,10 +24,12 @@ use crate::key::check_key;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::registry::Registry;
-use job::Placed;
+use job::{Piece, Placed};
 
-/// Pairs lie in pieces of this size, so that collecting them never moves much.
-const PIECE_BYTES: usize = 1 << 20;
+/// Pairs are collected as the messages that they are sent in, to each store of a region: of so many bytes, or of one pair.
+const PIECE_BYTES: usize = 128 << 10;
+/// What a message has of a pair beside key and value, at most: three tags and lengths.
+const FRAMING_BYTES: usize = 18;
 
 /// Keeps versions at the ingest's timestamp from being collected.
 struct Hold {
@@ -45,9 +47,10 @@ pub(crate) struct TikvIngest {
     engine: Arc<Engine>,
     range: KeyRange,
     ts: Timestamp,
-    pieces: Vec<KvBatch>,
-    piece: KvBatch,
+    pieces: Vec<Piece>,
+    piece: Piece,
     bytes: usize,
+    /// Empty before the first, as no key is.
     last_key: Vec<u8>,
     summary: IngestSummary,
     /// The job under way.
@@ -79,7 +82,7 @@ impl TikvIngest {
             range,
             ts,
             pieces: Vec::new(),
-            piece: KvBatch::new(),
+            piece: Piece::default(),
             bytes: 0,
             last_key: Vec::new(),
             summary: IngestSummary::default(),
@@ -91,34 +94,37 @@ impl TikvIngest {
         })
     }
 
-    fn check(&self, key: &[u8], first: bool) -> Result<()> {
-        check_key(key)?;
-        if !self.range.contains(key) {
-            return Err(Error::IngestOrder(format!(
-                "the key {key:02x?} lies outside of {:?}",
-                self.range
-            )));
+    fn check(&mut self, batch: &KvBatch) -> Result<()> {
+        let mut last = &self.last_key[..];
+        for (at, (key, _)) in batch.iter().enumerate() {
+            check_key(key)?;
+            // The others lie between these.
+            if (at == 0 || at + 1 == batch.len()) && !self.range.contains(key) {
+                return Err(Error::IngestOrder(format!(
+                    "the key {key:02x?} lies outside of {:?}",
+                    self.range
+                )));
+            }
+            if key <= last {
+                return Err(Error::IngestOrder(format!(
+                    "the key {key:02x?} comes after {last:02x?}"
+                )));
+            }
+            last = key;
         }
-        if !first && key <= &self.last_key[..] {
-            return Err(Error::IngestOrder(format!(
-                "the key {key:02x?} comes after {:02x?}",
-                self.last_key
-            )));
-        }
+        self.last_key = last.to_vec();
         Ok(())
     }
 
     async fn add(&mut self, batch: &KvBatch) -> Result<()> {
+        self.check(batch)?;
         for (key, value) in batch.iter() {
-            self.check(key, self.summary.entries == 0)?;
-            self.last_key.clear();
-            self.last_key.extend_from_slice(key);
             let bytes = key.len() + value.len();
-            if self.piece.bytes() + bytes > PIECE_BYTES {
+            if self.piece.plain_bytes() + bytes + FRAMING_BYTES > PIECE_BYTES {
                 self.end_piece();
-                self.piece.reserve(0, PIECE_BYTES);
+                self.piece.reserve(PIECE_BYTES.max(bytes + FRAMING_BYTES));
             }
-            self.piece.push(key, value);
+            self.piece.push_plain(key, value);
             self.summary.entries += 1;
             self.summary.bytes += bytes as u64;
             self.bytes += bytes;
@@ -131,7 +137,7 @@ impl TikvIngest {
 
     fn end_piece(&mut self) {
         if !self.piece.is_empty() {
-            self.pieces.push(std::mem::take(&mut self.piece));
+            self.pieces.push(std::mem::take(&mut self.piece).into_shared());
         }
     }
 

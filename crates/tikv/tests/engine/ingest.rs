@@ -309,6 +309,30 @@ async fn regions_that_move_under_it() {
     check(&s, ts, &rows).await;
 }
 
+/// Of a job of several messages, with three pairs each and one that is longer than any should be; by files, and through the log.
+#[tokio::test(flavor = "multi_thread")]
+async fn regions_end_anywhere_in_a_message() {
+    let mut rows = rows(13);
+    for (at, (_, value)) in rows.iter_mut().enumerate() {
+        value.push_str(&"w".repeat(if at == 6 { 200_000 } else { 40_000 }));
+    }
+    for (of_region, is_away) in [(1, false), (2, false), (3, false), (8, false), (4, true)] {
+        let (fake, s) = if is_away {
+            without_a_store().await
+        } else {
+            let fake = Fake::start(3).await;
+            let s = fake.connect_with(options()).await;
+            (fake, s)
+        };
+        for (key, _) in rows.iter().step_by(of_region) {
+            fake.world.lock().split(key.as_bytes());
+        }
+        let ts = s.ingest_timestamp().await.unwrap();
+        ingest(&s, ts, &rows).await.unwrap();
+        check(&s, ts, &rows).await;
+    }
+}
+
 /// What comes does not pile up in one region.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_got_much_is_split() {
