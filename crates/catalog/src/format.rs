@@ -22,7 +22,12 @@ use crate::keys;
 pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 
 /// The first leads from format 1, that of 0.1.0, to 2.
-pub(crate) const UPGRADES: &[Upgrade] = &[weights::keep, locks::gather];
+pub(crate) const UPGRADES: &[Upgrade] = &[weights::keep, locks::gather, exclude_older_nodes];
+
+/// Format 4 changes no row. It adds job steps and retained columns, which a node of format 3 would misread or discard.
+fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async { Ok(()) })
+}
 
 /// The format that `upgrades` lead to.
 pub(crate) const fn newest(upgrades: &[Upgrade]) -> u32 {

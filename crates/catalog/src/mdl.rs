@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_store::{CommitOptions, StoreRef, Timestamp};
+use ilmenite_store::{CommitOptions, LeaseEnd, StoreRef, Timestamp};
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
@@ -145,6 +145,24 @@ impl TransactionPins {
         tables
             .find(|table| table.physical_ids().any(|id| id == physical))
             .cloned()
+    }
+
+    /// Returns the pinned tables for which `wanted` holds.
+    pub fn tables(&self, wanted: impl Fn(&TableRef) -> bool) -> Vec<TableRef> {
+        let holding = self.cell.holding.lock();
+        let tables = holding.pins.iter().map(|pin| &pin.table);
+        tables.filter(|table| wanted(table)).cloned().collect()
+    }
+
+    /// Returns a handle that follows renewals of the node's current lease. Take it before `commit_options`, which
+    /// checks that this is the lease under which the tables were pinned.
+    pub fn lease_end(&self) -> LeaseEnd {
+        let (local, incarnation) = (self.local.clone(), self.local.lease.incarnation());
+        LeaseEnd(Arc::new(move || {
+            // The end is read first, because afterwards it could belong to a later incarnation.
+            let end = local.lease.end();
+            (local.lease.incarnation() == incarnation).then_some(end)
+        }))
     }
 
     /// What the transaction must commit with: the store refuses it once the node's lease has ended.

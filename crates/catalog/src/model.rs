@@ -22,7 +22,7 @@ pub use division::NewDivision;
 pub use foreign_key::{ForeignKey, ForeignKeys, KeyOf, KeyPath, ReferentialAction, Referral};
 pub use generated::{Generated, Present};
 pub use global::Global;
-pub use kept::{KeptIndex, Undone};
+pub use kept::{KeptColumn, KeptIndex, Undone};
 pub use obstacle::{Obstacle, Reach};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use sequence::SequenceInfo;
@@ -179,6 +179,13 @@ pub struct ColumnInfo {
     /// The type it is to have as soon as all rows are known to fit: until then what is written has to fit both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changing_type: Option<FieldType>,
+    /// The name that a running job gives it. The job's new expressions use that name already.
+    #[serde(
+        rename = "ilmenite_changing_name",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub changing_name: Option<Name>,
     /// The id that it had at first, where a change of its type has given it another.
     #[serde(
         rename = "ilmenite_first_id",
@@ -193,6 +200,11 @@ pub struct ColumnInfo {
 }
 
 impl ColumnInfo {
+    /// Returns the id that identifies the column across rewrites, each of which gives it a new `id`.
+    pub fn lineage(&self) -> ColumnId {
+        self.first_id.unwrap_or(self.id)
+    }
+
     /// As a statement gives it: its place in a table is still to be found.
     pub fn new(name: impl Into<String>, field_type: FieldType) -> Self {
         ColumnInfo {
@@ -206,6 +218,7 @@ impl ColumnInfo {
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            changing_name: None,
             first_id: None,
             generated: Generated::default(),
             unknown: UnknownFields::default(),
@@ -267,6 +280,13 @@ pub struct IndexInfo {
         skip_serializing_if = "Option::is_none"
     )]
     pub building_job: Option<i64>,
+    /// It was created implicitly for a foreign key, so a later index that covers its columns replaces it.
+    #[serde(
+        rename = "ilmenite_implicit",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub implicit: bool,
     #[serde(flatten)]
     pub global: Global,
     #[serde(flatten)]
@@ -312,6 +332,13 @@ pub struct TableInfo {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub kept_indexes: Vec<KeptIndex>,
+    /// Dropped columns whose values rows still carry, so that the drop can be undone.
+    #[serde(
+        rename = "ilmenite_kept_columns",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub kept_columns: Vec<KeptColumn>,
     #[serde(rename = "ilmenite_undone", default, skip_serializing_if = "Undone::is_empty")]
     pub undone: Undone,
     pub state: SchemaState,
@@ -324,6 +351,13 @@ pub struct TableInfo {
     /// see `has_common_row_ids`.
     #[serde(default)]
     pub common_handle_version: u16,
+    /// Some row ids are the values of a dropped primary key, so they cannot serve as generated ids.
+    #[serde(
+        rename = "ilmenite_keyed_row_ids",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub keyed_row_ids: bool,
     #[serde(default)]
     pub comment: String,
     /// AUTO_INCREMENT = n given at creation; the running allocator is in its own meta key. The bits of an unsigned number, as TiDB has it.
@@ -421,11 +455,12 @@ impl TableInfo {
         // Those that are not public stand last, so no offset changes when they go.
         self.columns.retain(|column| is_public(column.state));
         for column in &mut self.columns {
-            column.changing_type = None;
+            (column.changing_type, column.changing_name) = (None, None);
         }
         self.checks.list.retain(|check| is_public(check.state));
         self.foreign_keys.own.retain(|key| is_public(key.state));
         self.kept_indexes.clear();
+        self.kept_columns.clear();
         self.undone = Undone::default();
         self.new_division = None;
         self

@@ -29,6 +29,11 @@ const CHANGE: RetryPolicy = RetryPolicy {
     base_delay: Duration::from_millis(1),
     max_delay: Duration::from_millis(50),
 };
+/// How long a client waits for its job while the store is unavailable. Then it is told that the job continues without it.
+const OUTAGE: RetryPolicy = RetryPolicy {
+    max_elapsed: Duration::from_secs(600),
+    ..RetryPolicy::endless(Duration::ZERO, Duration::ZERO)
+};
 
 /// Why a job in the history takes no command.
 const IS_OVER: &str = "it has ended";
@@ -153,16 +158,19 @@ impl Ddl {
     /// goes on, and the error names it.
     pub async fn wait(&self, id: JobId, cancel: &CancellationToken) -> Result<JobOutcome> {
         let mut changed = self.worker.changed.subscribe();
+        let mut attempts = None;
         loop {
             changed.mark_seen();
-            match self.worker.rows.job(id).await? {
-                Some(stored) if stored.value.told => return outcome(stored.value),
-                Some(_) => {}
-                // It goes from there to the history in one step.
-                None => {
-                    let ended = self.worker.rows.history(id).await?;
-                    return outcome(ended.ok_or(DdlError::JobNotFound { id })?);
+            match self.ended_job(id).await {
+                Ok(Some(job)) => return outcome(job),
+                Ok(None) => attempts = None,
+                // The job continues regardless, so reporting this error would falsely tell the client that it failed.
+                Err(error) if error.class() == ErrorClass::Transient => {
+                    if attempts.get_or_insert_with(|| OUTAGE.begin()).failed().is_none() {
+                        return Err(DdlError::Detached { id });
+                    }
                 }
+                Err(error) => return Err(error),
             }
             tokio::select! {
                 biased;
@@ -170,6 +178,18 @@ impl Ddl {
                 _ = self.worker.stop.cancelled() => return Err(DdlError::Detached { id }),
                 _ = changed.notified() => {}
                 _ = tokio::time::sleep(self.worker.poll) => {}
+            }
+        }
+    }
+
+    /// Returns the job once its outcome is certain.
+    async fn ended_job(&self, id: JobId) -> Result<Option<Job>> {
+        match self.worker.rows.job(id).await? {
+            Some(stored) => Ok(Some(stored.value).filter(|job| job.told)),
+            // It moves to the history in one step.
+            None => {
+                let ended = self.worker.rows.history(id).await?;
+                ended.ok_or(DdlError::JobNotFound { id }).map(Some)
             }
         }
     }

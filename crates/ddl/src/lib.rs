@@ -54,7 +54,10 @@ pub use samples::{JobSample, JobSamples};
 pub use statement::*;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::Window;
-pub use worker::{BuildEstimate, EstimatedIndex, ImportEstimate, ImportPreview, Preview, RowsKnown, Work};
+pub use worker::{
+    BuildEstimate, DataLoss, EstimatedIndex, ImportEstimate, ImportPreview, Preview, RowsKnown, Work,
+    discarded_by_alter,
+};
 
 /// Names a failpoint; `return` makes the step fail as a store that is out of reach would, `return(permanent)` for good.
 pub(crate) fn failpoint(name: &'static str) -> Result<()> {

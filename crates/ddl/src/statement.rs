@@ -264,6 +264,9 @@ pub struct IndexSpec {
     /// GLOBAL: one index over all partitions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub global: bool,
+    /// See `IndexInfo::implicit`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub implicit: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -338,7 +341,8 @@ pub enum AlterAction {
         invisible: bool,
     },
     /// `column.origin_default` is what existing rows read as: the default's value at this statement, as text; for
-    /// NOT NULL without a default it may be `None` and the type's zero value is taken.
+    /// NOT NULL without a default it may be `None` and the type's zero value is taken. A column that has the id of a
+    /// `KeptColumn` restores that column with its values.
     AddColumn {
         column: Box<ColumnInfo>,
         position: Option<ColumnPosition>,
@@ -373,7 +377,7 @@ pub enum AlterAction {
     /// Options that are only shown: `TableInfo::set_option`.
     Options(Vec<(String, Option<String>)>),
     RenameTable(TableName),
-    /// The table must have a key that begins with its columns.
+    /// The job adds an index if none begins with its columns.
     AddForeignKey(Box<ForeignKeySpec>),
     DropForeignKey {
         name: Name,
@@ -393,13 +397,23 @@ pub enum AlterAction {
         id: IndexId,
         name: Name,
     },
-    /// The time of indexes kept until then is over.
+    /// Releases the dropped indexes and columns whose undo window ends at or before these times.
     ForgetKept {
         until_ms: u64,
+        #[serde(default)]
+        columns_until_ms: u64,
     },
 }
 
 impl AlterAction {
+    /// Returns the change that this action undoes.
+    pub(crate) fn undone(&self) -> Option<&Reversible> {
+        match self {
+            AlterAction::Undo(undo) => Some(&undo.change),
+            _ => None,
+        }
+    }
+
     /// The table's name afterwards, if it is to have another one.
     pub(crate) fn new_name(&self) -> Option<&TableName> {
         match self {
@@ -440,6 +454,13 @@ pub enum Reversible {
         from: TableName,
         to: TableName,
     },
+    DropColumn {
+        column: Box<ColumnInfo>,
+        /// The lineage of each column that preceded it, nearest first.
+        after: Vec<ColumnId>,
+    },
+    /// A constraint that was dropped with its only column.
+    DropCheck(Box<CheckInfo>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,7 @@
 //! Jobs as people look at them: ADMIN SHOW DDL JOBS, information_schema, the status port.
 
+mod comments;
+
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
 use ilmenite_codec::key::index_range;
@@ -10,9 +12,9 @@ use ilmenite_task::{Bottleneck, RetryStatus, TaskStatus};
 use crate::ddl::Ddl;
 use crate::error::Result;
 use crate::ids::JobId;
-use crate::job::{BuildCost, Job, JobState, JobType, Stage, VerifiedIndex};
+use crate::job::{BuildCost, Job, JobState, JobType, VerifiedIndex};
 use crate::progress::JobProgress;
-use crate::statement::Verify;
+use comments::{comments, public_comments};
 
 /// Of a job that has dropped more tables only so many are looked at: each takes requests to the store.
 const KEPT_TABLES_LOOKED_AT: usize = 16;
@@ -344,10 +346,10 @@ impl Ddl {
         let Some(table) = view.table_by_id(job.table_id) else {
             return Ok(None);
         };
-        let changes = job.undo.iter().flat_map(|undo| &undo.changes);
-        if changes
-            .into_iter()
-            .any(|change| !change.can_be_undone(job.id, table))
+        let changes = job.undo.as_ref().map_or(&[][..], |undo| &undo.changes);
+        if !changes
+            .iter()
+            .all(|change| change.can_be_undone(job.id, table, changes))
         {
             return Ok(None);
         }
@@ -355,7 +357,7 @@ impl Ddl {
             let mut bytes = 0;
             for id in table.ids_of_index(&kept.index) {
                 let (start, end) = index_range(id, kept.index.id);
-                bytes += self.bytes_in(&KeyRange::new(start, end)).await?;
+                bytes += self.worker.bytes_in(vec![KeyRange::new(start, end)]).await?;
             }
             let name = &kept.index.name;
             text += &format!(
@@ -379,7 +381,7 @@ impl Ddl {
                 tables += 1;
                 until_ms = dropped.until_ms;
                 for range in whole_tables(dropped.table.ids_in_keys()) {
-                    bytes += self.bytes_in(&range).await?;
+                    bytes += self.worker.bytes_in(vec![range]).await?;
                 }
             }
         }
@@ -395,11 +397,6 @@ impl Ddl {
         Ok(Some(format!(
             "can be recovered for {left}, {kept} about {kib} KiB"
         )))
-    }
-
-    async fn bytes_in(&self, range: &KeyRange) -> Result<u64> {
-        let regions = self.worker.store.regions(range).await?;
-        Ok(regions.iter().map(|region| region.approximate_bytes).sum())
     }
 }
 
@@ -494,101 +491,4 @@ fn job_type(job: &Job, kind: JobType) -> String {
         _ => "",
     };
     format!("{}{how}", kind.as_str())
-}
-
-const LAST_ERROR: &str = "last error";
-const BLOCKED: &str = "blocked by connection";
-const ERROR: &str = "error";
-/// How those begin that not everybody may read.
-const PRIVATE_COMMENTS: [&str; 3] = [LAST_ERROR, BLOCKED, ERROR];
-
-fn public_comments(comments: &[String]) -> String {
-    let is_public = |part: &&str| !PRIVATE_COMMENTS.iter().any(|start| part.starts_with(start));
-    let public: Vec<&str> = comments.iter().map(String::as_str).filter(is_public).collect();
-    public.join(", ")
-}
-
-/// TiDB's tokens first, then what is going on and what went wrong.
-fn comments(
-    job: &Job,
-    progress: Option<&JobProgress>,
-    retry: Option<&RetryStatus>,
-    blockers: &[BlockerRow],
-    blocked_by: &[JobId],
-    now: Timestamp,
-) -> Vec<String> {
-    let mut parts: Vec<String> = Vec::new();
-    if job.is_reorg() {
-        parts.push(match (job.adds_index(), job.reorg.use_cloud_storage) {
-            (false, _) => "DXF".into(),
-            (true, true) => "ingest, DXF, cloud".into(),
-            (true, false) => "ingest, DXF".into(),
-        });
-        if job.reorg.concurrency != 4 {
-            parts.push(format!("thread={}", job.reorg.concurrency));
-        }
-        if job.reorg.batch_size != 256 {
-            parts.push(format!("batch_size={}", job.reorg.batch_size));
-        }
-        if job.reorg.max_write_speed != 0 {
-            parts.push(format!("max_write_speed={}", job.reorg.max_write_speed));
-        }
-        if !job.reorg.target_scope.is_empty() {
-            parts.push(format!("service_scope={}", job.reorg.target_scope));
-        }
-        match job.reorg.verify {
-            Verify::Full => {}
-            Verify::Sort => parts.push("verify=sort".into()),
-            Verify::Off => parts.push("verify=off".into()),
-        }
-    }
-    if let Some(progress) = progress {
-        parts.push(format!("{} {:.0}%", progress.phase, progress.percent));
-    }
-    if let Some(retry) = retry {
-        parts.push(format!(
-            "{LAST_ERROR}: {} ({}), attempt {}, next try in {} s",
-            retry.error.message,
-            retry.error.class.as_str(),
-            retry.attempts,
-            retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
-        ));
-    }
-    // They were read before the job, which may have ended since.
-    let waits = job.state != JobState::Synced;
-    for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
-        let b = &row.blocker;
-        parts.push(format!(
-            "{BLOCKED} {} of node {} ({}) on {} for {} s: {}",
-            b.connection_id,
-            b.node,
-            b.user,
-            b.table,
-            b.age_ms / 1000,
-            b.statement
-        ));
-    }
-    if !blocked_by.is_empty() {
-        let ids: Vec<String> = blocked_by.iter().map(ToString::to_string).collect();
-        parts.push(format!("waits for job {}", ids.join(", ")));
-    }
-    if job.stage == Stage::Postponed {
-        parts.push(format!(
-            "built and verified, ADMIN COMPLETE DDL JOBS {} makes it visible",
-            job.id
-        ));
-    }
-    if !job.pause_reason.is_empty() {
-        parts.push(job.pause_reason.clone());
-    }
-    if let Some(error) = &job.error {
-        let class = error.class();
-        let class = if class == ErrorClass::User {
-            String::new()
-        } else {
-            format!(" ({})", class.as_str())
-        };
-        parts.push(format!("{ERROR} {}: {error}{class}", error.code()));
-    }
-    parts
 }

@@ -35,6 +35,8 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         max_commit_ts,
         durability,
         at_once: _,
+        // A commit here waits for no other transaction.
+        lease: _,
         publishes,
     } = request;
     let bytes = check_sizes(core.options.max_transaction_bytes, &mutations, &preconditions)?;

@@ -23,7 +23,6 @@ use crate::options::EmbeddedOptions;
 use crate::read;
 use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
-use crate::space::Purpose;
 use crate::staged::{self, EmbeddedStage, View};
 use crate::tables::seal_long_memtables;
 use ilmenite_store::{
@@ -302,8 +301,9 @@ impl Store for EmbeddedStore {
             .unwrap_or_else(|e| Err(Error::Bug(format!("delete range: {e}"))))
     }
 
-    fn has_room(&self) -> bool {
-        self.core.check_space(Purpose::Data).is_ok()
+    fn disk_shortfall(&self) -> u64 {
+        let reserve = self.core.options.reserve_disk_bytes;
+        crate::space::free_bytes(&self.core.path).map_or(0, |free| reserve.saturating_sub(free))
     }
 
     fn reserve_at(&self, dir: &std::path::Path) -> Option<u64> {

@@ -1,6 +1,8 @@
 //! Several SQL nodes over one store, as processes: any takes a statement, one owns the DDL, all do the subtasks, and
 //! none is needed.
 
+#[path = "cluster/locking_writers.rs"]
+mod locking_writers;
 #[path = "cluster/shuffle.rs"]
 mod shuffle;
 mod support;

@@ -33,6 +33,8 @@ pub struct Broken {
     pub keeps_entries: bool,
     /// What is noted of rows that go from one partition to another.
     pub forgets_moves: bool,
+    /// Transactions are not told which of their keys leave Lock records.
+    pub hides_lock_records: bool,
 }
 
 /// A transaction that has begun and not ended.
@@ -145,6 +147,13 @@ pub struct Committed {
 }
 
 impl Core {
+    /// Odd seeds imitate TiKV's Lock records. Even seeds leave none, like the embedded store.
+    pub fn new(seed: u64) -> Core {
+        let mut core = Core::default();
+        core.memory.lock_records = (seed % 2 == 1).then(Default::default);
+        core
+    }
+
     /// A row as a node gets to see it.
     pub fn arrives(&self, link: &Link, broken: Broken, key: &[u8], value: Bytes) -> Option<Bytes> {
         if table_in(key).is_none() {

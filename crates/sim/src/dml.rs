@@ -187,6 +187,10 @@ impl Client<'_> {
 
     async fn commit(mut self) -> End {
         let (sim, node) = (self.sim, self.node);
+        if let Err(error) = ilmenite_table::write_locked_keys(&mut self.txn, &self.tables).await {
+            judge_error(sim, node, &error);
+            return End::RolledBack;
+        }
         let options = match self.pins.commit_options() {
             Ok(options) => options,
             Err(_) => {

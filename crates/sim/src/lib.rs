@@ -31,6 +31,7 @@ pub mod oracle;
 pub mod recover;
 pub mod run;
 pub mod settings;
+mod shown;
 pub mod sim;
 pub mod store;
 pub mod table;

@@ -23,10 +23,12 @@ pub enum Mutation {
     EntriesLeft,
     /// That a row went to another partition is not noted: reconcile does not look at its key.
     MovesForgotten,
+    /// Locked but unwritten keys are committed as Lock records, which hide the entries ingested below them.
+    LockRecordsLeft,
 }
 
 impl Mutation {
-    pub const ALL: [Mutation; 9] = [
+    pub const ALL: [Mutation; 10] = [
         Mutation::NoFencing,
         Mutation::NoLeaseCheck,
         Mutation::NoReconcile,
@@ -36,6 +38,7 @@ impl Mutation {
         Mutation::GoesOnWriting,
         Mutation::EntriesLeft,
         Mutation::MovesForgotten,
+        Mutation::LockRecordsLeft,
     ];
 
     pub fn broken_store(self) -> Broken {
@@ -45,6 +48,7 @@ impl Mutation {
             shows_old_definitions: self == Mutation::GoesOnWriting,
             keeps_entries: self == Mutation::EntriesLeft,
             forgets_moves: self == Mutation::MovesForgotten,
+            hides_lock_records: self == Mutation::LockRecordsLeft,
         }
     }
 }

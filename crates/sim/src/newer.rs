@@ -230,6 +230,7 @@ impl<'a> Visit<'a> {
             value_version: 1,
             readable_since: 0,
             building_job: None,
+            implicit: false,
             global: Default::default(),
             unknown: Default::default(),
         };

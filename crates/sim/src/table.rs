@@ -183,6 +183,8 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             columns,
             indexes: Vec::new(),
             kept_indexes: Vec::new(),
+            kept_columns: Vec::new(),
+            keyed_row_ids: false,
             undone: Default::default(),
             state: SchemaState::None,
             pk_is_handle: false,
@@ -241,6 +243,7 @@ pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         invisible: false,
         comment: String::new(),
         if_not_exists: false,
+        implicit: false,
         condition: None,
         global: false,
     }

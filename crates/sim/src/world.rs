@@ -99,7 +99,7 @@ impl World {
             chance: Mutex::new(StdRng::seed_from_u64(seed ^ 0x05ee_d0fc_4a05)),
             rates: Mutex::default(),
             broken,
-            core: Mutex::new(Core::default()),
+            core: Mutex::new(Core::new(seed)),
             oracle: Arc::default(),
             released: Notifier::new(),
             objects: Mutex::default(),

@@ -97,7 +97,7 @@ fn what_is_broken_on_purpose_is_found() {
             Mutation::NoReconcile => 118,
             Mutation::NoLeaseCheck => 11,
             Mutation::ErrorIsEmpty => 48,
-            Mutation::GapInRanges => 1,
+            Mutation::GapInRanges | Mutation::LockRecordsLeft => 1,
             Mutation::GoesOnWriting => 4,
             Mutation::EntriesLeft => 19,
             // It takes two rows that meet at a certain moment: see partitions.rs.

@@ -205,6 +205,27 @@ pub enum Durability {
     Relaxed,
 }
 
+/// Returns the current end of a lease, or `None` if the lease has lapsed since the transaction began.
+#[derive(Clone)]
+pub struct LeaseEnd(pub Arc<dyn Fn() -> Option<Timestamp> + Send + Sync>);
+
+impl LeaseEnd {
+    /// Returns `max_commit_ts`, extended by the renewals of `lease`.
+    pub fn extend(lease: Option<&LeaseEnd>, max_commit_ts: Option<Timestamp>) -> Option<Timestamp> {
+        max_commit_ts.map(|limit| {
+            lease
+                .and_then(|lease| lease.0())
+                .map_or(limit, |end| end.max(limit))
+        })
+    }
+}
+
+impl fmt::Debug for LeaseEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0().fmt(f)
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct CommitRequest {
     /// The transaction's identity, from `Store::begin_timestamp`.
@@ -214,6 +235,8 @@ pub struct CommitRequest {
     pub preconditions: Vec<Precondition>,
     /// Refuse the commit when its timestamp would be greater: the end of the node's lease.
     pub max_commit_ts: Option<Timestamp>,
+    /// Lets an engine whose commits can wait for longer than a lease extend `max_commit_ts`.
+    pub lease: Option<LeaseEnd>,
     pub durability: Durability,
     /// Whoever waits for the commit began to wait before the transaction began. So nothing that was acknowledged to him before
     /// is later than `start_ts`, and the commit need not be either.
@@ -402,6 +425,13 @@ pub trait Store: Send + Sync + 'static {
     /// Writing a key on which another transaction holds a pessimistic lock is a `WriteConflict` at once, never a wait.
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp>;
 
+    /// Returns the keys that the transaction has locked, if this engine commits a locked but unwritten key as a Lock
+    /// record. Such a record hides a version that is ingested below it later (see [`crate::lock_records`]), so a
+    /// transaction must write these keys if a job may be ingesting them. Other engines return nothing.
+    fn keys_leaving_lock_records(&self, _start_ts: Timestamp) -> Vec<Bytes> {
+        Vec::new()
+    }
+
     /// Where the transaction can put down writes before it commits. `None`: it has to keep them in memory.
     /// `whole`: it will never ask for `Stage::undo_to`.
     fn stage(&self, _start_ts: Timestamp, _whole: bool) -> Option<Box<dyn Stage>> {
@@ -419,7 +449,8 @@ pub trait Store: Send + Sync + 'static {
 
     /// Opens a bulk write of `range` at commit timestamp `ts`, one of `ingest_timestamp`. Readers at `ts` or later see the pairs appear at
     /// `finish`, so the range must not be readable yet, or `ts` be pending. Versions newer than `ts` stay in front. The same pairs at
-    /// the same `ts` again change nothing.
+    /// the same `ts` again change nothing. No Lock record may be committed above `ts` for a lock taken before `finish`: see
+    /// `keys_leaving_lock_records`.
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>>;
 
     /// `None`: the engine cannot keep what is ingested from readers.
@@ -446,9 +477,10 @@ pub trait Store: Send + Sync + 'static {
     /// Snapshots at or before it may be refused with `SnapshotTooOld`.
     async fn gc_safe_point(&self) -> Result<Timestamp>;
 
-    /// Does it take more data? Where that is known before some are refused.
-    fn has_room(&self) -> bool {
-        true
+    /// Returns how many more bytes of disk space must be free before the engine accepts writes. Zero if it accepts
+    /// them, or cannot tell in advance.
+    fn disk_shortfall(&self) -> u64 {
+        0
     }
 
     /// The bytes that have to be free on the disk of `dir` for commits to go on. `None`: the store is not known to be there.

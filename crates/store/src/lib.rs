@@ -15,6 +15,7 @@ pub mod conformance;
 mod digest;
 mod error;
 pub mod format;
+pub mod lock_records;
 #[cfg(feature = "testing")]
 pub mod memory;
 mod pending;

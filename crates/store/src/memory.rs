@@ -6,6 +6,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::lock_records::{LockRecords, NewestChange};
 use crate::{
     Check, CommitRequest, Error, KeyRange, LockRequest, Mutation, Precondition, Result, ScanOptions,
     Timestamp,
@@ -20,6 +21,8 @@ pub struct Memory {
     pub data: BTreeMap<Bytes, Versions>,
     /// Which transaction holds a key.
     pub locks: BTreeMap<Bytes, Timestamp>,
+    /// Set to imitate TiKV, where a locked but unwritten key hides versions that are ingested below it.
+    pub lock_records: Option<LockRecords>,
 }
 
 /// Why a lock was not given.
@@ -41,11 +44,33 @@ impl Memory {
     }
 
     pub fn newest(&self, key: &[u8]) -> Option<Bytes> {
-        self.read(key, Timestamp::MAX)
+        visible(self.data.get(key)?, Timestamp::MAX).cloned()
     }
 
     pub fn read(&self, key: &[u8], ts: Timestamp) -> Option<Bytes> {
-        visible(self.data.get(key)?, ts).cloned()
+        let versions = self.data.get(key)?;
+        visible(versions, self.read_ts(key, versions, ts)).cloned()
+    }
+
+    fn read_ts(&self, key: &[u8], versions: &Versions, ts: Timestamp) -> Timestamp {
+        let changed_at = || {
+            versions
+                .iter()
+                .map(|(at, _)| *at)
+                .find(|at| *at <= ts)
+                .unwrap_or_default()
+        };
+        let records = self.lock_records.as_ref();
+        records.map_or(ts, |records| records.read_ts(key, ts, changed_at))
+    }
+
+    /// See `Store::keys_leaving_lock_records`.
+    pub fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Vec<Bytes> {
+        let own = self.locks.iter().filter(|(_, holder)| **holder == start_ts);
+        match self.lock_records {
+            Some(_) => own.map(|(key, _)| key.clone()).collect(),
+            None => Vec::new(),
+        }
     }
 
     /// The next live pairs of a range, up to a number and about a size.
@@ -61,7 +86,7 @@ impl Memory {
         let within = self
             .data
             .range::<[u8], _>((Bound::Included(&range.start[..]), end))
-            .filter_map(|(key, versions)| Some((key, visible(versions, ts)?)));
+            .filter_map(|(key, versions)| Some((key, visible(versions, self.read_ts(key, versions, ts))?)));
         let (mut pairs, mut bytes) = (Vec::new(), 0);
         let mut take = |(key, value): (&Bytes, &Bytes)| {
             let value = if options.key_only {
@@ -115,6 +140,13 @@ impl Memory {
         if newer.is_none() || request.keep_on_conflict {
             for key in &request.keys {
                 self.locks.insert(key.clone(), me);
+                let newest = NewestChange {
+                    commit_ts: self.newest_ts(key),
+                    has_value: self.newest(key).is_some(),
+                };
+                if let Some(records) = &mut self.lock_records {
+                    records.lock(key, me, newest);
+                }
             }
         }
         if let Some(newer) = newer {
@@ -124,14 +156,12 @@ impl Memory {
     }
 
     pub fn unlock(&mut self, start_ts: Timestamp, keys: Option<&[Bytes]>) {
-        match keys {
-            None => self.locks.retain(|_, holder| *holder != start_ts),
-            Some(keys) => {
-                for key in keys {
-                    if self.locks.get(key) == Some(&start_ts) {
-                        self.locks.remove(key);
-                    }
-                }
+        let is_released = |key: &Bytes, holder: &mut Timestamp| {
+            *holder == start_ts && keys.is_none_or(|keys| keys.contains(key))
+        };
+        for (key, _) in self.locks.extract_if(.., is_released) {
+            if let Some(records) = &mut self.lock_records {
+                records.release(&key, start_ts);
             }
         }
     }
@@ -177,6 +207,16 @@ impl Memory {
         }
         self.check_mutations(request.start_ts, &request.mutations)?;
         self.check_preconditions(&request.preconditions)?;
+        if let Some(records) = self
+            .lock_records
+            .as_mut()
+            .filter(|_| !request.mutations.is_empty())
+        {
+            for mutation in &request.mutations {
+                records.release(&mutation.key, request.start_ts);
+            }
+            records.commit(request.start_ts, commit_ts);
+        }
         for mutation in request.mutations {
             self.put(mutation.key, commit_ts, mutation.value);
         }
@@ -197,6 +237,9 @@ impl Memory {
         };
         for key in within {
             self.data.remove(&key);
+        }
+        if let Some(records) = &mut self.lock_records {
+            records.delete_range(range);
         }
     }
 

@@ -24,8 +24,8 @@ use merged_scan::MergedScan;
 use snapshot::Snapshot;
 
 use crate::{
-    Check, CommitRequest, Durability, Error, KeyRange, LockRequest, Mutation, Precondition, Result, Scan,
-    ScanOptions, StoreRef, Timestamp,
+    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockRequest, Mutation, Precondition, Result,
+    Scan, ScanOptions, StoreRef, Timestamp,
 };
 
 /// Keys and values a transaction may buffer, unless told otherwise; TiDB's default.
@@ -102,6 +102,7 @@ pub struct Transaction {
     /// What is written there never leaves the transaction.
     private: Vec<KeyRange>,
     publishes: Option<Timestamp>,
+    lease: Option<LeaseEnd>,
     ended: bool,
 }
 
@@ -125,6 +126,7 @@ impl Transaction {
             locked_row: None,
             private: Vec::new(),
             publishes: None,
+            lease: None,
             ended: false,
         })
     }
@@ -487,6 +489,11 @@ impl Transaction {
         self.publishes = Some(pending_ts);
     }
 
+    /// See `CommitRequest::lease`.
+    pub fn set_lease(&mut self, lease: LeaseEnd) {
+        self.lease = Some(lease);
+    }
+
     /// All or nothing, see `Store::commit`. On any error the transaction is rolled back.
     pub async fn commit(mut self, options: CommitOptions) -> Result<Timestamp> {
         self.before_commit().await?;
@@ -502,6 +509,7 @@ impl Transaction {
                 .collect(),
             preconditions: std::mem::take(&mut self.preconditions),
             max_commit_ts: options.max_commit_ts,
+            lease: self.lease.take(),
             durability: options.durability,
             at_once: self.large.of_one_statement,
             publishes: self.publishes,

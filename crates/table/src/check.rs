@@ -3,6 +3,7 @@
 mod places;
 mod search;
 mod sums;
+mod values;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +17,8 @@ use crate::error::{Error, Result};
 use crate::limiter::Limiter;
 pub use places::has_misplaced_row;
 use search::Search;
+
+pub use values::ValueCheck;
 
 /// What ADMIN CHECKSUM TABLE shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -84,7 +87,7 @@ pub struct Difference {
 }
 
 /// Compares every public index, and those kept for an undo, with the rows, both ways, and rows with their partitions, at `ts`.
-/// The first difference is `Inconsistent` (8223).
+/// Then checks the rows' values. The first difference is `Inconsistent` (8223).
 pub async fn check_table_at(
     store: &StoreRef,
     table: &TableInfo,
@@ -102,7 +105,8 @@ pub async fn check_table_at(
     }
     let mut ids = public_indexes(table);
     ids.extend(table.kept_indexes.iter().map(|kept| kept.index.id));
-    check_at(store, table, ids, ts, cancel).await
+    check_at(store, table, ids, ts, cancel).await?;
+    values::check_values_at(store, table, ts, cancel).await
 }
 
 fn public_indexes(table: &TableInfo) -> Vec<IndexId> {

@@ -90,7 +90,13 @@ impl DerivedColumn {
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());
         }
-        let value = match self.converts && goes_by_text(from, to) {
+        let value = match value {
+            // An assignment would keep only the year. As a number, a date is out of range.
+            Datum::Time(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
+            Datum::Duration(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
+            other => other,
+        };
+        let value = match self.converts && goes_by_text(from, to, self.is_copy) {
             true => value
                 .to_text(from)
                 .map_or(Datum::Null, |text| Datum::Bytes(text.into())),
@@ -113,11 +119,15 @@ impl DerivedColumn {
 }
 
 /// Whether a column that gets another type keeps what its values look like, where an assignment would not: 1 becomes the member '1'
-/// rather than the first one, and a FLOAT gets no digits that nobody has seen.
-fn goes_by_text(from: &FieldType, to: &FieldType) -> bool {
+/// rather than the first one, a FLOAT gets no digits that nobody has seen, and a DOUBLE is not rounded to fit a short text.
+fn goes_by_text(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
     let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
-    is_member && (from.is_integer() || from.tp == TypeCode::NewDecimal)
-        || from.tp == TypeCode::Float && (is_member || to.is_string())
+    match from.tp {
+        TypeCode::Float => is_member || to.is_string(),
+        TypeCode::Double => is_copy && (is_member || to.is_string()),
+        TypeCode::NewDecimal => is_copy && is_member,
+        _ => is_member && from.is_integer(),
+    }
 }
 
 /// Is it computed whenever somebody wants it? Rows have it only where it is stored and no row is without it any more.

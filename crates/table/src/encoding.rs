@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, IndexInfo, TableInfo};
-use ilmenite_codec::row::RowWriter;
+use ilmenite_catalog::{ColumnInfo, IndexInfo, KeptColumn, TableInfo};
+use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_codec::{
     ColumnCodec, Handle, HandleColumn, HandleLayout, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout,
-    PartitionIn, RowColumn, RowEncoder,
+    PartitionIn, RowColumn, RowEncoder, RowView,
 };
 use ilmenite_types::{DateFlags, Datum, TypeCode};
 use jiff::tz::TimeZone;
@@ -68,8 +68,12 @@ fn column_at(table: &TableInfo, offset: usize) -> Result<&ColumnInfo> {
 
 /// What rows written before a column existed read as in it; a TIMESTAMP in UTC.
 pub fn missing_value(column: &ColumnInfo) -> Result<Datum> {
+    stored_default(column, column.origin_default.as_deref())
+}
+
+fn stored_default(column: &ColumnInfo, text: Option<&str>) -> Result<Datum> {
     let ty = &column.field_type;
-    match column.origin_default.as_deref() {
+    match text {
         None => Ok(Datum::Null),
         // So the zero of these types was once written, which reads as another value of theirs.
         Some("0") if matches!(ty.tp, TypeCode::Bit | TypeCode::Year) && column.default.is_none() => {
@@ -134,11 +138,44 @@ pub struct TableCodec {
 
 struct StoredColumn {
     id: u32,
-    /// Among the values of a row.
-    position: usize,
+    source: Source,
     codec: ColumnCodec,
     /// NULL is what rows without the column read as: it is left out.
     skip_null: bool,
+}
+
+/// Where the value of a stored column comes from.
+enum Source {
+    /// The row's values, at this position.
+    Position(usize),
+    /// The old row, because the column is dropped and retained for an undo. A new row gets this cell, or NULL.
+    Kept(Option<Bytes>),
+}
+
+impl StoredColumn {
+    fn new(column: &ColumnInfo, source: Source) -> Result<Self> {
+        let out_of_range = |_| Error::Damaged(format!("column id {} out of range", column.id));
+        Ok(StoredColumn {
+            id: u32::try_from(column.id).map_err(out_of_range)?,
+            source,
+            codec: ColumnCodec::new(&column.field_type)?,
+            skip_null: missing_value(column)? == Datum::Null,
+        })
+    }
+}
+
+/// Returns the cell that a new row gets in a column that statements do not see; `None` is NULL.
+fn unseen_cell(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Bytes>> {
+    let value = match table.kept_column(column.id) {
+        Some(kept) => stored_default(column, kept.fill.as_deref())?,
+        None => missing_value(column)?,
+    };
+    if value == Datum::Null {
+        return Ok(None);
+    }
+    let mut cell = Vec::new();
+    ColumnCodec::new(&column.field_type)?.encode_cell(&value, None, &mut cell)?;
+    Ok(Some(cell.into()))
 }
 
 impl TableCodec {
@@ -147,43 +184,58 @@ impl TableCodec {
         let mut columns = Vec::with_capacity(table.columns.len());
         let mut hidden = Vec::new();
         for column in &table.columns {
-            let codec = ColumnCodec::new(&column.field_type)?;
-            let missing = missing_value(column)?;
-            let skip_null = missing == Datum::Null;
             if !column.is_shown() {
-                let mut cell = Vec::new();
-                if !skip_null {
-                    codec.encode_cell(&missing, None, &mut cell)?;
-                }
-                hidden.push((codec.clone(), (!skip_null).then(|| Bytes::from(cell))));
+                hidden.push((ColumnCodec::new(&column.field_type)?, unseen_cell(table, column)?));
             }
             if !is_in_handle(&handle, column)? && !column.is_virtual() {
-                let id = u32::try_from(column.id)
-                    .map_err(|_| Error::Damaged(format!("column id {} out of range", column.id)))?;
-                columns.push(StoredColumn {
-                    id,
-                    position: column.offset,
-                    codec,
-                    skip_null,
-                });
+                columns.push(StoredColumn::new(column, Source::Position(column.offset))?);
+            }
+        }
+        for KeptColumn { column, .. } in &table.kept_columns {
+            // While it is being dropped or restored, it is still among the columns.
+            if table.column_by_id(column.id).is_none() {
+                columns.push(StoredColumn::new(
+                    column,
+                    Source::Kept(unseen_cell(table, column)?),
+                )?);
             }
         }
         columns.sort_by_key(|c| c.id);
         Ok(TableCodec { columns, hidden })
     }
 
-    /// `datums` by position in the table's columns. TIMESTAMPs are in `zone`, or in UTC without one.
+    /// `datums` by position in the table's columns. TIMESTAMPs are in `zone`, or in UTC without one. `old` is the
+    /// stored row that this one replaces.
     pub fn encode_row(
         &self,
         datums: &[Datum],
+        old: Option<&[u8]>,
         zone: Option<&TimeZone>,
         writer: &mut RowWriter,
         out: &mut Vec<u8>,
     ) -> Result<()> {
         writer.clear();
         for column in &self.columns {
+            let position = match &column.source {
+                Source::Position(position) => *position,
+                Source::Kept(fill) => {
+                    let cell = match old {
+                        Some(old) => RowView::new(old)?.find(column.id.into())?,
+                        None => fill.as_deref().map_or(Cell::Null, Cell::Value),
+                    };
+                    match cell {
+                        Cell::Value(bytes) => writer.value(column.id, |data| {
+                            data.extend_from_slice(bytes);
+                            Ok(())
+                        })?,
+                        Cell::Null if !column.skip_null => writer.null(column.id),
+                        Cell::Null | Cell::Missing => {}
+                    }
+                    continue;
+                }
+            };
             let value = datums
-                .get(column.position)
+                .get(position)
                 .ok_or_else(|| Error::Bug(format!("a row of {} values lacks some", datums.len())))?;
             match value {
                 Datum::Null if column.skip_null => {}

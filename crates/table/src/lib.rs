@@ -7,8 +7,10 @@
 //!   foreign keys tie it to included;
 //!   `change`: what it is told and what it answers; `batch`: the entries of a batch of rows; `note`, `duplicate`: what it
 //!   leaves for a build, and says of a collision;
+//! - `locked_keys`: writes the keys that a transaction only locked, so that TiKV does not hide a backfill of them;
 //! - `partition` ([`Partitioner`]): which partition a row belongs to, for those who write rows and those who look for them;
 //! - `copier` ([`Copier`]): what rows will have in a table that is about to be divided otherwise;
+//! - `convert` ([`RowConverter`]): rows in the layout of another table with the same definition; `handle_maker`: their handles;
 //! - `new_types`: what a column has to hold already, while its type is being changed;
 //! - `check`: table against index, and checksums; `digest`, `ranges`, `scan`: adding up ranges, on all cores; `limiter`: not too
 //!   fast.
@@ -39,14 +41,18 @@
 mod batch;
 mod change;
 mod check;
+mod convert;
 mod copier;
+mod default_value;
 mod derive;
 mod digest;
 mod duplicate;
 mod encoding;
 mod error;
 mod greatest;
+mod handle_maker;
 mod limiter;
+mod locked_keys;
 mod new_types;
 mod note;
 mod overtaken;
@@ -57,10 +63,12 @@ mod writer;
 
 pub use change::{OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
 pub use check::{
-    Checking, Difference, IndexReport, TableChecksum, check_index_at, check_table_at, checksum_table_at,
-    compare_table_at, has_misplaced_row,
+    Checking, Difference, IndexReport, TableChecksum, ValueCheck, check_index_at, check_table_at,
+    checksum_table_at, compare_table_at, has_misplaced_row,
 };
+pub use convert::RowConverter;
 pub use copier::{Copier, ranges_only_in};
+pub use default_value::default_value_at;
 pub use derive::{AS_IT_WAS, Elements, Extension, NewChecks, Owner, TableExpr, is_looked_at, newest_column};
 pub use digest::RangeDigest;
 pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text};
@@ -69,7 +77,9 @@ pub use encoding::{
 };
 pub use error::{Error, Result};
 pub use greatest::{greatest_auto_id, row_handles};
+pub use handle_maker::HandleMaker;
 pub use limiter::Limiter;
+pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
 pub use new_types::{Misfit, NewTypes};
 pub use note::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use overtaken::{correct_snapshot, take_snapshot};

@@ -183,7 +183,7 @@ impl TableWriter {
         row: &mut RowWriter,
         out: &mut Vec<u8>,
     ) -> Result<()> {
-        self.codec.encode_row(datums, zone, row, out)
+        self.codec.encode_row(datums, None, zone, row, out)
     }
 
     /// The error of a row that collides with another, for a statement that does not forgive it.
@@ -424,7 +424,13 @@ impl TableWriter {
         if let Some(new) = change.new {
             key.clear();
             encode_record_key(place, new.handle.as_ref(), key);
-            self.codec.encode_row(new.datums, options.zone, row, new_stored)?;
+            self.codec.encode_row(
+                new.datums,
+                old.map(|(_, stored)| stored),
+                options.zone,
+                row,
+                new_stored,
+            )?;
             builder.push(key, new_stored, true);
         } else {
             builder.absent();

@@ -21,7 +21,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
         "crates/sql/error/src/codes.rs",
-        920,
+        922,
         "one table: every error with its number and text",
     ),
     ("crates/ddl/tests/jobs.rs", 759, "a list of independent cases"),

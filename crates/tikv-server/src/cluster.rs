@@ -14,11 +14,12 @@ use ilmenite_tls::PemFiles;
 use crate::faults::Faults;
 use crate::files::Files;
 use crate::ids::Ids;
+use crate::lock_records::LockRecordModel;
 use crate::regions::Regions;
 
 const CLUSTER_ROW: &[u8] = b"cluster_id";
 /// The TiKV whose protocol this speaks: clients go by it.
-const VERSION: &str = "8.5.0";
+const VERSION: &str = "8.5.8";
 /// A region is split when it is this much larger than it should be.
 const SPLIT_AT_PERCENT: u64 = 150;
 
@@ -58,6 +59,7 @@ pub(crate) struct Cluster {
     pub ids: Arc<Ids>,
     pub faults: Faults,
     pub files: Files,
+    pub lock_records: LockRecordModel,
     pub options: ServerOptions,
     pub cluster_id: u64,
     started: i64,
@@ -98,6 +100,7 @@ impl Cluster {
             ids,
             faults: Faults::default(),
             files: Files::default(),
+            lock_records: LockRecordModel::new(options.testing),
             options,
             cluster_id,
             started: clock::since_epoch().as_secs() as i64,

@@ -10,6 +10,7 @@ use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_proto::errorpb;
 use ilmenite_proto::import_sstpb::import_sst_server::ImportSst;
 use ilmenite_proto::import_sstpb::*;
+use ilmenite_proto::metapb::RegionEpoch;
 use ilmenite_store::{Ingest, KeyRange, KvBatch, Store, Timestamp};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -34,12 +35,17 @@ impl ImportService {
         mut requests: Streaming<WriteRequest>,
     ) -> Result<Vec<SstMeta>, Status> {
         let region = self.0.regions.get(meta.region_id);
+        let version = |epoch: Option<RegionEpoch>| epoch.map_or(0, |epoch| epoch.version);
+        let name = match &region {
+            Some(r) if version(r.meta.region_epoch) < version(meta.region_epoch) => "RequestTooNew",
+            _ => "RequestTooOld",
+        };
         let fits = region
             .as_ref()
             .is_some_and(|r| r.meta.region_epoch == meta.region_epoch);
         let (Some(region), true) = (region, fits) else {
             return Err(Status::unknown(format!(
-                "RequestTooOld: region {} is not as it was",
+                "{name}: region {} has another epoch",
                 meta.region_id
             )));
         };

@@ -13,6 +13,7 @@ mod ids;
 mod import;
 mod incoming;
 mod keys;
+mod lock_records;
 mod pd;
 mod regions;
 mod tikv;

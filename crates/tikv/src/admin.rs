@@ -201,7 +201,8 @@ impl Cluster {
             range.end.clone()
         };
         let mut request = Request::new(UnsafeDestroyRangeRequest {
-            start_key: range.start.clone(),
+            // TiKV panics on an empty bound. No key is empty, so the range is the same.
+            start_key: range.start.clone().max(Bytes::from_static(&[0])),
             end_key,
             ..UnsafeDestroyRangeRequest::default()
         });

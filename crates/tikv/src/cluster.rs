@@ -1,6 +1,7 @@
 //! Requests to whichever store leads the region of a key, made again while that may help.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use tonic::{Request, Status};
 
 use crate::backoff::Backoff;
 use crate::channel::{Dialer, is_connect_error, text};
+use crate::leader_change::SUSPECT_AFTER;
 use crate::links::Links;
 use crate::metrics::METRICS;
 use crate::options::TikvOptions;
@@ -138,10 +140,18 @@ impl Cluster {
         let mut call = Request::new(request);
         call.set_timeout(timeout);
         let began = Instant::now();
-        let answer = tokio::time::timeout(timeout, Q::call(link.tikv(is_of_build), call)).await;
+        let mut call = pin!(Q::call(link.tikv(is_of_build), call));
+        let answer = match tokio::time::timeout(timeout.min(SUSPECT_AFTER), &mut call).await {
+            Ok(answer) => Some(answer),
+            Err(_) => tokio::select! {
+                biased;
+                answer = tokio::time::timeout(timeout.saturating_sub(SUSPECT_AFTER), call) => answer.ok(),
+                () = Box::pin(self.leader_changed(region)) => None,
+            },
+        };
         let count = |outcome: &str| METRICS.requests.with_label_values(&[Q::NAME, outcome]).inc();
         match answer {
-            Ok(Ok(answer)) => {
+            Some(Ok(answer)) => {
                 let took = began.elapsed().as_secs_f64();
                 METRICS
                     .request_seconds
@@ -159,7 +169,7 @@ impl Cluster {
                     }
                 }
             }
-            Ok(Err(status)) => {
+            Some(Err(status)) => {
                 count("failed");
                 if is_connect_error(&status) {
                     let problem = format!(
@@ -174,9 +184,10 @@ impl Cluster {
                 tracing::debug!(method = Q::NAME, address = link.address, %status, "a call failed");
                 Err(Failure::Call(status))
             }
-            Err(_) => {
+            None => {
                 count("failed");
-                let silence = format!("no answer to {} within {} ms", Q::NAME, timeout.as_millis());
+                let waited = began.elapsed().min(timeout).as_millis();
+                let silence = format!("no answer to {} within {waited} ms", Q::NAME);
                 Err(Failure::Call(Status::deadline_exceeded(silence)))
             }
         }

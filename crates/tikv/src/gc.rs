@@ -3,7 +3,7 @@
 //! PD keeps the safe point, which stores collect behind, and *service safe points*, one to a service with a time to live;
 //! nobody may move the safe point past the least of them.
 //!
-//! - **A node** registers `ilmenite/node/<uuid>` at the oldest timestamp that somebody on it may still read at: of its
+//! - **A node** registers `ilmenite/node/<uuid>` just below the oldest timestamp that somebody on it may still read at: of its
 //!   transactions, unless they are too old, and of its ingests; at the present when there are none. The registration
 //!   outlives the node by two minutes.
 //! - **A hold** (`set_gc_hold`) is a service safe point `ilmenite/hold/<id>` without end and a row under
@@ -11,11 +11,11 @@
 //!   has no list of services, so the row is what `gc_holds` reads. The service safe point is set first and removed last:
 //!   should a crash come between the two, garbage is kept too long and never too short. Such an orphan shows when it is
 //!   the least of all services, which every round is told: a hold seen so twice without a row is removed.
-//! - **A round** is made by whichever node finds that the last one is `gc_interval` ago, and gets the row
+//! - **A round** is made by whichever node finds that the last one is `gc_life_time` ago, and gets the row
 //!   `i/gc/cluster/round` for itself: it takes now less the life time, bounded by the rows of holds and by all services (asked for by setting the
 //!   service `gc_worker`, as TiDB does), resolves every lock that began before it, and only then moves the safe point.
-//! - **Where a TiDB runs** on the same cluster, it moves the safe point itself and minds our services. A safe point that
-//!   moved without us makes every node leave the rounds alone.
+//! - **Another client** may move the safe point too, as a backup tool or an operator does. It must respect the service safe
+//!   points, so this is safe. Rounds log a warning and continue from the new safe point.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,7 +139,8 @@ impl Gc {
         let (registry, age) = (&self.engine.registry, cluster.options.max_transaction_age);
         registry.give_up_older_than(age);
         let now = cluster.timestamp().await?;
-        let oldest = registry.oldest(age).unwrap_or(now).min(now);
+        // One less, because other collectors roll back transactions that began at the safe point.
+        let oldest = registry.oldest(age).unwrap_or(now).min(now).prev();
         let service = format!("{NODE_SERVICE}{}", self.node);
         cluster
             .pd
@@ -258,16 +259,16 @@ impl Gc {
         let before = self.refresh().await?;
         if let Some(last) = &last {
             let since = Duration::from_millis(began.millis().saturating_sub(last.began.millis()));
-            if !now && since < cluster.options.gc_interval {
+            // A round scans the locks of every region, so it is much rarer than a registration.
+            if !now && since < cluster.options.gc_interval.max(cluster.options.gc_life_time) {
                 return Ok(None);
             }
-            // Somebody else moves it, and knows transactions that we do not.
-            if !now && before > last.safe_point && last.safe_point > Timestamp::ZERO {
-                tracing::debug!(safe_point = %before, "the safe point is moved by another client of the cluster");
-                return Ok(None);
+            if before > last.safe_point {
+                tracing::warn!(
+                    safe_point = %before,
+                    "another client of the cluster moved the garbage collection safe point; continuing from there"
+                );
             }
-        } else if before > Timestamp::ZERO && !now {
-            return Ok(None);
         }
         let mut round = Round {
             node: self.node.clone(),
@@ -291,8 +292,9 @@ impl Gc {
         let Some(target) = self.target(began, before).await? else {
             return Ok(None);
         };
-        cluster.resolve_left(target, |_| true).await?;
-        // Said before it is done: a move that the row does not have would be taken for a TiDB's, and end the rounds for good.
+        // A transaction that began at the target may be alive, such as an ingest through the Raft log at a held timestamp.
+        cluster.resolve_left(target.prev(), |_| true).await?;
+        // Recorded first, so that the next round does not take this move for another client's.
         round.safe_point = round.safe_point.max(target);
         self.write(Bytes::from_static(ROUND_KEY), Some(encode(&round)?), Check::None)
             .await?;

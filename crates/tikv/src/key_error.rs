@@ -87,7 +87,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
             return Error::TooLarge { what, size, limit };
         }
     }
-    if text.contains("KeyIsTooLarge") || text.contains("key too large") {
+    if text.contains("KeyTooLarge") {
         return Error::Invalid(text);
     }
     Error::Unavailable(text)

@@ -63,7 +63,7 @@ impl Cluster {
     }
 
     /// Those of one request, and what is left of the range.
-    async fn first_locks(
+    pub(crate) async fn first_locks(
         &self,
         range: KeyRange,
         began: Timestamp,
@@ -87,7 +87,14 @@ impl Cluster {
                 }
             };
             if let Some(e) = answer.error {
-                return Err(to_error(*e, began));
+                // TiKV reports a one-phase commit in progress as a lock. It ends without help.
+                let is_committing = e.locked.is_some();
+                let error = to_error(*e, began);
+                if !is_committing {
+                    return Err(error);
+                }
+                backoff.wait(Pause::Lock, "lock", error).await?;
+                continue;
             }
             let next = match answer.locks.last() {
                 Some(last) if answer.locks.len() >= LOCKS_PER_PAGE as usize => key::after(&last.key),

@@ -20,6 +20,7 @@ mod gc;
 mod ingest;
 mod key;
 mod key_error;
+mod leader_change;
 mod left_locks;
 mod links;
 mod lock;
@@ -35,6 +36,7 @@ mod request;
 mod resolve;
 mod scan;
 mod store;
+mod version;
 
 pub use options::TikvOptions;
 pub use store::TikvStore;

@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 use ahash::RandomState;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use ilmenite_proto::kvrpcpb::{self, LockInfo, Op, PessimisticLockRequest, TxnHeartBeatRequest};
+use ilmenite_proto::kvrpcpb::write_conflict::Reason;
+use ilmenite_proto::kvrpcpb::{
+    self, LockInfo, Op, PessimisticLockRequest, TxnHeartBeatRequest, WriteConflict,
+};
 use ilmenite_store::{Error, LockRequest, Result, Timestamp};
 
 use attempt::Attempt;
@@ -48,6 +51,8 @@ enum Answer {
     Locked(Vec<Option<Bytes>>),
     /// Held by others.
     Held(Vec<LockInfo>),
+    /// The holder rolled back while the request waited. TiKV never hands a lock to a waiter, so it must ask again.
+    Released(Bytes, Timestamp),
 }
 
 fn answer(
@@ -57,6 +62,11 @@ fn answer(
 ) -> Result<Answer> {
     let mut locks = Vec::new();
     for e in response.errors {
+        let released =
+            |c: &&WriteConflict| c.reason() == Reason::PessimisticRetry && c.conflict_commit_ts == 0;
+        if let Some(woken) = e.conflict.as_ref().filter(released) {
+            return Ok(Answer::Released(woken.key.clone(), Timestamp(woken.conflict_ts)));
+        }
         match e.locked {
             Some(lock) => locks.push(lock),
             None => return Err(to_error(e, for_update_ts)),
@@ -496,6 +506,11 @@ impl Waiting<'_> {
                         for lock in locks {
                             self.meet(&lock).await?;
                         }
+                    }
+                    Ok(Answer::Released(key, holder)) => {
+                        let key = key.to_vec();
+                        let timeout = Error::LockTimeout { key, holder };
+                        self.backoff.wait(Pause::Lock, "lock_wait", timeout).await?;
                     }
                     Err(conflict @ Error::WriteConflict { .. }) if self.keep_on_conflict => {
                         let mut keys = batch.items;

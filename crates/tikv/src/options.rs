@@ -15,7 +15,8 @@ pub struct TikvOptions {
     pub connect_timeout: Duration,
     /// Deadline of one call that reads or writes a few rows.
     pub call_timeout: Duration,
-    /// How long one operation goes on retrying before it is `Unavailable`.
+    /// How long one operation goes on retrying before it is `Unavailable`. It must outlast a Raft election, which takes up to
+    /// 20 seconds with TiKV's defaults.
     pub retry_time: Duration,
     /// A lock outlives its node's last sign of life by this.
     pub lock_ttl: Duration,
@@ -36,7 +37,7 @@ pub struct TikvOptions {
     pub max_transaction_age: Duration,
     /// Does this node take its turn in moving the safe point? Off where something else does it.
     pub gc: bool,
-    /// How long old versions stay readable.
+    /// How long old versions stay readable. It is also the time between two rounds of garbage collection.
     pub gc_life_time: Duration,
     /// How often this node renews what it holds and looks whether a round of garbage collection is due.
     pub gc_interval: Duration,
@@ -55,7 +56,7 @@ impl Default for TikvOptions {
             build_resource_group: String::new(),
             connect_timeout: Duration::from_secs(10),
             call_timeout: Duration::from_secs(10),
-            retry_time: Duration::from_secs(20),
+            retry_time: Duration::from_secs(25),
             lock_ttl: Duration::from_secs(8),
             heartbeat_interval: Duration::from_millis(2500),
             requests_per_store: 256,

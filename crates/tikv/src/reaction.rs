@@ -27,6 +27,25 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Classifies a failed call of the import service. TiKV reports its refusals as the gRPC status UNKNOWN with the
+    /// error's name in the message. A transport failure has the same code, but also has a source.
+    pub(crate) fn of_import(status: Status, store_id: u64) -> Failure {
+        if status.code() != Code::Unknown || std::error::Error::source(&status).is_some() {
+            return Failure::Call(status);
+        }
+        let message = status.message().to_owned();
+        let mut error = errorpb::Error::default();
+        if message.contains("DiskSpaceNotEnough") {
+            error.disk_full = Some(errorpb::DiskFull {
+                store_id: vec![store_id],
+                reason: "not enough free disk space for an ingest".into(),
+            });
+        } else if message.contains("ResourceNotEnough") {
+            error.server_is_busy = Some(errorpb::ServerIsBusy::default());
+        }
+        Failure::Region(Box::new(errorpb::Error { message, ..error }))
+    }
+
     /// May the request have been carried out?
     pub(crate) fn outcome_unknown(&self) -> bool {
         match self {

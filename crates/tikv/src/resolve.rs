@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::{
-    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CheckTxnStatusResponse, LockInfo,
-    MvccGetByKeyRequest, Op, PessimisticRollbackRequest, ResolveLockRequest,
+    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CheckTxnStatusResponse, LockInfo, Op,
+    PessimisticRollbackRequest, ResolveLockRequest,
 };
-use ilmenite_store::{Error, Result, Timestamp};
+use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 use crate::backoff::{Backoff, Pause};
 use crate::cluster::Cluster;
@@ -122,7 +122,7 @@ impl Cluster {
                 None => {}
                 Some(e) if e.txn_not_found.is_some() => {
                     let ttl_ms = match lock.lock_ttl {
-                        0 => self.ttl_of(lock, backoff).await?,
+                        0 => self.ttl_of(lock).await?,
                         ttl_ms => ttl_ms,
                     };
                     let left = time_left(lock.lock_version, ttl_ms, now);
@@ -190,15 +190,12 @@ impl Cluster {
 
     /// A lock's time to live, where the store has kept it to itself, as it does in answers to pessimistic transactions.
     /// One that is gone meanwhile counts as living on: whoever met it looks again.
-    async fn ttl_of(&self, lock: &LockInfo, backoff: &mut Backoff) -> Result<u64> {
-        let request = MvccGetByKeyRequest {
-            key: lock.key.clone(),
-            ..MvccGetByKeyRequest::default()
-        };
-        let answer = self.by_key(&lock.key, &request, backoff).await?;
-        let found = answer.info.and_then(|info| info.lock);
-        let same = found.filter(|l| l.start_ts == lock.lock_version);
-        Ok(same.map_or(u64::MAX, |l| l.ttl))
+    async fn ttl_of(&self, lock: &LockInfo) -> Result<u64> {
+        // MvccGetByKey would report zero for a pessimistic lock.
+        let range = KeyRange::point(lock.key.to_vec());
+        let (found, _) = self.first_locks(range, Timestamp(lock.lock_version)).await?;
+        let same = found.iter().find(|l| l.lock_version == lock.lock_version);
+        Ok(same.map_or(u64::MAX, |l| l.lock_ttl))
     }
 
     /// An expired transaction of another client that commits asynchronously: it is committed when all its keys are

@@ -22,6 +22,7 @@ use crate::pd::Pd;
 use crate::registry::Registry;
 use crate::resolve::ReadView;
 use crate::scan::TikvScan;
+use crate::version::warn_about_old_stores;
 
 /// How long `close` waits for commits and clean-ups that are under way.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,6 +53,7 @@ impl TikvStore {
             });
             let gc = Arc::new(Gc::new(engine.clone()));
             gc.refresh().await?;
+            warn_about_old_stores(&engine.cluster.pd.stores().await?);
             engine.cluster.background.spawn(gc.clone().run());
             Ok(TikvStore { engine, gc })
         })
@@ -147,6 +149,11 @@ impl Store for TikvStore {
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
         self.cluster().check_open()?;
         self.engine.commit(request).await
+    }
+
+    fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Vec<Bytes> {
+        let txn = self.engine.registry.get(start_ts);
+        txn.map_or_else(Vec::new, |txn| txn.locks.lock().keys.keys().cloned().collect())
     }
 
     /// Of a part of a transaction TiKV can undo nothing.

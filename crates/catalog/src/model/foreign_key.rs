@@ -5,7 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ColumnId, IndexId, IndexInfo, Name, SchemaState, TableId, TableInfo, UnknownFields, null_as_empty,
+    ColumnId, ColumnInfo, IndexId, IndexInfo, Name, SchemaState, TableId, TableInfo, UnknownFields,
+    null_as_empty,
 };
 
 /// What becomes of rows that refer to one that goes, or whose key changes. The numbers are TiDB's.
@@ -120,6 +121,13 @@ pub struct ForeignKey {
     /// `None`: there is no such table, so that no row may refer to one of it.
     #[serde(rename = "ilmenite_parent", default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<KeyOf>,
+    /// The ids of `columns` while the key is not public, because the same ALTER TABLE may add, rename or rewrite them.
+    #[serde(
+        rename = "ilmenite_column_ids",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub column_ids: Vec<ColumnId>,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
@@ -168,6 +176,18 @@ impl ForeignKeys {
 }
 
 impl ForeignKey {
+    /// Returns the referencing columns in `table`, or `None` if one of them is missing.
+    pub fn columns_in<'t>(&self, table: &'t TableInfo) -> Option<Vec<&'t ColumnInfo>> {
+        match &self.column_ids[..] {
+            [] => self
+                .columns
+                .iter()
+                .map(|name| table.column(&name.original))
+                .collect(),
+            ids => ids.iter().map(|id| table.column_by_id(*id)).collect(),
+        }
+    }
+
     /// As SHOW CREATE TABLE and errors have it. `schema`: where the table is that has it.
     pub fn clause(&self, schema: &str) -> String {
         let quoted = |name: &Name| format!("`{}`", name.original.replace('`', "``"));

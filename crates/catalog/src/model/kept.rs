@@ -1,10 +1,10 @@
-//! Dropped indexes that can come back at once.
+//! Dropped indexes and columns that are retained for `ADMIN UNDO DDL JOBS`.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{IndexId, IndexInfo, TableInfo};
+use super::{ColumnId, ColumnInfo, IndexId, IndexInfo, TableInfo};
 
 /// A dropped index that writers go on with. Nobody reads it, it has no name to anyone, and it forbids nothing: so it can be there
 /// again, or go for good, in one schema version.
@@ -15,6 +15,19 @@ pub struct KeptIndex {
     /// The job that dropped it.
     pub job: i64,
     /// When it goes for good, in milliseconds since 1970 of the store's time.
+    pub until_ms: u64,
+}
+
+/// A dropped column whose values are retained. An update copies the value from the old row, and an insert stores `fill`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct KeptColumn {
+    /// Its definition before the drop.
+    pub column: ColumnInfo,
+    /// The default's value at the time of the drop, in the form of `ColumnInfo::origin_default`.
+    pub fill: Option<String>,
+    /// The job that dropped it.
+    pub job: i64,
+    /// The end of the undo window, in milliseconds since 1970 of the store's time.
     pub until_ms: u64,
 }
 
@@ -55,6 +68,10 @@ impl Undone {
 }
 
 impl TableInfo {
+    pub fn kept_column(&self, id: ColumnId) -> Option<&KeptColumn> {
+        self.kept_columns.iter().find(|kept| kept.column.id == id)
+    }
+
     pub fn kept_index(&self, id: IndexId) -> Option<&KeptIndex> {
         self.kept_indexes.iter().find(|kept| kept.index.id == id)
     }

@@ -40,8 +40,13 @@ impl SequenceInfo {
     /// How many values there are from `first` on before the end.
     fn count_from(&self, first: i64) -> u64 {
         let last = if self.increment > 0 { self.max } else { self.min };
-        let steps = (i128::from(last) - i128::from(first)) / i128::from(self.increment);
-        u64::try_from(steps + 1).unwrap_or(0)
+        u64::try_from(self.steps(first, last) + 1).unwrap_or(0)
+    }
+
+    /// Whole increments from `from` to `to`, rounded down: negative as soon as `from` lies past `to`.
+    fn steps(&self, from: i64, to: i64) -> i128 {
+        let increment = i128::from(self.increment);
+        ((i128::from(to) - i128::from(from)) * increment.signum()).div_euclid(increment.abs())
     }
 
     /// Where cycles after the first begin.
@@ -77,8 +82,7 @@ impl SequenceInfo {
     /// How many values there are up to and including `value`, where `last` was the number of the last one; `None`: it is behind that.
     pub fn number_at(&self, value: i64, last: u64) -> Option<u64> {
         let (first, before) = self.cycle_of(last.max(1));
-        let steps = (i128::from(value) - i128::from(first)) / i128::from(self.increment);
-        let number = u64::try_from(i128::from(before) + steps + 1).ok()?;
+        let number = u64::try_from(i128::from(before) + self.steps(first, value) + 1).ok()?;
         (number >= last).then_some(number)
     }
 }

@@ -55,6 +55,9 @@ pub(crate) struct BuildMeta {
     pub table: TableInfo,
     pub snapshot: Timestamp,
     pub use_cloud_storage: bool,
+    /// Entries go through object storage even if they fit in memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub always_writes_runs: bool,
     pub verify: Verify,
     /// The rows of these files are to be the table's; unless they are added in place, with those of the table whose place it takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,6 +68,9 @@ pub(crate) struct BuildMeta {
     /// Where entries are pushed to; `None`: they are sorted into runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
+    /// This is the scan after a build, which validates only the new foreign keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_foreign_keys: bool,
     /// The partition that a subtask is about.
     #[serde(skip)]
     pub partition: Option<TableId>,

@@ -25,6 +25,9 @@
 //!    check to its commit, so it comes wholly before (its row and its note are seen: candidates are read under the lock)
 //!    or wholly after (it checks an exact key). So from its reconciling on the key is exact, whatever the order of keys.
 //!
+//! On TiKV, a key that is locked but not written would also hide the version ingested below it. Transactions therefore
+//! write such keys while a job runs: see `ilmenite_table::write_locked_keys`.
+//!
 //! When nothing was ingested (an empty table) every row there is has been written under write-only, checks were exact
 //! all along, and barrier and reconciling are left out.
 //!

@@ -80,7 +80,9 @@ pub(super) async fn run(
     let mut progress = Progress {
         rows_expected: part.rows,
         // What is read by one subtask alone is ingested by it, where it fits.
-        writes_expected: u64::from(part.whole) * part.rows * meta.index_ids.len() as u64,
+        writes_expected: u64::from(part.whole && !meta.always_writes_runs)
+            * part.rows
+            * meta.index_ids.len() as u64,
         ..Progress::default()
     };
     if let Some(import) = &meta.import {
@@ -166,10 +168,11 @@ impl<'a> ReadPass<'a> {
                 budget_bytes: of.index_budget_bytes,
                 prefix: format!("{prefix}/{pass}-{position}"),
                 duplicates: of.meta.duplicates(id),
-                in_memory_allowed: match of.meta.is_of_all_rows(id) {
-                    true => of.part.alone,
-                    false => of.part.whole,
-                },
+                in_memory_allowed: !of.meta.always_writes_runs
+                    && match of.meta.is_of_all_rows(id) {
+                        true => of.part.alone,
+                        false => of.part.whole,
+                    },
             };
             sorters.push(RunSorter::new(&of.storage, options, &of.context.cancel).map_err(sort_error)?);
         }

@@ -1,8 +1,9 @@
 //! A subtask of verify: adds up what the rows of a range ought to have in the indexes, or what is in a range of one.
+//! It also compares each value that the job has rewritten with the conversion of its source.
 
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
 use ilmenite_store::{Clash, EntryDigest, KvBatch};
-use ilmenite_table::RangeDigest;
+use ilmenite_table::{RangeDigest, ValueCheck};
 use ilmenite_task::{Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
@@ -26,9 +27,16 @@ pub(super) async fn run(
         rows_expected: part.rows,
         ..Progress::default()
     };
+    let mut values = match part.index_id {
+        None => Some(ValueCheck::of_rewritten_columns(&meta.table).map_err(DdlError::from)?),
+        Some(_) => None,
+    };
     let seen = |batch: &KvBatch| {
         if context.cancel.is_cancelled() {
             return Err(ilmenite_store::Error::Cancelled.into());
+        }
+        if let Some(values) = &mut values {
+            values.check(batch)?;
         }
         progress.rows += batch.len() as u64;
         progress.bytes += batch.bytes() as u64;

@@ -17,6 +17,8 @@ pub struct BuildCost {
     pub bytes: u64,
     /// On object storage; what is sorted on a disk of the node's own has none.
     pub objects: u64,
+    /// Sorted runs that the scan wrote, to object storage or to a local disk.
+    pub runs: u64,
     pub requests: u64,
     /// To it and from it.
     pub object_bytes: u64,

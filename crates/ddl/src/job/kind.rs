@@ -154,6 +154,8 @@ impl JobType {
             AlterAction::Undo(undo) => match &undo.change {
                 Reversible::AddIndex(_) => JobType::DropIndex,
                 Reversible::DropIndex(..) => JobType::AddIndex,
+                Reversible::DropColumn { .. } => JobType::AddColumn,
+                Reversible::DropCheck(_) => JobType::AddCheck,
                 Reversible::RenameIndex { .. } => JobType::RenameIndex,
                 Reversible::IndexVisibility { .. } => JobType::IndexVisibility,
                 Reversible::Default { .. } => JobType::SetDefault,
@@ -313,7 +315,11 @@ impl DdlStatement {
                     schema: one.schema.lower.clone(),
                     table: Some(one.table.name.lower.clone()),
                 });
-                let databases = adopt.databases.iter().map(|one| database(&one.name));
+                // No table has an empty name, so this conflicts only with jobs on the database as a whole.
+                let databases = adopt.databases.iter().map(|one| Involved {
+                    table: Some(String::new()),
+                    ..database(&one.name)
+                });
                 databases.chain(tables).collect()
             }
             DdlStatement::CreateView(create) => vec![Involved {

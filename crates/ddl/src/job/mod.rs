@@ -3,21 +3,25 @@
 mod cost;
 mod event;
 mod kind;
+mod locked_copy;
 mod pauses;
 mod rows;
 mod turn;
+mod undoable;
 
 pub(crate) use cost::BUILD_STEPS;
 pub use cost::BuildCost;
 pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
+pub(crate) use locked_copy::LockedCopy;
 use pauses::Pauses;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
     DroppedTable, Rows, SAMPLES_PREFIX, Sweep, delete_range_job, delete_range_key, dropped_key, history_key,
     job_key, samples_key, source_key, storage_key, sweep_key,
 };
+pub(crate) use undoable::Undoable;
 
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
 use ilmenite_store::Timestamp;
@@ -27,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::DdlError;
 use crate::ids::JobId;
 use crate::schema::SubJob;
-use crate::statement::{DdlStatement, JobSettings, JobWarning, Reversible};
+use crate::statement::{DdlStatement, JobSettings, JobWarning};
 use crate::window::Window;
 
 /// Where a job is. The numbers are TiDB's, and so is the flow: queueing → running → done → synced → history;
@@ -212,6 +216,12 @@ pub struct Job {
     /// The table's clustered primary key goes, and rows keep their keys as row ids.
     #[serde(default)]
     pub leaves_key: bool,
+    /// Its foreign keys are not in the table yet, because they wait for the indexes that it builds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub foreign_keys_wait: bool,
+    /// The rows that it copies under a table lock before its publish.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) locked_copy: Option<LockedCopy>,
     /// What the next attempt of the current step waits for.
     #[serde(default)]
     pub retry: Option<RetryStatus>,
@@ -300,28 +310,6 @@ pub struct Job {
     /// True values that contradict a unique key, and the like: what a failed build leaves for people to look at.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
-}
-
-/// See `ADMIN UNDO DDL JOBS`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Undoable {
-    /// Milliseconds since 1970, in store time.
-    pub until_ms: u64,
-    /// In the order in which it was done.
-    pub changes: Vec<Reversible>,
-    /// The job that has undone it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub undone_by: Option<JobId>,
-}
-
-impl Undoable {
-    pub(crate) fn new(changes: Vec<Reversible>, seconds: u64, now: Timestamp) -> Self {
-        Undoable {
-            until_ms: now.millis() + seconds * 1000,
-            changes,
-            undone_by: None,
-        }
-    }
 }
 
 fn utc() -> String {
@@ -423,6 +411,8 @@ impl Job {
             copies_rows: false,
             successor: None,
             leaves_key: false,
+            foreign_keys_wait: false,
+            locked_copy: None,
             retry: None,
             error_count: 0,
             row_count: 0,
@@ -464,8 +454,17 @@ impl Job {
     }
 
     /// Does it build an index, be it in place of one that there is?
+    pub(crate) fn always_writes_runs(&self) -> bool {
+        self.reorg.use_cloud_storage && !self.reorg.shuffles && !self.statement.imports()
+    }
+
     pub(crate) fn adds_index(&self) -> bool {
-        self.statement.adds_index() || self.subjobs.iter().any(|s| s.added_index().is_some())
+        self.statement.adds_index() || self.builds_indexes()
+    }
+
+    /// An ADD INDEX clause may build nothing: it can be skipped, or become the clustered key.
+    pub(crate) fn builds_indexes(&self) -> bool {
+        self.subjobs.iter().any(|s| s.added_index().is_some())
     }
 
     /// Does it make an index or a column?
@@ -528,6 +527,7 @@ impl Job {
         self.reorg.round += 1;
         self.stage = match self.stage {
             Stage::Validate | Stage::Validating => Stage::Validate,
+            Stage::Verify if self.validates && !self.builds_indexes() => Stage::Validate,
             _ => Stage::WriteOnly,
         };
         self.row_count = 0;

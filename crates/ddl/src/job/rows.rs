@@ -74,6 +74,9 @@ pub(crate) struct DroppedTable {
     /// Where that went with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_schema: Option<SchemaInfo>,
+    /// Another database has been created under the name `schema` since, so privileges on that name say nothing about it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub name_reused: bool,
     pub table: TableInfo,
     /// The last AUTO_INCREMENT value it has given.
     pub last_auto_id: u64,

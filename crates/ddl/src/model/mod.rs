@@ -209,7 +209,7 @@ impl Search {
             let (mut key, mut stored) = (Vec::new(), Vec::new());
             ilmenite_codec::encode_record_key(self.before.id, handle.as_ref(), &mut key);
             codec
-                .encode_row(&datums, None, &mut Default::default(), &mut stored)
+                .encode_row(&datums, None, None, &mut Default::default(), &mut stored)
                 .unwrap();
             let stored = Bytes::from(stored);
             let longer = self

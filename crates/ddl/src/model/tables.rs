@@ -23,6 +23,8 @@ pub(super) fn table() -> TableInfo {
             columns: vec![column("id"), column("a"), column("b")],
             indexes: Vec::new(),
             kept_indexes: Vec::new(),
+            kept_columns: Vec::new(),
+            keyed_row_ids: false,
             undone: Default::default(),
             state: SchemaState::None,
             pk_is_handle: false,
@@ -75,6 +77,7 @@ fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         invisible: false,
         comment: String::new(),
         if_not_exists: false,
+        implicit: false,
         condition: None,
         global: false,
     }

@@ -12,69 +12,53 @@ use ilmenite_types::FieldFlags;
 
 use super::column::{check_auto_increment, check_column_count, default_if_required};
 use super::derived::{
-    begin_checks, check_names_read, check_readers, drop_unused, end_checks, hide_expressions, settle,
+    begin_checks, begin_renames, check_names_read, check_readers, drop_unused, end_checks, end_renames,
+    hide_expressions, settle,
 };
-use super::foreign_key::{add_foreign_key, last_made_number};
+use super::foreign_key::{add_foreign_key, implicit_index_changes, last_made_number};
 use super::kept::forget_kept;
+use super::order::in_order;
 use super::partition::check_action;
 use super::publish::publish_alter;
 use super::resolve::{Found, Refusal, resolve};
 use super::retype::{begin_retype, end_retype};
-use super::row_keys::{begin_numbering, cluster_by};
+use super::row_keys::{begin_numbering, change_row_keys, cluster_by};
 use super::subjob::SubJob;
 use super::uncluster::{changes_clustered_key, ends_clustered_key, forget_unmade, make_key_plain};
 use super::{build_index, forbid_nulls, leaves_clustered_key, recompute_key_flags, remove_column};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::statement::{AlterAction, JobWarning};
+use crate::statement::{AlterAction, ForeignKeySpec, JobWarning, Reversible};
 
-/// Checks all actions, each against the table as the ones before it leave it; resolves names to ids; and puts new
-/// columns (write-only), new indexes (delete-only) and rules that rows have to keep from now on into `table`. `zone`: the
-/// session's, by name. On an error `table` may be half changed: drop it. Returns what the table will be, too.
+/// Checks the actions by the table that they produce, and resolves names to ids. Puts new columns (write-only), new
+/// indexes (delete-only) and new rules for rows into `table`. New foreign keys are left to the worker, because they may
+/// need what the job builds. `zone` is the session's time zone. After an error, `table` may be half changed. Also returns
+/// the final table.
 pub fn begin_alter(
     table: &mut TableInfo,
     job: JobId,
     actions: &[AlterAction],
     zone: &str,
 ) -> Result<(Vec<SubJob>, TableInfo)> {
+    let undone: Vec<Reversible> = actions.iter().filter_map(AlterAction::undone).cloned().collect();
     let asked = |action: &AlterAction| match action {
-        AlterAction::Undo(undo) => undo.action(table),
+        AlterAction::Undo(undo) => undo.action(table, &undone),
         action => Ok(action.clone()),
     };
-    let actions = &actions.iter().map(asked).collect::<Result<Vec<_>>>()?;
+    let actions = actions.iter().map(asked).collect::<Result<Vec<_>>>()?;
+    let actions = &in_order(table, &actions);
     forget_kept(table, actions);
     let mut preview = table.clone();
     let mut subjobs = Vec::with_capacity(actions.len());
-    // Wherever they stand, keys that go do so before others come.
-    let (gone, others): (Vec<_>, Vec<_>) = actions.iter().partition(|action| drops_key(action));
-    for action in gone.into_iter().chain(others) {
-        if ends_clustered_key(&preview, action) {
-            table.max_idx_id += 1;
-            make_key_plain(&mut preview, table.max_idx_id);
+    for (at, action) in actions.iter().enumerate() {
+        let later = &actions[at + 1..];
+        for implied in implicit_index_changes(&preview, action) {
+            subjobs.push(apply(table, &mut preview, &implied, later, job)?);
         }
-        let action = &settle(&preview, action)?;
-        check_action(&preview, action)?;
-        let subjob = match resolve(&preview, action) {
-            Ok(about) => {
-                let mut subjob = SubJob::new(action.clone(), about, None);
-                check_not_added(table, &subjobs, &subjob)?;
-                add_objects(table, &mut preview, &mut subjob, job)?;
-                subjob
-            }
-            Err(Refusal::Skip(error)) => {
-                let note = JobWarning {
-                    code: error.code(),
-                    message: error.to_string(),
-                };
-                SubJob::new(action.clone(), Found::default(), Some(note))
-            }
-            Err(Refusal::Fail(error)) => return Err(error),
-        };
-        let subjobs_so_far = std::slice::from_ref(&subjob);
-        publish_alter(&mut preview, subjobs_so_far)?;
-        // What is dropped leaves the preview at once: its name is free for the actions behind it.
-        remove_dropped(&mut preview, subjobs_so_far)?;
-        subjobs.push(subjob);
+        subjobs.push(apply(table, &mut preview, action, later, job)?);
+    }
+    if preview.public_columns().next().is_none() {
+        return Err(DdlError::CannotDropAllColumns);
     }
     begin_as_they_end(table, &preview, &subjobs);
     check_readers(table, &preview)?;
@@ -94,6 +78,7 @@ pub fn begin_alter(
     }
     let copies = begin_retype(table, &preview, job, zone)?;
     begin_checks(table, &subjobs);
+    begin_renames(table, &preview);
     check_names_read(table, &preview)?;
     subjobs.extend(copies);
     if let Some(id) = numbered {
@@ -105,18 +90,48 @@ pub fn begin_alter(
     Ok((subjobs, preview))
 }
 
-/// As in MySQL, MODIFY speaks of the table as it was.
-fn check_not_added(table: &TableInfo, earlier: &[SubJob], subjob: &SubJob) -> Result<()> {
-    let mut added = earlier.iter().filter_map(SubJob::added_column);
-    match &subjob.action {
-        AlterAction::ModifyColumn { name, .. } if added.any(|id| subjob.column_id == Some(id)) => {
-            Err(DdlError::UnknownColumn {
-                column: name.original.clone(),
-                place: table.name.original.clone(),
-            })
-        }
-        _ => Ok(()),
+/// Applies one action to `preview`, and puts what it adds into `table`.
+fn apply(
+    table: &mut TableInfo,
+    preview: &mut TableInfo,
+    action: &AlterAction,
+    later: &[AlterAction],
+    job: JobId,
+) -> Result<SubJob> {
+    let action = &settle(preview, action, later)?;
+    if ends_clustered_key(preview, action) {
+        table.max_idx_id += 1;
+        make_key_plain(preview, table.max_idx_id);
     }
+    check_action(preview, action)?;
+    let subjob = match resolve(preview, action) {
+        Ok(about) => {
+            let mut subjob = SubJob::new(action.clone(), about, None);
+            add_objects(table, preview, &mut subjob, job)?;
+            subjob
+        }
+        Err(Refusal::Skip(error)) => {
+            let note = JobWarning {
+                code: error.code(),
+                message: error.to_string(),
+            };
+            SubJob::new(action.clone(), Found::default(), Some(note))
+        }
+        Err(Refusal::Fail(error)) => return Err(error),
+    };
+    publish_alter(preview, std::slice::from_ref(&subjob))?;
+    // What is dropped leaves the preview at once: its name is free for the actions behind it.
+    remove_dropped(preview, std::slice::from_ref(&subjob))?;
+    Ok(subjob)
+}
+
+/// Returns the table as it will be once the job that `begin_alter` began has ended, with its final ids.
+pub fn finished_table(table: &TableInfo, leaves_key: bool, subjobs: &[SubJob]) -> Result<TableInfo> {
+    let mut table = table.clone();
+    change_row_keys(&mut table, leaves_key, subjobs);
+    publish_alter(&mut table, subjobs)?;
+    while !matches!(drop_step(&mut table, subjobs)?, None | Some(SchemaState::None)) {}
+    Ok(table)
 }
 
 /// New columns are not converted as old ones are: they have from the start the type that later actions give them (CONVERT TO, ADD
@@ -136,17 +151,6 @@ fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob
         }
         default_if_required(column);
     }
-}
-
-fn drops_key(action: &AlterAction) -> bool {
-    matches!(
-        action,
-        AlterAction::DropIndex { .. }
-            | AlterAction::DropPrimaryKey
-            | AlterAction::DropForeignKey { .. }
-            | AlterAction::DropCheck { .. }
-            | AlterAction::DropConstraint { .. }
-    )
 }
 
 /// Puts what the action adds into both tables, with the same ids. In the preview offsets may differ: names were
@@ -190,10 +194,12 @@ fn add_objects(
             table.indexes.push(index);
         }
         AlterAction::AddColumn { column, .. } => {
-            table.max_col_id += 1;
-            preview.max_col_id = table.max_col_id;
             let mut column = (**column).clone();
-            column.id = table.max_col_id;
+            if table.kept_column(column.id).is_none() {
+                table.max_col_id += 1;
+                preview.max_col_id = table.max_col_id;
+                column.id = table.max_col_id;
+            }
             column.state = SchemaState::WriteOnly;
             default_if_required(&mut column);
             subjob.column_id = Some(column.id);
@@ -205,9 +211,13 @@ fn add_objects(
         AlterAction::AddForeignKey(spec) => {
             let mut made = last_made_number(preview);
             let id = add_foreign_key(preview, spec, SchemaState::WriteOnly, &mut made)?;
-            let foreign = &mut table.foreign_keys;
-            foreign.max_id = id;
-            foreign.own.extend(preview.foreign_keys.by_id(id).cloned());
+            table.foreign_keys.max_id = id;
+            // The job adds the key later, under the name that it got here.
+            let name = preview.foreign_keys.by_id(id).map(|key| key.name.clone());
+            subjob.action = AlterAction::AddForeignKey(Box::new(ForeignKeySpec {
+                name,
+                ..(**spec).clone()
+            }));
             subjob.foreign_key_id = Some(id);
         }
         _ => {}
@@ -258,7 +268,12 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     end_checks(table, subjobs);
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
-    walk_out(table, &indexes, &columns)
+    let reached = walk_out(table, &indexes, &columns)?;
+    // The job's expressions are evaluated until they are gone.
+    if matches!(reached, None | Some(SchemaState::None)) {
+        end_renames(table);
+    }
+    Ok(reached)
 }
 
 fn forget_foreign_keys(table: &mut TableInfo, subjobs: &[SubJob]) {

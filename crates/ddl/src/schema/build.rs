@@ -147,9 +147,7 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     table.auto_inc_id = 0;
     table.foreign_keys = Default::default();
     forget_row_keys(&mut table);
-    for column in &mut table.columns {
-        column.origin_default = None;
-    }
+    // Ids and origin defaults stay, so that EXCHANGE PARTITION between the two tables needs no copy.
     // They are named after their table.
     for (number, check) in (1..).zip(&mut table.checks.list) {
         check.name = Name::new(format!("{name}_chk_{number}"));

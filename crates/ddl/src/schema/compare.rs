@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_codec::ColumnCodec;
 use ilmenite_table::{handle_layout, is_in_handle};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
@@ -59,6 +59,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
         changes.push(Change {
             looks,
             copies: rewrites
+                || changes_key_prefix(before, after, old)
                 || (is_indexed && !is.has_keys_of(&was))
                 || (differs && (is_read || new.is_generated() || (is_indexed && !are_values_alike(o, n))))
                 || (looks && new.is_virtual())
@@ -68,6 +69,56 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
         });
     }
     Ok(Comparison { changes, differing })
+}
+
+/// Returns whether an index has a prefix of the column before the change, and the whole column after it.
+fn changes_key_prefix(before: &TableInfo, after: &TableInfo, column: &ColumnInfo) -> bool {
+    let length = |table: &TableInfo, index: &IndexInfo| {
+        let mut parts = index.columns.iter();
+        let part = parts.find(|part| table.columns[part.offset].id == column.id);
+        part.map(|part| part.length)
+    };
+    before.indexes.iter().any(|old| {
+        // A clustered key may have got another id already.
+        let new = after
+            .indexes
+            .iter()
+            .find(|new| new.id == old.id || (new.primary && old.primary));
+        let lengths = length(before, old).zip(new.and_then(|new| length(after, new)));
+        lengths.is_some_and(|(old, new)| old != new)
+    })
+}
+
+/// Returns the columns whose values the change rounds, truncates or replaces without an error.
+pub(crate) fn lossy_columns<'t>(before: &TableInfo, after: &'t TableInfo) -> Vec<&'t ColumnInfo> {
+    let is_lossy = |new: &&ColumnInfo| {
+        let old = known(before, new).filter(|old| !old.is_generated());
+        old.is_some_and(|old| new.is_generated() || rounds(&old.field_type, &new.field_type))
+    };
+    after.public_columns().filter(is_lossy).collect()
+}
+
+fn rounds(old: &FieldType, new: &FieldType) -> bool {
+    use TypeCode as T;
+    // Digits after the point; `None` if their number is not fixed.
+    let scale = |ty: &FieldType| match ty.tp {
+        T::Float | T::Double => u32::try_from(ty.decimal).ok(),
+        T::NewDecimal | T::DateTime | T::Timestamp | T::Duration => Some(ty.decimal.max(0).unsigned_abs()),
+        T::Date | T::Year | T::Bit => Some(0),
+        _ => ty.is_integer().then_some(0),
+    };
+    let loses_part = match (old.tp, new.tp) {
+        (T::DateTime | T::Timestamp, T::Date | T::Duration | T::Year) | (T::Date, T::Duration | T::Year) => {
+            true
+        }
+        (T::Duration, T::Date | T::Year) => true,
+        (T::Float | T::Tiny | T::Short | T::Int24 | T::Year, T::Float) => false,
+        (T::LongLong, T::Double) | (_, T::Float) => true,
+        (T::NewDecimal, T::Double) => old.flen > 15,
+        _ => false,
+    };
+    let has_digits = !matches!(old.tp, T::Enum | T::Set);
+    loses_part || (has_digits && scale(new).is_some_and(|new| scale(old).is_none_or(|old| old > new)))
 }
 
 /// Has an ENUM or a SET more members than it had? Who goes by the old definition reads values without them, and writes those back.
@@ -104,6 +155,7 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
         for (old, new) in pairs {
             let differs = !is_read_alike(&old.field_type, &new.field_type)
                 || (new.is_generated() && old.generated.expression != new.generated.expression)
+                || (new.is_generated() && admits_more(&old.field_type, &new.field_type))
                 || new.generated.reads.keys().any(|name| differing.contains(name));
             if differs {
                 differing.insert(new.name.lower.clone());
@@ -113,6 +165,11 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
             return differing;
         }
     }
+}
+
+/// Returns whether a generated column may hold a value that was clipped to fit the old type, and fits the new one.
+fn admits_more(old: &FieldType, new: &FieldType) -> bool {
+    !old.holds_all_of(new) || (old.is_not_null() && !new.is_not_null())
 }
 
 /// Does an expression make the same of a value, whichever of the types it has?

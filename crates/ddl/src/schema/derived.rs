@@ -15,12 +15,16 @@ use crate::statement::{AlterAction, IndexSpec};
 /// A part of a key that takes more bytes is a TEXT.
 const MAX_PART_BYTES: i64 = 65_535;
 
-/// The action with what only the table can tell: which columns its expressions read, and what goes without a name.
-pub(super) fn settle(table: &TableInfo, action: &AlterAction) -> Result<AlterAction> {
+/// Completes an action with what only the table can tell: the columns that its expressions read, and missing names.
+/// `later` are the statement's remaining actions.
+pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterAction]) -> Result<AlterAction> {
     let mut action = action.clone();
     match &mut action {
         AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => {
-            define_column(&table.columns, column)?;
+            match column.is_generated() {
+                true => define_column(&final_columns(table, later), column)?,
+                false => define_column(&table.columns, column)?,
+            }
         }
         AlterAction::SetDefault {
             column,
@@ -32,6 +36,34 @@ pub(super) fn settle(table: &TableInfo, action: &AlterAction) -> Result<AlterAct
         _ => {}
     }
     Ok(action)
+}
+
+/// Returns the columns that expressions can name after the remaining actions, because a generated column may read a
+/// column that a later clause adds or renames.
+fn final_columns(table: &TableInfo, remaining: &[AlterAction]) -> Vec<ColumnInfo> {
+    let mut columns = table.columns.clone();
+    for action in remaining {
+        let named =
+            |columns: &[ColumnInfo], name: &Name| columns.iter().position(|c| c.name.lower == name.lower);
+        match action {
+            AlterAction::AddColumn { column, .. } => columns.push((**column).clone()),
+            AlterAction::ModifyColumn { name, column, .. } => {
+                if let Some(at) = named(&columns, name) {
+                    columns[at] = (**column).clone();
+                }
+            }
+            AlterAction::RenameColumn { from, to } => {
+                if let Some(at) = named(&columns, from) {
+                    columns[at].name = to.clone();
+                }
+            }
+            _ => {}
+        }
+    }
+    for (offset, column) in columns.iter_mut().enumerate() {
+        column.offset = offset;
+    }
+    columns
 }
 
 fn define_default(columns: &[ColumnInfo], column: &str, default: &str) -> Result<()> {
@@ -146,16 +178,14 @@ pub(super) fn hide_expressions(
             id: table.max_col_id,
             name: Name::new(hidden),
             offset: table.columns.len(),
-            field_type: match &made.array {
-                Some(array) => part_type(array)?,
-                None => part_type(made.expr.field_type())?,
-            },
+            field_type: part_type(&made)?,
             state,
             default: None,
             default_is_expr: false,
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            changing_name: None,
             first_id: None,
             generated: Generated {
                 reads: names_read(&table.columns, &made)
@@ -174,9 +204,26 @@ pub(super) fn hide_expressions(
     Ok(spec)
 }
 
-/// The type of a column that holds the values of an expression of type `ty`.
-fn part_type(ty: &FieldType) -> Result<FieldType> {
-    let mut ty = ty.clone();
+/// Derives the types of the hidden columns of expression indexes again, after the columns that they read have changed.
+/// Otherwise an index would clip the values of a column that has grown.
+pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -> Result<()> {
+    for at in 0..table.columns.len() {
+        let column = &table.columns[at];
+        let reads_changed = column.generated.reads.keys().any(|name| changed.contains(name));
+        if !column.generated.hidden || !reads_changed {
+            continue;
+        }
+        // An expression that has lost a column is reported by `check_readers`.
+        if let Ok(made) = TableExpr::new(&table.columns, &column.generated.expression, Owner::Index("")) {
+            table.columns[at].field_type = part_type(&made)?;
+        }
+    }
+    Ok(())
+}
+
+/// The type of a column that holds the values of an expression.
+fn part_type(made: &TableExpr) -> Result<FieldType> {
+    let mut ty = made.array.as_ref().unwrap_or(made.expr.field_type()).clone();
     let kept = ty.flags.0 & (FieldFlags::UNSIGNED | FieldFlags::BINARY);
     ty.flags = FieldFlags(kept);
     match ty.tp {
@@ -333,6 +380,23 @@ pub(super) fn begin_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
             _ => {}
         }
     }
+}
+
+/// Lets the job's new expressions find the columns that it renames by their new names.
+pub(super) fn begin_renames(table: &mut TableInfo, after: &TableInfo) {
+    for column in &mut table.columns {
+        let renamed = after
+            .column_by_id(column.id)
+            .filter(|new| new.name.lower != column.name.lower);
+        column.changing_name = renamed.map(|new| new.name.clone());
+    }
+}
+
+pub(super) fn end_renames(table: &mut TableInfo) {
+    table
+        .columns
+        .iter_mut()
+        .for_each(|column| column.changing_name = None);
 }
 
 /// Until the change is visible, what is new is computed from the columns that there are: it has to find them under the names that

@@ -1,11 +1,17 @@
 //! EXCHANGE PARTITION: may a table become a partition, and the partition the table?
 
-use ilmenite_catalog::{ColumnInfo, IndexInfo, Name, SchemaState, TableInfo};
+use std::collections::{BTreeMap, BTreeSet};
+
+use ilmenite_catalog::{ColumnInfo, Generated, IndexInfo, Name, TableInfo};
 use ilmenite_error::Error;
+use ilmenite_types::{Collation, FieldFlags, FieldType};
 
+use super::uncluster::make_key_plain;
+use super::undo::spec_of;
 use crate::error::Result;
+use crate::statement::IndexSpec;
 
-/// Rows and entries stay where they are, so both have to say the same of them. Returns where the partition stands among all.
+/// Checks that both tables have the same definition, and returns the position of the partition.
 pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) -> Result<usize> {
     let of = table.partition.as_ref().ok_or_else(Error::not_partitioned)?;
     if other.partition.is_some() {
@@ -22,6 +28,58 @@ pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableI
     }
     let unknown = || Error::unknown_partition(partition, &table.name);
     let at = of.find(&partition.original).ok_or_else(unknown)?;
+    let conditions = |table: &TableInfo| -> BTreeSet<String> {
+        let checks = table.checks.list.iter().filter(|check| check.enforced);
+        checks.map(|check| check.condition.clone()).collect()
+    };
+    let same = conditions(table) == conditions(other)
+        && table
+            .public_columns()
+            .map(column_definition)
+            .eq(other.public_columns().map(column_definition))
+        && key_definitions(table) == key_definitions(other);
+    match same {
+        true => Ok(at),
+        false => Err(Error::exchange_of_different().into()),
+    }
+}
+
+/// Returns what must be equal in two columns. As in MySQL, defaults and comments may differ.
+fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &Generated) {
+    let mut ty = column.field_type.clone();
+    ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
+    // Tables from older versions can have older weights for the same collation.
+    ty.collation = Collation::by_name(ty.collation.name()).unwrap_or(ty.collation);
+    (&column.name.lower, ty, &column.generated)
+}
+
+/// Returns the keys by name, without what only their history decides.
+fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
+    let mut table = table.clone();
+    make_key_plain(&mut table, 0);
+    let definition = |index: &IndexInfo| {
+        let mut spec = spec_of(&table, index)?;
+        (spec.name, spec.comment, spec.invisible, spec.implicit) = (None, String::new(), false, false);
+        for part in &mut spec.columns {
+            let name = if part.expression.is_some() {
+                ""
+            } else {
+                &part.column.lower
+            };
+            (part.column, part.column_id) = (Name::new(name), None);
+        }
+        Some(spec)
+    };
+    table
+        .indexes
+        .iter()
+        .map(|index| (index.name.lower.clone(), definition(index)))
+        .collect()
+}
+
+/// Returns whether two tables with the same definition also store rows and entries alike, so that they can swap their
+/// data without converting it.
+pub(crate) fn have_same_layout(table: &TableInfo, other: &TableInfo) -> bool {
     let kind = |table: &TableInfo| {
         (
             table.pk_is_handle,
@@ -29,44 +87,17 @@ pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableI
             table.common_handle_version,
         )
     };
-    let conditions = |table: &TableInfo| -> Vec<String> {
-        let checks = table.checks.list.iter().filter(|check| check.enforced);
-        checks.map(|check| check.condition.clone()).collect()
+    let is_same_column = |(one, other): (&ColumnInfo, &ColumnInfo)| {
+        one.id == other.id
+            && one.origin_default == other.origin_default
+            && one.field_type.collation == other.field_type.collation
     };
-    let same = kind(table) == kind(other)
-        && conditions(table) == conditions(other)
+    let has_same_entries = |index: &IndexInfo| {
+        let other = other.index(&index.name.lower);
+        other.is_some_and(|other| (other.id, other.value_version) == (index.id, index.value_version))
+    };
+    kind(table) == kind(other)
         && table.columns.len() == other.columns.len()
         && table.columns.iter().zip(&other.columns).all(is_same_column)
-        && table.indexes.len() == other.indexes.len()
-        && table.indexes.iter().all(|index| {
-            let other = other.index_by_id(index.id);
-            other.is_some_and(|other| is_same_index(index, other))
-        });
-    match same {
-        true => Ok(at),
-        false => Err(Error::exchange_of_different().into()),
-    }
-}
-
-fn is_same_column((one, other): (&ColumnInfo, &ColumnInfo)) -> bool {
-    let is_public = |column: &ColumnInfo| column.state == SchemaState::Public;
-    one.id == other.id
-        && one.name.lower == other.name.lower
-        && one.field_type == other.field_type
-        && one.generated == other.generated
-        && one.origin_default == other.origin_default
-        && is_public(one)
-        && is_public(other)
-}
-
-fn is_same_index(one: &IndexInfo, other: &IndexInfo) -> bool {
-    let is_public = |index: &IndexInfo| index.state == SchemaState::Public;
-    one.name.lower == other.name.lower
-        && one.columns == other.columns
-        && one.unique == other.unique
-        && one.primary == other.primary
-        && one.condition == other.condition
-        && one.value_version == other.value_version
-        && is_public(one)
-        && is_public(other)
+        && table.indexes.iter().all(has_same_entries)
 }

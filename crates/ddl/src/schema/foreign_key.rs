@@ -1,8 +1,8 @@
 //! Foreign keys: the keys they need in their own table, and how a table and the one it refers to find each other's rows.
 
 use ilmenite_catalog::{
-    ColumnId, ColumnInfo, ForeignKey, KeyOf, KeyPath, Name, ReferentialAction, Referral, SchemaState,
-    TableInfo,
+    ColumnId, ColumnInfo, ForeignKey, IndexInfo, KeyOf, KeyPath, Name, ReferentialAction, Referral,
+    SchemaState, TableInfo,
 };
 use ilmenite_error::Error;
 use ilmenite_types::TypeCode;
@@ -10,18 +10,20 @@ use ilmenite_types::TypeCode;
 use super::check_name;
 use super::compare::keeps_values;
 use crate::error::{DdlError, Result};
-use crate::statement::{ForeignKeySpec, IndexPart, IndexSpec};
+use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
+
+/// Returns whether the key can serve a foreign key on these columns.
+fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
+    key.condition.is_none()
+        && key.columns.len() >= columns.len()
+        && key.columns.iter().zip(columns).all(|(part, column)| {
+            let whole = part.length.is_none() && part.expression.is_none() && !part.descending;
+            whole && part.column.lower == column.lower
+        })
+}
 
 /// The keys as given, with one more for each foreign key whose columns none begins with, where it stands.
 pub(super) fn with_needed_keys(given: &[IndexSpec], foreign: &[ForeignKeySpec]) -> Vec<IndexSpec> {
-    let begins = |key: &IndexSpec, columns: &[Name]| {
-        key.condition.is_none()
-            && key.columns.len() >= columns.len()
-            && key.columns.iter().zip(columns).all(|(part, column)| {
-                let whole = part.length.is_none() && part.expression.is_none() && !part.descending;
-                whole && part.column.lower == column.lower
-            })
-    };
     let mut needed: Vec<(usize, IndexSpec)> = Vec::new();
     for (at, spec) in foreign.iter().enumerate() {
         let columns = &spec.columns;
@@ -41,7 +43,7 @@ pub(super) fn with_needed_keys(given: &[IndexSpec], foreign: &[ForeignKeySpec]) 
 }
 
 /// The key that the foreign key has made for it.
-pub fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
+fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     let part = |column: &Name| IndexPart {
         column: column.clone(),
         column_id: None,
@@ -59,6 +61,45 @@ pub fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
         if_not_exists: false,
         condition: None,
         global: false,
+        implicit: true,
+    }
+}
+
+/// Returns what must happen to implicit indexes before the action. As in MySQL, a new foreign key gets an index if it has
+/// none, and an implicit index is replaced by any later index that begins with its columns.
+pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) -> Vec<AlterAction> {
+    let replaced_by = |new: &IndexSpec| -> Vec<&IndexInfo> {
+        let is_skipped = new.if_not_exists
+            && new
+                .name
+                .as_ref()
+                .is_some_and(|name| table.index(&name.lower).is_some());
+        let is_covered = |index: &&IndexInfo| {
+            let columns: Vec<Name> = index.columns.iter().map(|part| part.name.clone()).collect();
+            index.implicit && !is_skipped && begins(new, &columns)
+        };
+        table.indexes.iter().filter(is_covered).collect()
+    };
+    let drop = |index: &IndexInfo| AlterAction::DropIndex {
+        name: index.name.clone(),
+        if_exists: false,
+    };
+    match action {
+        AlterAction::AddIndex(spec) => replaced_by(spec).into_iter().map(drop).collect(),
+        AlterAction::AddForeignKey(spec) => {
+            let ids: Option<Vec<ColumnId>> = spec
+                .columns
+                .iter()
+                .map(|name| Some(table.column(&name.lower)?.id))
+                .collect();
+            if ids.is_some_and(|ids| table.path_by(&ids).is_some()) {
+                return Vec::new();
+            }
+            let key = needed_key(spec);
+            let shorter = replaced_by(&key).into_iter().map(drop);
+            shorter.chain([AlterAction::AddIndex(key.clone())]).collect()
+        }
+        _ => Vec::new(),
     }
 }
 
@@ -112,8 +153,16 @@ pub(super) fn add_foreign_key(
         return Err(DdlError::DuplicateForeignKey { name: name.original });
     }
     foreign.max_id += 1;
-    let key = ForeignKey {
-        id: foreign.max_id,
+    let key = foreign_key_of(spec, foreign.max_id, name, state);
+    own_columns(table, &key)?;
+    let id = key.id;
+    table.foreign_keys.own.push(key);
+    Ok(id)
+}
+
+pub(super) fn foreign_key_of(spec: &ForeignKeySpec, id: i64, name: Name, state: SchemaState) -> ForeignKey {
+    ForeignKey {
+        id,
         name,
         ref_schema: spec.ref_schema.clone(),
         ref_table: spec.ref_table.clone(),
@@ -124,12 +173,9 @@ pub(super) fn add_foreign_key(
         state,
         version: 1,
         parent: None,
+        column_ids: Vec::new(),
         unknown: Default::default(),
-    };
-    own_columns(table, &key)?;
-    let id = key.id;
-    table.foreign_keys.own.push(key);
-    Ok(id)
+    }
 }
 
 /// The columns that refer, if they are as the foreign key needs them.

@@ -66,6 +66,7 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         value_version: 1,
         readable_since: 0,
         building_job: None,
+        implicit: spec.implicit,
         global,
         unknown: Default::default(),
     })

@@ -4,12 +4,13 @@ use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, Sche
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use super::column::{default_if_required, implicit_default, is_text, place_column};
-use super::derived::put_check;
-use super::retype::{end_retype, settle_copy};
+use super::derived::{end_renames, put_check, retype_hidden_columns};
+use super::foreign_key::foreign_key_of;
+use super::retype::{end_retype, length_in, settle_copy};
 use super::subjob::SubJob;
 use super::{recompute_key_flags, reorder_columns};
 use crate::error::{DdlError, Result};
-use crate::statement::{AlterAction, ColumnPosition};
+use crate::statement::{AlterAction, ColumnPosition, ForeignKeySpec};
 
 /// The one step in which the change becomes visible. What is dropped goes to write-only, behind everything of the same
 /// name that stays. Does not touch the table's schema or name (`RenameTable`) nor its allocator (`AutoIncrement`).
@@ -26,6 +27,7 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
         publish_one(table, subjob)?;
     }
     end_retype(table);
+    end_renames(table);
     for column in &mut table.columns {
         // All rows were found to fit the new type: so none of them reads as what does not.
         if is_unreadable(column) && !damaged.contains(&column.id) {
@@ -54,10 +56,14 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
     match &subjob.action {
         AlterAction::AddIndex(spec) => add_index(table, index_id, spec.primary)?,
         AlterAction::RestoreIndex { id, .. } => restore_index(table, *id)?,
-        AlterAction::RenameIndex { to, .. } => index_mut(table, index_id)?.name = to.clone(),
+        AlterAction::RenameIndex { to, .. } => {
+            let index = index_mut(table, index_id)?;
+            (index.name, index.implicit) = (to.clone(), false);
+        }
         AlterAction::IndexVisibility { invisible, .. } => index_mut(table, index_id)?.invisible = *invisible,
         AlterAction::AddColumn { position, .. } => {
             column_mut(table, column_id)?.state = SchemaState::Public;
+            table.kept_columns.retain(|kept| kept.column.id != column_id);
             place_column(table, column_id, position.as_ref())?;
         }
         AlterAction::DropColumn { name, .. } => {
@@ -91,21 +97,13 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
             collate,
             columns,
         } => {
-            table.charset = charset.clone();
-            table.collate = collate.clone();
+            (table.charset, table.collate) = (charset.clone(), collate.clone());
             if *columns {
-                let collation = Collation::stored(charset, collate);
-                for column in table.columns.iter_mut().filter(|c| is_text(c)) {
-                    make_room(&mut column.field_type, collation);
-                    set_collation(&mut column.field_type, collation);
-                }
+                convert_texts(table, Collation::stored(charset, collate))?;
             }
         }
-        AlterAction::AddForeignKey(_) => {
-            let mut keys = table.foreign_keys.own.iter_mut();
-            if let Some(key) = keys.find(|key| Some(key.id) == subjob.foreign_key_id) {
-                key.state = SchemaState::Public;
-            }
+        AlterAction::AddForeignKey(spec) => {
+            add_foreign_key(table, subjob.foreign_key_id.unwrap_or_default(), spec)
         }
         AlterAction::DropForeignKey { .. } => {
             let dropped = subjob.foreign_key_id;
@@ -133,6 +131,33 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         | AlterAction::RenameTable(_) => {}
     }
     Ok(())
+}
+
+fn convert_texts(table: &mut TableInfo, collation: Collation) -> Result<()> {
+    for column in table.columns.iter_mut().filter(|c| is_text(c)) {
+        make_room(&mut column.field_type, collation);
+        set_collation(&mut column.field_type, collation);
+    }
+    let texts = table.public_columns().filter(|c| is_text(c));
+    let texts: Vec<String> = texts.map(|c| c.name.lower.clone()).collect();
+    retype_hidden_columns(table, &texts)
+}
+
+/// The key is in the table already if the job has validated it.
+fn add_foreign_key(table: &mut TableInfo, id: i64, spec: &ForeignKeySpec) {
+    let keys = &mut table.foreign_keys.own;
+    match keys.iter_mut().find(|key| key.id == id) {
+        Some(key) => {
+            key.state = SchemaState::Public;
+            key.column_ids.clear();
+        }
+        None => keys.push(foreign_key_of(
+            spec,
+            id,
+            spec.name.clone().unwrap_or_default(),
+            SchemaState::Public,
+        )),
+    }
 }
 
 fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
@@ -191,8 +216,8 @@ fn modify_column(
 ) -> Result<()> {
     let column = column_mut(table, id)?;
     column.name = new.name.clone();
-    let collation = column.field_type.collation;
-    column.field_type = new.field_type.clone();
+    let old_type = std::mem::replace(&mut column.field_type, new.field_type.clone());
+    let (collation, offset) = (old_type.collation, column.offset);
     if collation.name() == new.field_type.collation.name() {
         // With the weights that its keys are made of.
         column.field_type.collation = collation;
@@ -201,6 +226,12 @@ fn modify_column(
     column.default_is_expr = new.default_is_expr;
     column.comment = new.comment.clone();
     column.generated = new.generated.clone();
+    // A prefix that covers the whole column becomes the whole column, and stays so when the column grows.
+    let parts = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
+    for part in parts.filter(|part| part.offset == offset) {
+        part.length = length_in(length_in(part.length, &old_type), &new.field_type);
+    }
+    retype_hidden_columns(table, std::slice::from_ref(&new.name.lower))?;
     // The column that is the handle is known by this flag alone.
     let is_handle = table.pk_is_handle && table.handle_column().is_none();
     column_mut(table, id)?

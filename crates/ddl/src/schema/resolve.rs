@@ -204,9 +204,6 @@ fn drop_column(table: &TableInfo, name: &Name, if_exists: bool) -> Result<Found,
         return refuse(if_exists, DdlError::CannotDrop { name });
     };
     let index_ids = indexes_of_dropped(table, column);
-    if table.public_columns().count() == 1 {
-        return Err(DdlError::CannotDropAllColumns.into());
-    }
     Ok(Found {
         index_ids,
         ..Found::column(column.id)

@@ -153,6 +153,7 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
             ..generated
         },
         changing_type: None,
+        changing_name: None,
         first_id: None,
         unknown: Default::default(),
     };
@@ -241,6 +242,7 @@ fn copy_indexes(
             comment: index.comment.clone(),
             condition: None,
             global: index.is_global(),
+            implicit: index.implicit,
             if_not_exists: false,
         };
         if known.is_some() {
@@ -284,7 +286,7 @@ fn parts_in(
 }
 
 /// Of part of an index: a prefix as long as the column is all of it.
-fn length_in(length: i32, ty: &FieldType) -> i32 {
+pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
     match ty.is_string() && (ty.is_blob() || length < ty.flen) {
         true => length,
         false => -1,

@@ -1,7 +1,7 @@
-//! ADD COLUMN … AUTO_INCREMENT PRIMARY KEY. Rows of a table without a clustered key lie by numbers that say nothing: from then on
-//! these are the column's values. Nothing is written, and the switch is made with the table for itself.
+//! ADD COLUMN … AUTO_INCREMENT PRIMARY KEY. A table without a clustered key stores its rows by generated row ids, which
+//! become the column's values without any write. If the row ids cannot serve, the worker renumbers the rows first.
 
-use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
 use super::remove_column;
@@ -31,9 +31,24 @@ pub(super) fn begin_numbering(
             )));
         }
     };
+    let column_name = column.name.clone();
     subjobs.retain(|subjob| subjob.added_index() != Some(key));
     for table in [&mut *table, &mut *after] {
         table.indexes.retain(|index| index.id != key);
+    }
+    let is_it = |name: &Name| name.lower == column_name.lower;
+    let mut new_keys = after
+        .foreign_keys
+        .own
+        .iter()
+        .filter(|key| table.foreign_keys.by_id(key.id).is_none());
+    if new_keys.any(|key| {
+        key.columns.iter().any(is_it)
+            || (key.ref_table.lower == table.name.lower && key.ref_columns.iter().any(is_it))
+    }) {
+        return Err(DdlError::unsupported(format!(
+            "adding AUTO_INCREMENT column '{column_name}' and a foreign key on it in one statement: add the column first"
+        )));
     }
     remove_column(table, Some(id))?;
     Ok(Some(id))
@@ -49,13 +64,14 @@ pub(super) fn cluster_by(table: &mut TableInfo, id: ColumnId) {
 
 /// Of a table without rows: none has a key that was once made of columns, and has to be kept.
 pub fn forget_row_keys(table: &mut TableInfo) {
+    table.keyed_row_ids = false;
     if table.has_common_row_ids() {
         table.common_handle_version = 0;
     }
 }
 
 /// What rows' keys say becomes what the change makes of it. `leaves_key`: that of a primary key ends. Nobody else uses the table.
-pub fn change_row_keys(table: &mut TableInfo, leaves_key: bool, subjobs: &[SubJob]) {
+pub(crate) fn change_row_keys(table: &mut TableInfo, leaves_key: bool, subjobs: &[SubJob]) {
     if leaves_key {
         uncluster(table);
     }

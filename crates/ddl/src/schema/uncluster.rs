@@ -74,6 +74,7 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
             value_version: 1,
             readable_since: 0,
             building_job: None,
+            implicit: false,
             global: Default::default(),
             unknown: Default::default(),
         };
@@ -103,4 +104,5 @@ pub(super) fn uncluster(table: &mut TableInfo) {
     }
     table.pk_is_handle = false;
     table.is_common_handle = false;
+    table.keyed_row_ids = true;
 }

@@ -1,13 +1,16 @@
 //! What takes a change back. It is noted when the change is made, by ids, with what the change made of them: so an undo finds them
 //! under whatever name, and refuses where somebody has changed them again.
 
-use ilmenite_catalog::{ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_types::{DateFlags, Datum, FieldFlags};
 
 use super::subjob::SubJob;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::statement::{AlterAction, ColumnDefault, IndexPart, IndexSpec, Reversible, TableName, Undo};
+use crate::statement::{
+    AlterAction, ColumnDefault, ColumnPosition, DdlStatement, IndexPart, IndexSpec, Reversible, TableName,
+    Undo,
+};
 
 impl ColumnDefault {
     fn of(column: &ColumnInfo) -> Self {
@@ -26,8 +29,24 @@ pub(crate) fn reversible(
     name: &TableName,
     subjobs: &[SubJob],
 ) -> Option<Vec<Reversible>> {
-    let done = subjobs.iter().filter(|subjob| subjob.skipped.is_none());
-    done.map(|subjob| {
+    let dropped: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::dropped_column).collect();
+    let has_dropped = |index: &IndexInfo| {
+        index
+            .columns
+            .iter()
+            .any(|part| dropped.contains(&before.columns[part.offset].id))
+    };
+    // An index that loses one of its columns is rebuilt. `dropped_columns` accounts for that.
+    let loses_column = |subjob: &SubJob| {
+        let rebuilt = subjob.stands_in_for.filter(|_| subjob.added_index().is_some());
+        rebuilt
+            .and_then(|id| before.index_by_id(id))
+            .is_some_and(has_dropped)
+    };
+    let is_other = |subjob: &&SubJob| {
+        subjob.skipped.is_none() && subjob.dropped_column().is_none() && !loses_column(subjob)
+    };
+    let others = subjobs.iter().filter(is_other).map(|subjob| {
         let id = subjob.index_id.unwrap_or_default();
         match &subjob.action {
             _ if subjob.stands_in_for.is_some() => None,
@@ -60,18 +79,69 @@ pub(crate) fn reversible(
             }),
             _ => None,
         }
-    })
-    .collect()
+    });
+    let mut changes = dropped_columns(before, subjobs)?;
+    changes.extend(others.collect::<Option<Vec<_>>>()?);
+    Some(changes)
+}
+
+/// Returns the changes that restore the dropped columns with their indexes and constraints. Returns `None` if a column was
+/// part of the primary key or had AUTO_INCREMENT, because rows inserted since would have no valid value for it.
+fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversible>> {
+    let is_dropped = |column: &ColumnInfo| {
+        subjobs
+            .iter()
+            .any(|subjob| subjob.dropped_column() == Some(column.id))
+    };
+    let mut changes = Vec::new();
+    // An undo applies the changes in reverse, and must restore the leftmost column first.
+    for column in before.columns.iter().rev().filter(|column| is_dropped(column)) {
+        let flags = column.field_type.flags;
+        if flags.has(FieldFlags::PRI_KEY) || flags.has(FieldFlags::AUTO_INCREMENT) {
+            return None;
+        }
+        changes.push(Reversible::DropColumn {
+            column: Box::new(column.clone()),
+            after: before.columns[..column.offset]
+                .iter()
+                .rev()
+                .map(ColumnInfo::lineage)
+                .collect(),
+        });
+        let is_about_it =
+            |check: &&CheckInfo| matches!(&check.columns[..], [only] if only.lower == column.name.lower);
+        let checks = before.checks.list.iter().filter(is_about_it);
+        changes.extend(checks.map(|check| Reversible::DropCheck(Box::new(check.clone()))));
+    }
+    for index in before.indexes.iter().rev() {
+        let is_named = |subjob: &SubJob| {
+            matches!(subjob.action, AlterAction::DropIndex { .. }) && subjob.index_id == Some(index.id)
+        };
+        if subjobs.iter().any(is_named)
+            || !index
+                .columns
+                .iter()
+                .any(|part| is_dropped(&before.columns[part.offset]))
+        {
+            continue;
+        }
+        changes.push(Reversible::DropIndex(index.id, Box::new(spec_of(before, index)?)));
+        let rebuilds = subjobs
+            .iter()
+            .filter(|subjob| subjob.stands_in_for == Some(index.id));
+        changes.extend(rebuilds.filter_map(SubJob::added_index).map(Reversible::AddIndex));
+    }
+    Some(changes)
 }
 
 /// As a statement would ask for it.
-fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
+pub(super) fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
     let parts = index.columns.iter().map(|part| {
         let column = table.columns.get(part.offset)?;
         let is_hidden = column.generated.hidden;
         Some(IndexPart {
             column: column.name.clone(),
-            column_id: (!is_hidden).then_some(column.first_id.unwrap_or(column.id)),
+            column_id: (!is_hidden).then_some(column.lineage()),
             length: u32::try_from(part.length).ok(),
             expression: is_hidden.then(|| column.generated.expression.clone()),
             descending: part.descending,
@@ -81,22 +151,27 @@ fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         name: Some(index.name.clone()),
         columns: parts.collect::<Option<_>>()?,
         unique: index.unique,
-        primary: false,
+        primary: index.primary,
         invisible: index.invisible,
         comment: index.comment.clone(),
         if_not_exists: false,
         condition: Some(index.condition.clone()).filter(|condition| !condition.is_empty()),
         global: index.global.given,
+        implicit: index.implicit,
     })
 }
 
 /// The index as a statement would ask for it now; or why none can.
-fn by_present_names(spec: &IndexSpec, table: &TableInfo) -> std::result::Result<IndexSpec, String> {
+fn by_present_names(
+    spec: &IndexSpec,
+    table: &TableInfo,
+    restored: &[&ColumnInfo],
+) -> std::result::Result<IndexSpec, String> {
     let mut spec = spec.clone();
     spec.global &= table.partition.is_some();
     for part in &mut spec.columns {
         if let Some(id) = part.column_id.take() {
-            let mut columns = table.public_columns();
+            let mut columns = table.public_columns().chain(restored.iter().copied());
             let column = columns.find(|column| column.id == id || column.first_id == Some(id));
             let gone = || format!("column '{}' has gone since", part.column);
             part.column = column.ok_or_else(gone)?.name.clone();
@@ -105,21 +180,53 @@ fn by_present_names(spec: &IndexSpec, table: &TableInfo) -> std::result::Result<
     Ok(spec)
 }
 
+impl DdlStatement {
+    /// Returns an undo that restores a column without the unique indexes and CHECK constraints, and their names.
+    /// Rows inserted since the drop all have the default and may violate them, which must not make the column unrecoverable.
+    pub fn without_restored_constraints(&self) -> Option<(DdlStatement, Vec<Name>)> {
+        let DdlStatement::AlterTable { table, actions } = self else {
+            return None;
+        };
+        let constraint = |action: &AlterAction| match action.undone()? {
+            Reversible::DropCheck(check) => Some(check.name.clone()),
+            Reversible::DropIndex(_, spec) if spec.unique => spec.name.clone(),
+            _ => None,
+        };
+        let restores_column =
+            |action: &AlterAction| matches!(action.undone(), Some(Reversible::DropColumn { .. }));
+        let names: Vec<Name> = actions.iter().filter_map(constraint).collect();
+        let statement = DdlStatement::AlterTable {
+            table: table.clone(),
+            actions: actions
+                .iter()
+                .filter(|action| constraint(action).is_none())
+                .cloned()
+                .collect(),
+        };
+        (!names.is_empty() && actions.iter().any(restores_column)).then_some((statement, names))
+    }
+}
+
 impl Reversible {
-    /// Is what the job did still as it left it?
-    pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo) -> bool {
+    /// Is what the job did still as it left it? `all` are all changes of the job.
+    pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[Reversible]) -> bool {
         let undo = Undo {
             job,
             table: table.id,
             change: self.clone(),
         };
-        undo.action(table).is_ok()
+        undo.action(table, all).is_ok()
     }
 }
 
 impl Undo {
-    /// The action that does it to the table as it is now.
-    pub(super) fn action(&self, table: &TableInfo) -> Result<AlterAction> {
+    /// The action that does it to the table as it is now. `all` are all changes that are undone together.
+    pub(super) fn action(&self, table: &TableInfo, all: &[Reversible]) -> Result<AlterAction> {
+        let restored = all.iter().filter_map(|change| match change {
+            Reversible::DropColumn { column, .. } => Some(&**column),
+            _ => None,
+        });
+        let restored: Vec<&ColumnInfo> = restored.collect();
         let refuse = |reason: String| DdlError::CannotUndo { id: self.job, reason };
         if table.id != self.table {
             return Err(refuse("its table has gone, or was emptied, since".into()));
@@ -150,7 +257,7 @@ impl Undo {
                 None if table.index_by_id(*id).is_some() => {
                     return Err(refuse("the index is there again".into()));
                 }
-                None => AlterAction::AddIndex(by_present_names(spec, table).map_err(refuse)?),
+                None => AlterAction::AddIndex(by_present_names(spec, table, &restored).map_err(refuse)?),
             },
             Reversible::RenameIndex { id, from, to } => {
                 if index(*id)?.name != *to {
@@ -198,6 +305,43 @@ impl Undo {
                 }
                 AlterAction::RenameTable(from.clone())
             }
+            Reversible::DropColumn { column, after } => {
+                restore_column(table, column, after, &restored).map_err(refuse)?
+            }
+            Reversible::DropCheck(check) => AlterAction::AddCheck((**check).clone()),
         })
     }
+}
+
+/// Returns the action that puts a dropped column back behind the nearest of its former predecessors that still exists.
+fn restore_column(
+    table: &TableInfo,
+    column: &ColumnInfo,
+    after: &[ColumnId],
+    restored: &[&ColumnInfo],
+) -> std::result::Result<AlterAction, String> {
+    if !column.is_generated() && table.kept_column(column.id).is_none() {
+        return Err(format!(
+            "the values of column '{}' are no longer retained",
+            column.name
+        ));
+    }
+    if table.column(&column.name.lower).is_some() {
+        return Err(format!(
+            "another column is named '{}' now; rename it first",
+            column.name
+        ));
+    }
+    let existing = |lineage: &ColumnId| {
+        let mut columns = table.public_columns().chain(restored.iter().copied());
+        columns.find(|other| other.lineage() == *lineage)
+    };
+    let predecessor = after.iter().find_map(existing);
+    Ok(AlterAction::AddColumn {
+        column: Box::new(column.clone()),
+        position: Some(predecessor.map_or(ColumnPosition::First, |other| {
+            ColumnPosition::After(other.name.clone())
+        })),
+        if_not_exists: false,
+    })
 }

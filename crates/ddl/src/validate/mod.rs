@@ -19,6 +19,7 @@
 //! 3. its publishing in `schema::publish_alter`.
 
 mod foreign_keys;
+mod index_parts;
 mod kind;
 mod look;
 mod new_checks;
@@ -27,6 +28,7 @@ mod rewrite;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_base::ErrorClass;
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_store::KvBatch;
@@ -49,8 +51,16 @@ pub(crate) trait RowCheck: Send {
 /// All that is to be checked of the rows of a table, by the state of its rules.
 fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
-    if let Some(types) = ilmenite_table::NewTypes::of(&meta.table)? {
-        checks.push(Box::new(new_types::NewTypesCheck::new(types)));
+    if !meta.only_foreign_keys {
+        if let Some(types) = ilmenite_table::NewTypes::of(&meta.table)? {
+            checks.push(Box::new(new_types::NewTypesCheck::new(types)));
+        }
+        if let Some(parts) = index_parts::IndexPartsCheck::new(&meta.table)? {
+            checks.push(Box::new(parts));
+        }
+        if let Some(new) = ilmenite_table::NewChecks::of(&meta.table)? {
+            checks.push(Box::new(new));
+        }
     }
     let all = meta
         .import
@@ -60,9 +70,6 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
         checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
             orphans, engine, meta,
         )));
-    }
-    if let Some(new) = ilmenite_table::NewChecks::of(&meta.table)? {
-        checks.push(Box::new(new));
     }
     Ok(checks)
 }
@@ -76,6 +83,23 @@ pub(crate) struct Violation {
     pub rule: String,
     /// The values that break it, as text.
     pub values: String,
+}
+
+impl Violation {
+    /// Turns the failure to compute a value of row `at` into a violation, if the row's values are the cause.
+    fn of_expression(at: usize, error: ilmenite_table::Error) -> Result<Option<Violation>, TaskError> {
+        match error {
+            ilmenite_table::Error::Expression(error) if error.class() == ErrorClass::User => {
+                Ok(Some(Violation {
+                    at,
+                    error: error.into(),
+                    rule: String::new(),
+                    values: String::new(),
+                }))
+            }
+            error => Err(DdlError::from(error).into()),
+        }
+    }
 }
 
 /// Rows as they are stored. Values cut out of them share their memory.

@@ -2,17 +2,16 @@
 //!
 //! They are ingested *at the snapshot they were read at*. Whatever was written since lies above, and has those columns already;
 //! the same rows ingested again change nothing; and garbage collection is held at the snapshot, so that no row comes back that was
-//! deleted since.
+//! deleted since. The task `finish` then verifies the new values at a fresh snapshot.
 
 use async_trait::async_trait;
-use ilmenite_base::ErrorClass;
 use ilmenite_store::KvBatch;
-use ilmenite_table::{Error, Extension};
+use ilmenite_table::Extension;
 use ilmenite_task::TaskError;
 
 use super::{RowCheck, Rows, Violation};
 use crate::backfill::meta::BuildMeta;
-use crate::error::{DdlError, Result};
+use crate::error::Result;
 
 pub(super) struct Rewriting {
     extension: Extension,
@@ -25,11 +24,13 @@ impl Rewriting {
     /// `None`: rows have all there is.
     pub(super) fn new(meta: &BuildMeta) -> Result<Option<Self>> {
         let extension = Extension::of_new_columns(&meta.table)?;
-        Ok((!extension.is_empty()).then(|| Rewriting {
-            extension,
-            written: KvBatch::new(),
-            longer: Vec::new(),
-        }))
+        Ok(
+            (!extension.is_empty() && !meta.only_foreign_keys).then(|| Rewriting {
+                extension,
+                written: KvBatch::new(),
+                longer: Vec::new(),
+            }),
+        )
     }
 
     /// Puts what was written in the place of those rows, of all that were seen last.
@@ -65,15 +66,7 @@ impl RowCheck for Rewriting {
             {
                 Ok(longer) if longer == row => {}
                 Ok(longer) => self.written.push(rows.key(at), longer),
-                Err(Error::Expression(error)) if error.class() == ErrorClass::User => {
-                    return Ok(Some(Violation {
-                        at,
-                        error: error.into(),
-                        rule: String::new(),
-                        values: String::new(),
-                    }));
-                }
-                Err(error) => return Err(DdlError::from(error).into()),
+                Err(error) => return Violation::of_expression(at, error),
             }
         }
         Ok(None)

@@ -71,10 +71,13 @@ impl Worker {
             table,
             snapshot: job.snapshot,
             use_cloud_storage: job.reorg.use_cloud_storage,
+            always_writes_runs: job.always_writes_runs(),
             verify: job.reorg.verify,
             import,
             rows: job.estimated.map_or(0, |cost| cost.rows),
             layout: job.layout.clone(),
+            // A job that builds indexes validates everything else during the build.
+            only_foreign_keys: job.stage == Stage::Validating && job.builds_indexes(),
             partition: None,
         };
         Ok(value(&meta)?)

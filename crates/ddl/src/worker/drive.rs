@@ -111,11 +111,7 @@ impl Worker {
                 return Ok(Round::End);
             }
             JobState::Cancelling if job.stage == Stage::Begin => {
-                let mut next = job.clone();
-                next.state = JobState::Cancelled;
-                next.stage = Stage::Finish;
-                next.error.get_or_insert(DdlError::JobCancelled);
-                self.write(stored, next, term, Action::JobOnly).await?;
+                self.cancel_unstarted(stored, term).await?;
                 return Ok(Round::Next);
             }
             // Nothing was written in the first state: no need to wait for anyone.
@@ -188,9 +184,21 @@ impl Worker {
                 return Ok(Round::End);
             }
         };
-        let action = self.postponed(job, action).await?;
+        let action = match self.postponed(job, action).await? {
+            Action::Publish if job.foreign_keys_wait => Action::AddForeignKeys,
+            Action::Publish => self.copy_before_publish(&mut next, term, interrupt).await?,
+            action => action,
+        };
         self.write(stored, next, term, action).await?;
         Ok(Round::Next)
+    }
+
+    async fn cancel_unstarted(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
+        let mut next = stored.value.clone();
+        (next.state, next.stage) = (JobState::Cancelled, Stage::Finish);
+        next.error.get_or_insert(DdlError::JobCancelled);
+        self.write(stored, next, term, Action::JobOnly).await?;
+        Ok(())
     }
 
     async fn cancel_at_once(
@@ -273,6 +281,8 @@ impl Worker {
             Action::StartValidation | Action::StartFinish => table = Some(step.table_built().await?),
             Action::Touch(stage) => step.touch_table(stage).await?,
             Action::Postpone => step.postpone().await?,
+            Action::AddForeignKeys => step.add_waiting_foreign_keys().await?,
+            Action::LockForCopy => step.lock_for_copy().await?,
             Action::Publish => step.publish().await?,
             Action::Drop => step.drop_further().await?,
             Action::BeginRollback => step.begin_rollback().await?,

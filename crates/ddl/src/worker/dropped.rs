@@ -16,7 +16,7 @@ use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::job::{DeleteRange, DroppedTable, JobType, Rows, delete_range_key, dropped_key};
 use crate::schema::{check_database_name, check_table_name, rename_constraints};
-use crate::statement::{JobWarning, NewDatabase, TableName};
+use crate::statement::{DdlStatement, JobWarning, NewDatabase, TableName};
 
 impl Step<'_> {
     /// Its keys go: at once, or when nobody may want it back any more.
@@ -29,6 +29,7 @@ impl Step<'_> {
             job: self.job.id,
             schema: schema.name.clone(),
             dropped_schema: (self.job.kind == JobType::DropSchema).then(|| schema.clone()),
+            name_reused: false,
             table: table.clone(),
             last_auto_id: Meta::new(self.txn).auto_id(schema.id, table.id).await?,
             until_ms: self.txn.start_ts().millis() + self.job.undo_seconds * 1000,
@@ -156,11 +157,28 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Those whose time is not over: of this job, or of any.
+    /// A database was created: marks the dropped tables of earlier databases with its name.
+    pub(super) async fn note_name_reused(&mut self, name: &Name) -> Result<()> {
+        // A database that is restored under its own name is the same one.
+        if matches!(&self.job.statement, DdlStatement::RecoverDatabase { name: was, .. } if was.lower == name.lower)
+        {
+            return Ok(());
+        }
+        for mut row in Rows::new(self.txn.store().clone()).dropped_tables().await? {
+            if row.value.schema.lower == name.lower && !row.value.name_reused {
+                row.value.name_reused = true;
+                self.txn.put(row.key, encode(&row.value)?, Check::Unchanged)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the dropped tables that the job's user may recover: those that `job` dropped, or all.
     async fn kept_tables(&self, job: Option<JobId>) -> Result<Vec<Stored<DroppedTable>>> {
         let now_ms = self.txn.start_ts().millis();
         let mut rows = Rows::new(self.txn.store().clone()).dropped_tables().await?;
         rows.retain(|row| row.value.until_ms > now_ms && job.is_none_or(|job| job == row.value.job));
+        rows.retain(|row| !row.value.name_reused || self.job.by_administrator);
         Ok(rows)
     }
 
@@ -188,10 +206,10 @@ impl Step<'_> {
 }
 
 impl Worker {
-    /// Dropped tables that are kept no longer than `until_ms`: their keys are put down for deletion.
-    pub(super) async fn give_up_dropped(&self, until_ms: u64) -> Result<()> {
+    /// Schedules the data of the dropped tables that are due for deletion.
+    pub(super) async fn give_up_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
         for stored in self.rows.dropped_tables().await? {
-            if stored.value.until_ms > until_ms {
+            if !is_due(&stored.value) {
                 continue;
             }
             let id = stored.value.table.id;

@@ -388,7 +388,7 @@ impl Worker {
                     bytes,
                     sorters,
                     sorter_bytes: sorter_bytes as usize,
-                    in_memory_allowed: !job.statement.imports(),
+                    in_memory_allowed: !job.statement.imports() && !job.always_writes_runs(),
                     merger_bytes: slot_bytes as usize,
                     ranges: bytes.div_ceil(target).max(1),
                     reader_bytes: merge_budget_bytes(slot_bytes),

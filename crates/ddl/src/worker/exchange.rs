@@ -8,6 +8,7 @@ use super::Worker;
 use super::outcome::{Action, StepError, StepResult};
 use crate::error::DdlError;
 use crate::job::{Job, Stage};
+use crate::schema::have_same_layout;
 use crate::statement::{DdlStatement, PartitionChange};
 
 impl Worker {
@@ -39,6 +40,10 @@ impl Worker {
         // One whose definition cannot be read seems to have no partitions.
         view.check_usable(table)?;
         view.check_usable(with)?;
+        if !have_same_layout(table, with) {
+            // These rows are checked once they are converted.
+            return Ok(());
+        }
         let of = table.partition.as_ref();
         let id = of.and_then(|of| Some(of.definitions[of.find(&partition.original)?].id));
         let Some(id) = id else { return Ok(()) };

@@ -12,7 +12,6 @@ use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
 use crate::import::{ImportInto, OnDuplicate, Remarks};
 use crate::job::{Job, Stage};
-use crate::schema::forget_row_keys;
 use crate::statement::{JobWarning, TableName, Verify};
 
 /// All is read and ingested: the job keeps what was made, and says first of all how many rows were left out. An error where these
@@ -266,7 +265,8 @@ impl Step<'_> {
         Ok(table)
     }
 
-    /// Another table of the same definition.
+    /// Creates another table of the same definition. It keeps the kind of row ids even if it is empty, because rows are
+    /// encoded by the existing table.
     async fn begin_successor(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<TableInfo> {
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let created = self.job.statement.as_import()?.creates.as_deref();
@@ -274,9 +274,6 @@ impl Step<'_> {
         self.names.number(self.txn, &mut new).await?;
         new.kept_indexes.clear();
         let with_rows = self.with_rows(table).await?;
-        if with_rows.is_empty() {
-            forget_row_keys(&mut new);
-        }
         if let Some(import) = self.job.statement.import_mut() {
             check_replacing(import, table, &with_rows)?;
             let is_as_seen =
@@ -323,24 +320,13 @@ impl Step<'_> {
         // RECOVER TABLE BY JOB says no name, and so has not waited for a job that is to create one.
         let name = self.job.statement.as_import()?.table.clone();
         self.check_rename(&old, &name).await?;
-        new.foreign_keys.referred_by.clear();
-        for key in &mut new.foreign_keys.own {
-            key.parent = None;
-        }
-        self.untie(&old).await?;
-        self.delete_tables(old.ids_in_keys())?;
-        self.names.drop_table(self.txn, &schema, &old).await?;
-        self.names.locks.table_gone(old.id, Some(new.id));
-        self.update_ties(&schema, &old, &mut new).await?;
-        self.adopt(&schema, &mut new).await?;
-        self.names.create_table(self.txn, &schema, &new).await?;
+        self.replace_table(&schema, &old, &mut new).await?;
         self.number_on(&schema, &new).await?;
         let captured = self.show_captured(&schema, &new).await?;
         // So that it is analysed, should the task have left no statistics.
         let entries = self.job.statement.as_import()?.found.made.entries;
         let rows = entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64);
         ilmenite_stats::written::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
-        self.job.table_id = new.id;
         self.done(SchemaState::Public);
         Ok(())
     }

@@ -98,7 +98,7 @@ impl Worker {
         let estimate = self
             .estimate_import(&job, &table, uri, &sample, times, readers)
             .await?;
-        let free_bytes = match self.store.has_room() {
+        let free_bytes = match self.store.disk_shortfall() == 0 {
             true => self.store.usage().map(|usage| usage.disk_free_bytes),
             false => Some(0),
         };

@@ -6,9 +6,11 @@
 //! steps, and a late owner changes nothing. Woken when something happens here; a poll is the safety net for what
 //! happens on other nodes.
 
+mod alter;
 mod build;
 mod clear;
 mod create;
+mod data_loss;
 mod drive;
 mod dropped;
 mod estimate;
@@ -17,8 +19,10 @@ mod failing;
 mod import;
 mod import_preview;
 mod kept;
+mod locked_copy;
 mod locks;
 mod names;
+mod new_foreign_keys;
 mod objects;
 mod outcome;
 mod partitions;
@@ -26,6 +30,7 @@ mod postpone;
 mod preview;
 mod rates;
 mod reap;
+mod retention;
 mod row_keys;
 mod sample;
 mod step;
@@ -35,6 +40,7 @@ mod ties;
 mod validate;
 mod way;
 
+pub use data_loss::{DataLoss, discarded_by_alter};
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use import_preview::ImportPreview;
 pub use preview::{Preview, Work};

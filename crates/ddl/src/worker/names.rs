@@ -284,40 +284,44 @@ impl Names {
         Ok(())
     }
 
-    /// What a published action means for the table's automatic ids. Where rows may be on their way with numbers that the counter does
-    /// not stay beyond, their writers are waited for.
+    /// Applies what a published ALTER TABLE means for the table's automatic ids. Writers are waited for wherever their
+    /// rows could have ids that the counter is not beyond.
     pub(super) async fn alter_auto_ids(
         &mut self,
         txn: &mut Transaction,
         schema: &SchemaInfo,
         (before, table): (&TableInfo, &mut TableInfo),
-        subjob: &SubJob,
+        subjobs: &[SubJob],
     ) -> Result<()> {
-        let is_auto = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
-        let given_out = match &subjob.action {
-            AlterAction::AutoIncrement(next) => {
-                table.auto_inc_id = *next;
-                let given_out = (*next as u64).max(1) - 1;
-                if given_out < Meta::new(txn).auto_id(schema.id, table.id).await? {
-                    self.locks.need(table.id, LockMode::Write);
-                }
-                Some(given_out)
-            }
-            AlterAction::ModifyColumn { column, .. } if is_auto(column) => {
-                let auto_id = |table: &TableInfo| table.public_columns().find(|c| is_auto(c)).map(|c| c.id);
-                if auto_id(before) != auto_id(table) {
-                    self.locks.need(table.id, LockMode::Write);
-                }
-                None
-            }
-            AlterAction::AddColumn { .. } if subjob.numbered_column().is_some() => Some(0),
-            AlterAction::AutoIdCache(_) => {
-                self.auto_ids = true;
-                return Ok(());
-            }
-            _ => return Ok(()),
+        let auto_column = |table: &TableInfo| {
+            let mut columns = table.public_columns();
+            let column = columns.find(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
+            column.map(ColumnInfo::lineage)
         };
-        self.set_auto_id(txn, schema, table, given_out).await
+        let (was, is) = (auto_column(before), auto_column(table));
+        let mut asked = None;
+        for subjob in subjobs {
+            match subjob.action {
+                AlterAction::AutoIncrement(next) => {
+                    table.auto_inc_id = next;
+                    asked = Some((next as u64).max(1) - 1);
+                }
+                AlterAction::AutoIdCache(_) => self.auto_ids = true,
+                _ => {}
+            }
+        }
+        let is_moved = is.is_some() && is != was;
+        if !is_moved && asked.is_none() {
+            return Ok(());
+        }
+        let last = Meta::new(txn).auto_id(schema.id, table.id).await?;
+        if is_moved || asked.is_some_and(|asked| asked < last) {
+            self.locks.need(before.id, LockMode::Write);
+        }
+        // Setting the counter also discards the blocks of ids that nodes have cached, which may lie below the values of
+        // the column that has AUTO_INCREMENT now.
+        let given_out = asked.unwrap_or(if was.is_some() { last } else { 0 });
+        self.set_auto_id(txn, schema, table, Some(given_out)).await
     }
 
     /// The next AUTO_INCREMENT value will follow `given_out`, or the greatest there is. Without the first it is only made sure of the

@@ -147,6 +147,8 @@ impl Step<'_> {
             max_col_id: 0,
             max_idx_id: 0,
             rows_since: 0,
+            kept_columns: Vec::new(),
+            keyed_row_ids: false,
             obstacle: None,
             update_ts: self.txn.start_ts().0,
             options: Vec::new(),
@@ -184,12 +186,19 @@ impl Step<'_> {
         };
         let new = define_sequence(name, Some(&old), options)?;
         let taken = Meta::new(self.txn).end_sequence(old.counter).await?;
+        // Nodes reserve values in blocks, and the last block may reach past the last value.
+        let taken = taken.min(old.count());
         let behind = |taken| old.value(taken).saturating_add(old.increment);
         let first = match (options.restart, taken) {
             (true, _) => options.restart_with.unwrap_or(new.start),
             (false, 0) if options.start.is_some() => new.start,
             (false, 0) => old.first,
             (false, taken) => behind(taken),
+        };
+        // New bounds can leave the next value before the start of the range. Past its end, it cycles or runs out.
+        let first = match new.increment > 0 {
+            true => first.max(new.min),
+            false => first.min(new.max),
         };
         let counter = Meta::new(self.txn).begin_sequence(0).await?;
         table.comment.clone_from(&new.comment);

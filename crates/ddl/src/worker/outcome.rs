@@ -68,6 +68,10 @@ pub(super) enum Action {
     StartBuild,
     Touch(Stage),
     StartFinish,
+    /// Puts the foreign keys that waited for the build into the table.
+    AddForeignKeys,
+    /// Locks out writers before rows are copied.
+    LockForCopy,
     Publish,
     Postpone,
     Drop,

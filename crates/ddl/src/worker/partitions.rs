@@ -12,7 +12,7 @@ use ilmenite_table::{greatest_auto_id, ranges_only_in};
 use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::job::{JobState, Rows, Stage};
-use crate::schema::{change_partitions, check_exchange, divide};
+use crate::schema::{change_partitions, check_exchange, divide, have_same_layout};
 use crate::statement::{PartitionChange, TableName};
 
 impl Step<'_> {
@@ -50,8 +50,14 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// What is stored stays where it is, under the id that it has: table and partition change theirs.
-    async fn exchange(&mut self, name: &TableName, partition: &Name, with: &TableName) -> Result<()> {
+    /// Swaps the ids of the table and the partition, so that their data stays where it is. If their layouts differ, the
+    /// first call plans a copy, and the second one switches both to the copies.
+    pub(super) async fn exchange(
+        &mut self,
+        name: &TableName,
+        partition: &Name,
+        with: &TableName,
+    ) -> Result<()> {
         let (schema, mut table) = self.known_base_table(name).await?;
         if table.partition.is_none() {
             return Err(Error::not_partitioned().into());
@@ -61,12 +67,27 @@ impl Step<'_> {
             return Err(Error::not_unique_table(&with.table).into());
         }
         let at = check_exchange(&table, partition, &other)?;
+        (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
+        let copy = self.job.locked_copy.take();
+        if copy.is_none() && !have_same_layout(&table, &other) {
+            self.job.stage = Stage::Publish;
+            return self.plan_locked_copy(vec![table.id, other.id]).await;
+        }
         // Keys of theirs may be yet to be deleted: no other index is to have their ids, here or there.
         let last_index = table.max_idx_id.max(other.max_idx_id);
         // And rows still have the cells of columns that were dropped.
         let last_column = table.max_col_id.max(other.max_col_id);
+        let keyed_row_ids = table.keyed_row_ids || other.keyed_row_ids;
+        for (one, other) in table.columns.iter_mut().zip(&mut other.columns) {
+            // In the other table's rows, the cell with that id may belong to a dropped column.
+            if one.first_id != other.first_id {
+                (one.first_id, other.first_id) = (None, None);
+            }
+        }
         for table in [&mut table, &mut other] {
             self.forget_all_kept(table)?;
+            table.kept_columns.clear();
+            table.keyed_row_ids = keyed_row_ids;
             (table.max_idx_id, table.max_col_id) = (last_index, last_column);
         }
         let (store, now) = (self.txn.store(), self.txn.start_ts());
@@ -76,16 +97,21 @@ impl Step<'_> {
         }
         // Rows with greater ids may have left before.
         greatest = greatest.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
-        self.job.schema_id = schema.id;
-        self.job.table_id = table.id;
         self.names.locks.need(table.id, LockMode::Write);
         let Some(of) = &mut table.partition else {
             return Err(DdlError::bug("a partition of a table without any"));
         };
         of.exchanged = true;
-        let (coming, going) = (other.id, std::mem::replace(&mut of.definitions[at].id, other.id));
+        let (coming, going) = match copy {
+            Some(copy) => {
+                self.delete_tables(vec![of.definitions[at].id, other.id])?;
+                (copy.targets[0], copy.targets[1])
+            }
+            None => (other.id, of.definitions[at].id),
+        };
+        of.definitions[at].id = coming;
         self.names.drop_table(self.txn, &other_schema, &other).await?;
-        self.names.locks.table_gone(coming, Some(going));
+        self.names.locks.table_gone(other.id, Some(going));
         other.id = going;
         other.auto_inc_id = 0;
         // Jobs know tables by their ids, and this one may have been another's.

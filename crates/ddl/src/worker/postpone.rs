@@ -27,6 +27,10 @@ impl Worker {
 impl Step<'_> {
     /// Where copies take the place of what is there, the table is locked for that: it goes on at once, or not at all.
     pub(super) fn check_postponable(&self) -> Result<()> {
+        if self.job.postpones && self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some()) {
+            let what = "ilmenite_ddl_postpone_publish = ON where a foreign key is added with its index";
+            return Err(DdlError::unsupported(what));
+        }
         match self.job.postpones && self.job.replaces() {
             true => Err(DdlError::unsupported(
                 "ilmenite_ddl_postpone_publish = ON where columns change in the same statement",

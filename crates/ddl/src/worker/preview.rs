@@ -5,6 +5,7 @@ use ilmenite_catalog::TableId;
 use ilmenite_store::{Transaction, TxnMode};
 
 use super::Worker;
+use super::data_loss::DataLoss;
 use super::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
 use super::names::Names;
 use super::step::Step;
@@ -21,6 +22,8 @@ pub enum Work {
     Check,
     /// Rows or entries are written for all rows.
     Build,
+    /// All rows are copied while writers wait.
+    LockedCopy,
 }
 
 /// See the module.
@@ -34,6 +37,7 @@ pub struct Preview {
     pub schema_versions: u32,
     /// What going through the rows takes; `None`: only the schema changes.
     pub build: Option<BuildEstimate>,
+    pub losses: Vec<DataLoss>,
     pub warnings: Vec<JobWarning>,
 }
 
@@ -47,13 +51,14 @@ impl Worker {
         let mut step = Step::new(&mut txn, names, &mut job);
         step.begin().await?;
         let work = match step.job.stage {
+            _ if step.job.locked_copy.is_some() => Work::LockedCopy,
             Stage::DeleteOnly => Work::Build,
             _ if step.job.replaces() => Work::Build,
             Stage::Validate => Work::Check,
             _ => Work::Schema,
         };
         let table = match work {
-            Work::Schema => None,
+            Work::Schema | Work::LockedCopy => None,
             _ => Some(step.own_table().await?.1),
         };
         let mut schema_versions = match step.job.stage {
@@ -62,6 +67,7 @@ impl Worker {
             Stage::DeleteOnly => 4,
             _ => 2,
         };
+        schema_versions += u32::from(step.job.foreign_keys_wait);
         while step.job.stage == Stage::Dropping {
             step.drop_further().await?;
             schema_versions += 1;
@@ -77,6 +83,7 @@ impl Worker {
             tables: tables.map(|table| table.id).collect(),
             schema_versions,
             build: None,
+            losses: self.data_losses(&job).await?,
             warnings: job.warnings.clone(),
         };
         if let Some(table) = table {

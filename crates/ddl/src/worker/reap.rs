@@ -72,6 +72,7 @@ impl Worker {
     /// Runs until stopped: looks again at where tasks that are over had their objects, at holds, and at what is kept for a time.
     pub(crate) async fn run_sweeper(self: std::sync::Arc<Self>) {
         let mut holds_at: Option<tokio::time::Instant> = None;
+        let mut short_since = None;
         let mut kept_due = tokio::time::Instant::now();
         loop {
             if self.catalog.owner_term().is_some() {
@@ -80,8 +81,8 @@ impl Worker {
                 }
                 let began = tokio::time::Instant::now();
                 if began >= kept_due {
-                    if let Err(error) = self.forget_expired().await {
-                        tracing::warn!(%error, "indexes kept for an undo could not be dropped; tried again later");
+                    if let Err(error) = self.release_retained(&mut short_since).await {
+                        tracing::warn!(%error, "objects retained for an undo could not be released; retrying later");
                     }
                     // It reads all dropped tables, of which a day may have many thousands.
                     kept_due = tokio::time::Instant::now() + began.elapsed() * KEPT_REST;

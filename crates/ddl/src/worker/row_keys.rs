@@ -7,11 +7,40 @@ use ilmenite_table::row_handles;
 use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::schema::{SubJob, change_row_keys, forget_row_keys};
+use crate::statement::AlterAction;
+
+/// Returns the value that a new AUTO_INCREMENT column gives the first row.
+pub(super) fn first_number(subjobs: &[SubJob]) -> u64 {
+    let asked = subjobs.iter().rev().find_map(|subjob| match subjob.action {
+        AlterAction::AutoIncrement(next) => Some(next as u64),
+        _ => None,
+    });
+    asked.unwrap_or(1).max(1)
+}
 
 impl Step<'_> {
+    /// Plans to renumber the rows for a new AUTO_INCREMENT primary key, unless their row ids can serve as its values.
+    pub(super) async fn plan_numbering(&mut self, table: &TableInfo) -> Result<()> {
+        let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) else {
+            return Ok(());
+        };
+        let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
+        let are_key_values = self.job.leaves_key || table.keyed_row_ids || table.has_common_row_ids();
+        let fit = handles.is_none_or(|handles| check_numbers(column, &handles).is_ok());
+        if are_key_values || !fit || first_number(&self.job.subjobs) > 1 {
+            self.plan_locked_copy(vec![table.id]).await?;
+        }
+        Ok(())
+    }
+
     /// Rows keep their keys. They have to fit what these will say, and new row ids come after those there are.
     pub(super) async fn change_row_keys(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         let numbered = self.job.subjobs.iter().find_map(SubJob::new_numbered_column);
+        if self.job.locked_copy.is_some() {
+            change_row_keys(table, self.job.leaves_key, &self.job.subjobs);
+            forget_row_keys(table);
+            return Ok(());
+        }
         if !self.job.leaves_key && numbered.is_none() {
             return Ok(());
         }
@@ -40,9 +69,9 @@ impl Step<'_> {
 
 /// Can the least and the greatest of rows' keys be values of the column?
 fn check_numbers(column: &ColumnInfo, handles: &(Handle, Handle)) -> Result<()> {
-    let (least, greatest) = column.field_type.integer_range();
+    let (_, greatest) = column.field_type.integer_range();
     let fits = |handle: &Handle| match handle {
-        Handle::Int(id) => i128::from(*id) >= i128::from(least) && i128::from(*id) <= i128::from(greatest),
+        Handle::Int(id) => *id > 0 && i128::from(*id) <= i128::from(greatest),
         Handle::Common(_) => false,
     };
     match fits(&handles.0) && fits(&handles.1) {

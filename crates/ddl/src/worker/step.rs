@@ -1,9 +1,7 @@
 //! One step of a job: reads the schema, changes it and the job, all in the caller's transaction. What is committed is
 //! the whole of what the next step, on whichever node, needs to know.
 
-use ilmenite_catalog::{
-    IndexInfo, LockMode, Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo,
-};
+use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
 use super::names::Names;
@@ -11,11 +9,9 @@ use super::objects::{TEMPORARY, check_kind, unknown_table};
 use crate::error::{DdlError, Result};
 use crate::job::{Job, JobState, Stage};
 use crate::schema::{
-    SubJob, begin_alter, check_database_name, check_table_name, check_tied_values, copy_table, drop_step,
-    duplicate_indexes, gains_members, goes_through_rows, leaves_clustered_key, publish_alter, rollback_alter,
-    rollback_step,
+    check_database_name, check_table_name, copy_table, drop_step, rollback_alter, rollback_step,
 };
-use crate::statement::{AlterAction, DdlStatement, JobWarning, NewDatabase, TableName};
+use crate::statement::{DdlStatement, JobWarning, NewDatabase, PartitionChange, TableName};
 
 /// A job's step under way.
 pub(super) struct Step<'a> {
@@ -131,6 +127,7 @@ impl<'a> Step<'a> {
             unknown: Default::default(),
         };
         self.names.create_schema(self.txn, &info).await?;
+        self.note_name_reused(&info.name).await?;
         Ok(info)
     }
 
@@ -240,59 +237,6 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Checks the whole ALTER, and makes what it adds exist. When it adds nothing, it is published in the same step.
-    async fn begin_alter(&mut self, name: &TableName, actions: &[AlterAction]) -> Result<()> {
-        let (schema, mut table) = self.known_base_table(name).await?;
-        self.job.schema_id = schema.id;
-        self.job.table_id = table.id;
-        let before = table.clone();
-        let (subjobs, mut preview) = begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?;
-        self.job.subjobs = subjobs;
-        self.job.leaves_key = leaves_clustered_key(&before, &preview);
-        self.retie(&schema, &before, &mut preview).await?;
-        if !self.job.loose_foreign_keys {
-            check_tied_values(&before, &preview)?;
-        }
-        let renamed = self.job.subjobs.iter().filter_map(|s| s.action.new_name());
-        for to in renamed.cloned().collect::<Vec<_>>() {
-            self.check_rename(&table, &to).await?;
-        }
-        self.delete_forgotten(&before, &table)?;
-        self.check_postponable()?;
-        let adds_index = self.job.subjobs.iter().any(|s| s.added_index().is_some());
-        let adds_column = self.job.subjobs.iter().any(|s| s.added_column().is_some());
-        let adds_foreign_key = self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some());
-        for subjob in &self.job.subjobs {
-            self.job.warnings.extend(subjob.skipped.clone());
-        }
-        let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
-        self.job
-            .warnings
-            .extend(duplicate_indexes(&schema.name, &preview, is_new));
-        if self.job.loose_foreign_keys {
-            // Rows are taken as they are.
-            for key in &mut table.foreign_keys.own {
-                key.state = SchemaState::Public;
-            }
-        }
-        self.job.validates = goes_through_rows(&table);
-        let adds = adds_index || adds_column || adds_foreign_key;
-        if !adds && !self.job.validates && !self.job.replaces() {
-            return self.publish_to(schema, table).await;
-        }
-        if adds_foreign_key {
-            // From now on both sides keep to it.
-            self.update_ties(&schema, &before, &mut table).await?;
-        }
-        self.names.update_table(self.txn, &schema, &table).await?;
-        (self.job.schema_state, self.job.stage) = match adds_index {
-            true => (SchemaState::DeleteOnly, Stage::DeleteOnly),
-            false if self.job.validates => (SchemaState::WriteOnly, Stage::Validate),
-            false => (SchemaState::WriteOnly, Stage::Publish),
-        };
-        Ok(())
-    }
-
     /// No other table has that name.
     pub(super) async fn check_rename(&mut self, table: &TableInfo, to: &TableName) -> Result<()> {
         let schema = self.known_schema(&to.schema).await?;
@@ -362,6 +306,14 @@ impl<'a> Step<'a> {
         } else if self.job.imports_in_place() {
             return self.publish_in_place().await;
         }
+        if let DdlStatement::AlterPartitions {
+            table,
+            change: PartitionChange::Exchange { partition, with, .. },
+            ..
+        } = self.job.statement.clone()
+        {
+            return self.exchange(&table, &partition, &with).await;
+        }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
             // It is new.
@@ -373,80 +325,6 @@ impl<'a> Step<'a> {
             return Ok(());
         }
         self.publish_to(schema, table).await
-    }
-
-    async fn publish_to(&mut self, schema: SchemaInfo, mut table: TableInfo) -> Result<()> {
-        let before = table.clone();
-        self.change_row_keys(&schema, &mut table).await?;
-        self.end_division(&mut table)?;
-        let subjobs = std::mem::take(&mut self.job.subjobs);
-        let published = publish_alter(&mut table, &subjobs);
-        self.job.subjobs = subjobs;
-        published?;
-        self.settle_built(&mut table)?;
-        let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
-        if self.job.subjobs.iter().any(writes_rows) {
-            table.rows_since = self.txn.start_ts().0;
-        }
-        if gains_members(&before, &table) {
-            self.names.locks.need(table.id, LockMode::Write);
-        }
-        let alone = self.job.replaces();
-        if alone {
-            self.replace(&mut table)?;
-        }
-        self.keep_for_undo(&schema, &before, &mut table)?;
-        self.update_ties(&schema, &before, &mut table).await?;
-        // Outside of the table: its name and its allocator.
-        let mut moved = None;
-        for subjob in &self.job.subjobs {
-            moved = subjob.action.new_name().cloned().or(moved);
-            self.names
-                .alter_auto_ids(self.txn, &schema, (&before, &mut table), subjob)
-                .await?;
-        }
-        match moved {
-            Some(to) => {
-                self.check_rename(&table, &to).await?;
-                let target = self.known_schema(&to.schema).await?;
-                let from = std::mem::replace(&mut table.name, to.table.clone());
-                self.rename_ties(&from, &target, &mut table).await?;
-                self.names.move_table(self.txn, &schema, &target, &table).await?;
-                self.job.schema_id = target.id;
-            }
-            None => self.names.update_table(self.txn, &schema, &table).await?,
-        }
-        let drops = self
-            .job
-            .subjobs
-            .iter()
-            .any(|s| s.dropped_indexes().next().is_some() || s.dropped_column().is_some());
-        let adds = self.job.adds();
-        if drops && !alone {
-            self.job.stage = Stage::Dropping;
-            self.job.schema_state = if adds {
-                SchemaState::Public
-            } else {
-                SchemaState::WriteOnly
-            };
-        } else {
-            self.done(SchemaState::Public);
-        }
-        Ok(())
-    }
-
-    /// With the table for itself, the job needs no states in between: what is dropped or replaced goes at once.
-    fn replace(&mut self, table: &mut TableInfo) -> Result<()> {
-        self.names.locks.need(table.id, LockMode::Write);
-        while !matches!(
-            drop_step(table, &self.job.subjobs)?,
-            None | Some(SchemaState::None)
-        ) {}
-        let subjobs = &self.job.subjobs;
-        let mut gone: Vec<i64> = subjobs.iter().flat_map(SubJob::dropped_indexes).collect();
-        let copies = subjobs.iter().filter(|s| s.added_index().is_some());
-        gone.extend(copies.filter_map(|copy| copy.stands_in_for));
-        self.delete_indexes(table, &gone)
     }
 
     /// From when on the built indexes may be read through, and an end to the notes on them.
@@ -585,6 +463,9 @@ impl<'a> Step<'a> {
         let added: Vec<_> = self.job.subjobs.iter().filter_map(|s| s.added_index()).collect();
         if let Some(table) = table.into() {
             self.delete_indexes(table, &added)?;
+        }
+        if let Some(copy) = self.job.locked_copy.take() {
+            self.delete_tables(copy.targets)?;
         }
         self.job.schema_state = SchemaState::None;
         self.job.state = JobState::RollbackDone;

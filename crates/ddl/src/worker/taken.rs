@@ -51,6 +51,7 @@ impl Worker {
             .chain(&again)
             .flat_map(|read| &read.indexes)
             .flat_map(|index| &index.runs);
+        cost.runs = runs.clone().count() as u64;
         if meta.use_cloud_storage {
             let runs = runs.chain(merges.iter().flat_map(|merge| &merge.runs));
             cost.objects = runs.map(|run| u64::from(run.parts) + 1).sum();

@@ -1,7 +1,9 @@
 //! Foreign keys inside one step: a table and those it is tied to are changed by one transaction and one schema version, so
 //! that nobody ever knows the one without the other.
 
-use ilmenite_catalog::{ForeignKey, IndexInfo, Name, Referral, SchemaInfo, SchemaState, TableId, TableInfo};
+use ilmenite_catalog::{
+    ColumnInfo, ForeignKey, IndexInfo, Name, Referral, SchemaInfo, SchemaState, TableId, TableInfo,
+};
 
 use super::step::Step;
 use crate::error::{DdlError, Result};
@@ -24,6 +26,29 @@ impl Step<'_> {
         self.adopt(schema, table).await
     }
 
+    /// Replaces `old` by `new`, the same table under other ids. Foreign keys from and to it follow, and the old data is
+    /// scheduled for deletion.
+    pub(super) async fn replace_table(
+        &mut self,
+        schema: &SchemaInfo,
+        old: &TableInfo,
+        new: &mut TableInfo,
+    ) -> Result<()> {
+        new.foreign_keys.referred_by.clear();
+        for key in &mut new.foreign_keys.own {
+            key.parent = None;
+        }
+        self.untie(old).await?;
+        self.delete_tables(old.ids_in_keys())?;
+        self.names.drop_table(self.txn, schema, old).await?;
+        self.names.locks.table_gone(old.id, Some(new.id));
+        self.update_ties(schema, old, new).await?;
+        self.adopt(schema, new).await?;
+        self.names.create_table(self.txn, schema, new).await?;
+        self.job.table_id = new.id;
+        Ok(())
+    }
+
     /// `retie`, with the other tables written.
     pub(super) async fn update_ties(
         &mut self,
@@ -40,7 +65,7 @@ impl Step<'_> {
 
     /// The table that a foreign key refers to that is tied to none, added to `relatives`. `None`: there is none, and the
     /// foreign key may wait for it.
-    async fn find_parent(
+    pub(super) async fn find_parent(
         &mut self,
         schema: &SchemaInfo,
         key: &ForeignKey,
@@ -277,8 +302,8 @@ impl Step<'_> {
             };
             let mut key = child.foreign_keys.own[place].clone();
             for (name, id) in key.ref_columns.iter_mut().zip(&referral.columns) {
-                let found = table.public_columns().find(|c| c.id == *id);
-                let column = found.or_else(|| table.public_columns().find(|c| c.name.lower == name.lower));
+                let lineage = before.column_by_id(*id).map_or(*id, ColumnInfo::lineage);
+                let column = table.public_columns().find(|c| c.lineage() == lineage);
                 let gone = || DdlError::ForeignKeyNeedsParentColumn {
                     column: name.original.clone(),
                     name: child.foreign_keys.own[place].name.original.clone(),
@@ -326,16 +351,20 @@ fn untied(table: &TableInfo) -> TableInfo {
 fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
     let columns = table.columns.clone();
     let now = |name: &Name| {
-        let id = before.column(&name.original)?.id;
+        let lineage = before.column(&name.original)?.lineage();
         let mut public = columns.iter().filter(|c| c.state == SchemaState::Public);
-        // A column that was rewritten has another id.
-        let found = public.clone().find(|c| c.id == id);
-        found
-            .or_else(|| public.find(|c| c.name.lower == name.lower))
-            .map(|c| c.name.clone())
+        public.find(|c| c.lineage() == lineage).map(|c| c.name.clone())
     };
     let id = table.id;
     for key in &mut table.foreign_keys.own {
+        // A key that the same statement adds has the new names already.
+        if before
+            .foreign_keys
+            .by_id(key.id)
+            .is_none_or(|old| old.state != SchemaState::Public)
+        {
+            continue;
+        }
         for name in &mut key.columns {
             *name = now(name).ok_or_else(|| DdlError::ForeignKeyNeedsColumn {
                 column: name.original.clone(),

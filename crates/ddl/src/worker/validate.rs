@@ -7,7 +7,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{Action, StepResult};
+use crate::backfill::meta::{BuildMeta, parse};
 use crate::job::{Job, Stage};
+use crate::statement::Verify;
 use crate::validate::{VALIDATE_KIND, ValidateOutput};
 
 impl Worker {
@@ -36,6 +38,11 @@ impl Worker {
         };
         let outputs: Vec<ValidateOutput> = self.outputs(&task, 0).await?;
         next.row_count = outputs.iter().map(|output| output.rows).sum();
-        Ok(Action::Publish)
+        let meta: BuildMeta = parse(&task.meta)?;
+        let has_rewritten = !meta.only_foreign_keys && ilmenite_table::rewrites_rows(&meta.table);
+        Ok(match has_rewritten && meta.verify == Verify::Full {
+            true => Action::StartFinish,
+            false => Action::Publish,
+        })
     }
 }

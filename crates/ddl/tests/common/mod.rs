@@ -538,6 +538,7 @@ pub(crate) fn key(name: &str, columns: &[&str]) -> IndexSpec {
         invisible: false,
         comment: String::new(),
         if_not_exists: false,
+        implicit: false,
         condition: None,
         global: false,
     }

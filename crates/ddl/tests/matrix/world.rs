@@ -223,7 +223,10 @@ impl World {
             actions.extend(changed.map(|(column, _)| modify(column)));
         }
         if !table.kept_indexes.is_empty() {
-            actions.push(AlterAction::ForgetKept { until_ms: u64::MAX });
+            actions.push(AlterAction::ForgetKept {
+                until_ms: u64::MAX,
+                columns_until_ms: u64::MAX,
+            });
         }
         if !actions.is_empty() {
             node.alter("t", actions).await.unwrap();

@@ -35,6 +35,8 @@ pub struct PessimisticLock {
 #[derive(Debug, Clone)]
 pub struct LockedKey {
     pub value: Option<Bytes>,
+    /// When the newest Put or Delete was committed; zero if there is none.
+    pub changed_ts: Timestamp,
     /// With `force`: the newest version, newer than `for_update_ts`.
     pub conflict_ts: Option<Timestamp>,
 }
@@ -116,7 +118,11 @@ impl TwoPhase {
                 };
                 new.push((key.clone(), lock));
             }
-            results.push(LockedKey { value, conflict_ts });
+            results.push(LockedKey {
+                value,
+                changed_ts: newest.map_or(Timestamp::ZERO, |version| version.ts),
+                conflict_ts,
+            });
         }
         for (key, lock) in new {
             self.index().put(key, lock);

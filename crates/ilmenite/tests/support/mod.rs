@@ -6,6 +6,7 @@
 pub(crate) mod browser;
 pub(crate) mod changes;
 pub(crate) mod cluster;
+pub(crate) mod compaction;
 pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;

@@ -913,6 +913,8 @@ codes! {
         "It is kept for ilmenite_ddl_undo_hours, and no longer than the store has room.";
     foreign_key_not_recovered(name) = 8293 b"HY000" User "Foreign key '{name}' is not recovered with its table",
         "A note: ALTER TABLE … ADD FOREIGN KEY checks the rows and adds it again.";
+    constraint_not_restored(name, reason) = 8294 b"HY000" User "The column is restored without constraint '{name}': {reason}",
+        "Correct the rows inserted since the drop, then add the constraint again.";
     gc_too_early(start, safe_point) = 9006 b"HY000" Permanent "GC life time is shorter than transaction duration, transaction starts at {start}, GC safe point is {safe_point}",
         "Run the transaction again, in less time.";
     write_conflict(start, conflict) = 9007 b"HY000" Transient "Write conflict, txnStartTS={start}, conflictCommitTS={conflict} [try again later]",

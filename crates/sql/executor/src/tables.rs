@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
-use ilmenite_codec::{Handle, HandleEncoder, HandleLayout, HandleRef, RowColumn, RowDecoder};
-use ilmenite_table::{Extension, TableWriter};
+use ilmenite_codec::{Handle, HandleRef, RowColumn, RowDecoder};
+use ilmenite_table::{Extension, HandleMaker, TableWriter};
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 
 /// Tables kept at most: beyond it all are forgotten, and made again.
 const KEPT_TABLES: usize = 4096;
@@ -38,16 +38,6 @@ impl TableCache {
     }
 }
 
-/// How the rows of a table get their handles.
-enum HandleMaker {
-    /// Position of the integer primary key.
-    Column(usize),
-    /// Positions of the clustered key's columns.
-    Columns(Vec<usize>, HandleEncoder),
-    /// From a row id.
-    Generated(fn(i64) -> Handle),
-}
-
 /// One version of a table, as DML handles it.
 pub(crate) struct WritableTable {
     pub writer: TableWriter,
@@ -70,23 +60,6 @@ impl WritableTable {
             .iter()
             .map(ilmenite_table::row_column)
             .collect::<Result<_, _>>()?;
-        let handles = match (&layout, table.handle_column()) {
-            (_, Some(column)) => HandleMaker::Column(column.offset),
-            _ if table.has_common_row_ids() => HandleMaker::Generated(Handle::common_row_id),
-            (HandleLayout::Common { columns }, None) => {
-                let positions = columns
-                    .iter()
-                    .map(|part| {
-                        let column = table.column_by_id(part.id);
-                        column
-                            .map(|c| c.offset)
-                            .ok_or_else(|| Error::bug("a key column that is not in its table"))
-                    })
-                    .collect::<Result<_>>()?;
-                HandleMaker::Columns(positions, HandleEncoder::new(columns)?)
-            }
-            _ => HandleMaker::Generated(Handle::Int),
-        };
         let auto_increment = table
             .public_columns()
             .position(|c| c.field_type.flags.has(ilmenite_types::FieldFlags::AUTO_INCREMENT));
@@ -94,7 +67,7 @@ impl WritableTable {
             writer: TableWriter::new(table.clone())?,
             decoder: RowDecoder::new(&columns, &layout)?,
             extension: Extension::new(table, ColumnInfo::is_virtual)?,
-            handles,
+            handles: HandleMaker::new(table)?,
             auto_increment,
             public: table.public_columns().count(),
             has_timestamps: table
@@ -120,23 +93,7 @@ impl WritableTable {
         generated: Option<i64>,
         zone: Option<&TimeZone>,
     ) -> Result<Handle> {
-        match &self.handles {
-            HandleMaker::Column(at) => match datums.get(*at) {
-                Some(Datum::Int(id)) => Ok(Handle::Int(*id)),
-                Some(Datum::UInt(id)) => Ok(Handle::Int(*id as i64)),
-                _ => Err(Error::bug("a primary key that is no integer")),
-            },
-            HandleMaker::Columns(positions, encoder) => {
-                let values: Vec<Datum> = positions
-                    .iter()
-                    .map(|at| datums.get(*at).cloned().unwrap_or(Datum::Null))
-                    .collect();
-                Ok(encoder.encode(&values, zone)?)
-            }
-            HandleMaker::Generated(make) => generated
-                .map(make)
-                .ok_or_else(|| Error::bug("a row without a handle")),
-        }
+        Ok(self.handles.handle(datums, generated, zone)?)
     }
 
     /// All columns of a stored row, TIMESTAMPs in `zone` or in UTC.

@@ -15,7 +15,7 @@ use crate::rowset::{
     RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column, uint_column,
 };
 use crate::variables::{SetValue, find};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
 use ilmenite_planner::Privilege;
@@ -269,7 +269,20 @@ async fn undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<RowSet> {
         let undone = async {
             let statement = ctx.engine.ddl.undoing(*id).await?;
             ctx.table_locks.check_ddl(&statement)?;
-            submit_and_wait(ctx, statement).await
+            let fallback = statement.without_restored_constraints();
+            match (submit_and_wait(ctx, statement).await, fallback) {
+                (Err(error), Some((statement, names)))
+                    if [code::duplicate_entry, code::check_violated].contains(&error.code) =>
+                {
+                    submit_and_wait(ctx, statement).await?;
+                    for name in names {
+                        ctx.warnings
+                            .warn(&Error::constraint_not_restored(name, &error.message));
+                    }
+                    Ok(())
+                }
+                (undone, _) => undone,
+            }
         };
         let undone = undone.await;
         ctx.statement.check()?;

@@ -67,6 +67,16 @@ pub(crate) struct SessionContext {
 }
 
 impl SessionContext {
+    /// Returns the statement's time as SQL sees it, which `SET timestamp` overrides.
+    pub(crate) fn now(&self) -> jiff::Timestamp {
+        let fixed = self
+            .vars
+            .fixed_timestamp
+            .map(|seconds| (seconds * 1e6).round() as i64);
+        let fixed = fixed.and_then(|micros| jiff::Timestamp::from_microsecond(micros).ok());
+        fixed.unwrap_or(self.statement.now)
+    }
+
     pub(crate) fn new(
         engine: Arc<Engine>,
         connection_id: u64,

@@ -93,7 +93,7 @@ impl RowSet {
         let mut scope = RowScope(&self.columns);
         let condition = ExprBuilder::new(&mut scope, &options).build(condition)?;
         let eval = EvalContext::new(StatementFacts {
-            now_micros: ctx.statement.now.as_microsecond(),
+            now_micros: ctx.now().as_microsecond(),
             time_zone: ctx.vars.time_zone.clone(),
             sql_mode: ctx.vars.sql_mode,
             connection_id: ctx.connection_id,

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use ilmenite_base::memory::Tracker;
 use ilmenite_catalog::{Catalog, Pinned, SchemaView, SessionId, TableId, TableRef, TransactionPins};
-use ilmenite_store::{CommitOptions, Savepoint, StoreRef, Timestamp, Transaction, TxnMode};
-use ilmenite_table::take_snapshot;
+use ilmenite_store::{CommitOptions, LeaseEnd, Savepoint, StoreRef, Timestamp, Transaction, TxnMode};
+use ilmenite_table::{has_lockable_backfill, take_snapshot, write_locked_keys};
 use parking_lot::Mutex;
 
 use crate::variables::{Isolation, TypedVars};
@@ -460,8 +460,14 @@ impl SessionTxn {
             ilmenite_store::Error::KeyExists { .. } => Error::write_conflict(start, "unknown"),
             error => error.into(),
         };
+        let backfilled = self.pins.lock().tables(|table| has_lockable_backfill(table));
+        if !backfilled.is_empty() {
+            Box::pin(write_locked_keys(&mut txn, &backfilled)).await?;
+        }
         txn.before_commit().await.map_err(failed)?;
+        let lease = self.pins.lock().lease_end();
         let options = self.commit_options()?;
+        txn.set_lease(lease.clone());
         match txn.commit(options).await {
             Ok(_) => {
                 self.written_rows.add(&written);
@@ -471,8 +477,8 @@ impl SessionTxn {
                 match &e {
                     ilmenite_store::Error::CommitTooLate { .. } => self.catalog.lease_refused(),
                     ilmenite_store::Error::Undetermined(_) => {
-                        let mut pins = self.pins.lock();
-                        pins.linger(&self.store, start, options.max_commit_ts);
+                        let limit = LeaseEnd::extend(Some(&lease), options.max_commit_ts);
+                        self.pins.lock().linger(&self.store, start, limit);
                     }
                     _ => {}
                 }

@@ -282,3 +282,63 @@ pub async fn giving_back_some_of_the_locks(s: &StoreRef) {
     .unwrap();
     s.unlock(two, None).await.unwrap();
 }
+
+/// Commits `count` transactions that lock the key and write another one.
+async fn commit_lock_records(s: &StoreRef, key: &str, count: usize) {
+    for _ in 0..count {
+        let txn = begin(s).await;
+        lock(s, txn, &[key], LONG).await.unwrap();
+        commit_without_writing_locked_keys(s, txn).await;
+    }
+}
+
+async fn commit_without_writing_locked_keys(s: &StoreRef, start_ts: Timestamp) {
+    let request = CommitRequest {
+        start_ts,
+        mutations: vec![mutation("other", Some("1"), Check::None)],
+        ..CommitRequest::default()
+    };
+    s.commit(request).await.unwrap();
+}
+
+/// The expected values were observed on TiKV 8.5.8. An engine without Lock records always reads the ingested value.
+pub async fn lock_records_hide_ingests_only_where_the_engine_says_so(s: &StoreRef) {
+    // The value before, the Lock records before the snapshot, before the ingest and after it, and what TiKV then reads.
+    let histories = [
+        (None, [0, 1, 0], None),
+        (None, [1, 0, 0], Some("new")),
+        (Some("old"), [0, 7, 0], Some("new")),
+        (Some("old"), [0, 8, 0], Some("old")),
+        (Some("old"), [7, 1, 0], Some("old")),
+        (Some("old"), [0, 1, 7], Some("old")),
+        (Some("old"), [0, 0, 8], Some("new")),
+    ];
+    let holder = begin(s).await;
+    lock(s, holder, &["pA-held"], LONG).await.unwrap();
+    let has_records = s.keys_leaving_lock_records(holder) == [b("pA-held")];
+    let check = async |key: &str, on_tikv: Option<&str>| {
+        let expected = if has_records { on_tikv } else { Some("new") };
+        let ts = s.timestamp().await.unwrap();
+        assert_eq!(s.get(key.as_bytes(), ts).await.unwrap(), expected.map(b), "{key}");
+        let scanned = scan_all(&**s, KeyRange::prefix(key.as_bytes()), ts, ScanOptions::default()).await;
+        assert_eq!(scanned.first().map(|(_, value)| &value[..]), expected, "{key}");
+    };
+    let snapshot = s.ingest_timestamp().await.unwrap();
+    ingest(&**s, KeyRange::prefix(b"pA"), snapshot, &[("pA-held", "new")]).await;
+    check("pA-held", Some("new")).await;
+    commit_without_writing_locked_keys(s, holder).await;
+    check("pA-held", None).await;
+
+    for (number, (before, [early, during, late], on_tikv)) in histories.into_iter().enumerate() {
+        let key = &format!("pA{number}");
+        if before.is_some() {
+            write(&**s, &[(key, before)]).await;
+        }
+        commit_lock_records(s, key, early).await;
+        let snapshot = s.ingest_timestamp().await.unwrap();
+        commit_lock_records(s, key, during).await;
+        ingest(&**s, KeyRange::prefix(b"pA"), snapshot, &[(key, "new")]).await;
+        commit_lock_records(s, key, late).await;
+        check(key, on_tikv).await;
+    }
+}

@@ -35,7 +35,8 @@ macro_rules! conformance_tests {
                 a_fenced_write_never_follows_the_change_of_its_fence guards_are_shared,
             locks: locks_return_the_newest_values all_keys_or_none waits_end_in_time a_waiter_gets_the_lock
                 a_dropped_wait_leaves_nothing deadlocks_are_found commits_conflict_with_locks
-                a_locked_key_is_written_whatever_happened_before giving_back_some_of_the_locks,
+                a_locked_key_is_written_whatever_happened_before giving_back_some_of_the_locks
+                lock_records_hide_ingests_only_where_the_engine_says_so,
         );
     };
     (@each $fixture:expr; $($module:ident: $($name:ident)+,)+) => {

@@ -32,6 +32,23 @@ impl Transaction {
         Ok(())
     }
 
+    /// Returns the keys for which `wanted` holds and that a commit would turn into Lock records, with their values.
+    pub async fn unwritten_locks(
+        &self,
+        wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<(Bytes, Option<Bytes>)>> {
+        let mut keys = self.store.keys_leaving_lock_records(self.start_ts);
+        keys.retain(|key| wanted(key) && !self.writes.contains_key(key));
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        // The keys are held already, so this only reads them.
+        let values = self
+            .lock_new(keys.clone(), self.store.timestamp().await?, Duration::ZERO, false)
+            .await?;
+        Ok(keys.into_iter().zip(values).collect())
+    }
+
     /// The value of the row at that time, if it is this one.
     pub(super) fn locked_value(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
         let row = self.locked_row.as_ref()?;

@@ -92,7 +92,8 @@ pub fn newest_column<'c>(
     name: &str,
     reader: Option<usize>,
 ) -> Option<&'c ColumnInfo> {
-    let mut named = columns.iter().filter(|column| column.name.lower == name);
+    let is_named = |column: &&ColumnInfo| column.changing_name.as_ref().unwrap_or(&column.name).lower == name;
+    let mut named = columns.iter().filter(is_named);
     named.rfind(|column| Some(column.offset) != reader)
 }
 

@@ -82,6 +82,17 @@ impl Extension {
         Extension::with(table, |column| is_looked_at(table, column), strict(1), true)
     }
 
+    /// Computes the virtual columns that the indexes being built contain. A value that cannot be computed, or that does
+    /// not fit its column, is an error.
+    pub fn of_new_index_parts(table: &TableInfo) -> Result<Self> {
+        let is_new_part = |column: &ColumnInfo| {
+            let building = table.indexes.iter().filter(|index| index.building_job.is_some());
+            let mut parts = building.flat_map(|index| &index.columns);
+            column.is_virtual() && parts.any(|part| part.offset == column.offset)
+        };
+        Extension::with(table, is_new_part, strict(1), true)
+    }
+
     /// Errors speak of the row with this number from now on.
     pub fn at_row(&self, number: u64) {
         if let Some(work) = &self.work {

@@ -33,9 +33,14 @@ pub struct Broken {
 impl NewChecks {
     /// `None`: all conditions are known to be kept.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
+        NewChecks::in_state(table, |state| state != SchemaState::Public)
+    }
+
+    /// Evaluates the enforced constraints in the given states. Returns `None` if there are none.
+    pub(crate) fn in_state(table: &TableInfo, wanted: fn(SchemaState) -> bool) -> Result<Option<Self>> {
         let mut checks = Vec::new();
         for check in &table.checks.list {
-            if check.enforced && check.state != SchemaState::Public {
+            if check.enforced && wanted(check.state) {
                 let name = &check.name.original;
                 let reader = Reader::of(check.state);
                 let made = TableExpr::read_by(reader, &table.columns, &check.condition, Owner::Check(name))?;

@@ -22,6 +22,7 @@ pub(crate) fn table(columns: &[&str]) -> TableInfo {
             origin_default: None,
             comment: String::new(),
             changing_type: None,
+            changing_name: None,
             first_id: None,
             generated: Generated {
                 expression: expression.to_owned(),
@@ -60,7 +61,7 @@ fn stored(table: &TableInfo, datums: &[Datum]) -> bytes::Bytes {
     let mut row = Vec::new();
     let codec = TableCodec::new(table).unwrap();
     codec
-        .encode_row(datums, None, &mut Default::default(), &mut row)
+        .encode_row(datums, None, None, &mut Default::default(), &mut row)
         .unwrap();
     row.into()
 }
@@ -136,6 +137,7 @@ fn index_entries_have_the_value_a_reader_gets() {
         value_version: 1,
         readable_since: 0,
         building_job: None,
+        implicit: false,
         global: Default::default(),
         unknown: Default::default(),
     });

@@ -47,17 +47,14 @@ impl Tie {
         let keys = &table.foreign_keys;
         let mut ties = Vec::with_capacity(keys.own.len() + keys.referred_by.len());
         for key in keys.own.iter().filter(|key| key.state.writes()) {
-            let columns: Option<Vec<ColumnId>> = key
-                .columns
-                .iter()
-                .map(|name| table.column(&name.original).map(|c| c.id))
-                .collect();
+            let columns = key.columns_in(table).unwrap_or_default();
+            let columns: Vec<ColumnId> = columns.iter().map(|column| column.id).collect();
             let other = key.parent_key();
             ties.push(Tie {
                 side: Side::Child,
                 foreign_key: key.id,
                 other,
-                layout: layout(table, &columns.unwrap_or_default(), other.table)?,
+                layout: layout(table, &columns, other.table)?,
             });
         }
         for referral in &keys.referred_by {

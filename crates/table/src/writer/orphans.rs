@@ -85,11 +85,9 @@ impl Orphans {
 
     fn values(&self, foreign_key: i64, handle: HandleRef<'_>, stored: &Bytes) -> Result<String> {
         let key = self.table.foreign_keys.by_id(foreign_key);
-        let names = key.map_or(&[][..], |key| &key.columns);
-        let columns: Vec<_> = names
-            .iter()
-            .filter_map(|name| self.table.column(&name.original))
-            .collect();
+        let columns = key
+            .and_then(|key| key.columns_in(&self.table))
+            .unwrap_or_default();
         let readers = columns
             .iter()
             .map(|column| row_column(column))

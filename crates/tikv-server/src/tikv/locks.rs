@@ -51,7 +51,11 @@ pub(super) async fn lock(
         force,
     };
     let mut answer = PessimisticLockResponse::default();
-    match s.0.txns.lock(&lock).await {
+    let locked = s.0.txns.lock(&lock).await;
+    if let Ok(locked) = &locked {
+        s.0.lock_records.locked(lock.start_ts, &lock.keys, locked);
+    }
+    match locked {
         Ok(locked) if force => answer.results = locked.into_iter().map(|l| result(l, &request)).collect(),
         Ok(locked) => {
             for l in locked {
@@ -97,6 +101,7 @@ pub(super) async fn unlock(
     for key in &request.keys {
         region.check_key(key)?;
     }
+    s.0.lock_records.released(request.start_version, &request.keys);
     let done = s.0.txns.unlock(
         Timestamp(request.start_version),
         Timestamp(request.for_update_ts),

@@ -44,6 +44,11 @@ pub(super) async fn destroy(
     s: &TikvService,
     request: UnsafeDestroyRangeRequest,
 ) -> Result<UnsafeDestroyRangeResponse, Status> {
+    if s.0.options.testing && (request.start_key.is_empty() || request.end_key.is_empty()) {
+        return Err(Status::invalid_argument(
+            "TiKV panics when a bound of the range is empty",
+        ));
+    }
     let target = Target {
         method: "UnsafeDestroyRange",
         ..target("", request.context.as_ref())
@@ -93,6 +98,12 @@ pub(super) async fn split(
         cuts.push(key);
     }
     let range = region.range.clone();
+    if cuts.iter().all(|cut| *cut == range.start) {
+        return Err(Box::new(ilmenite_proto::errorpb::Error {
+            message: "no valid key found for split".into(),
+            ..Default::default()
+        }));
+    }
     let cluster = s.0.clone();
     let split = tokio::task::spawn_blocking(move || cluster.regions.split(&cuts)).await;
     let split = split.unwrap_or_else(|e| Err(ilmenite_store::Error::Bug(e.to_string())));

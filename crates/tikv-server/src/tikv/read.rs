@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_embedded::twophase::{ScannedPair, TxnError, VersionKind};
+use ilmenite_embedded::twophase::{ScannedPair, TxnError, TxnResult, VersionKind};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Timestamp};
 
@@ -25,7 +25,9 @@ pub(super) async fn get(
 ) -> Refused<GetResponse> {
     region.check_key(&request.key)?;
     let options = convert::read_options(request.context.as_ref(), request.version);
-    Ok(match s.0.txns.get(&request.key, &options) {
+    let value = s.0.txns.get(&request.key, &options);
+    let value = value.and_then(|value| as_tikv_reads(&s, &request.key, options.ts, value));
+    Ok(match value {
         Ok(Some(value)) => GetResponse {
             value,
             ..Default::default()
@@ -39,6 +41,16 @@ pub(super) async fn get(
             ..Default::default()
         },
     })
+}
+
+/// Returns `value`, unless a Lock record would hide it on TiKV.
+fn as_tikv_reads(
+    s: &TikvService,
+    key: &[u8],
+    ts: Timestamp,
+    value: Option<Bytes>,
+) -> TxnResult<Option<Bytes>> {
+    Ok(s.0.lock_records.misread(&s.0.txns, key, ts)?.unwrap_or(value))
 }
 
 fn failed(e: TxnError) -> Refused<KvPair> {
@@ -67,12 +79,14 @@ pub(super) async fn batch_get(
     let options = convert::read_options(request.context.as_ref(), request.version);
     match s.0.txns.batch_get(&request.keys, &options) {
         Ok(pairs) => {
-            let pair = |(key, value)| match value {
-                Ok(value) => Ok(found(key, value)),
-                Err(e) => failed(e),
+            let pair = |(key, value): (Bytes, TxnResult<Bytes>)| match value
+                .and_then(|value| as_tikv_reads(&s, &key, options.ts, Some(value)))
+            {
+                Ok(value) => Some(Ok(found(key, value?))),
+                Err(e) => Some(failed(e)),
             };
             Ok(BatchGetResponse {
-                pairs: pairs.into_iter().map(pair).collect::<Refused<_>>()?,
+                pairs: pairs.into_iter().filter_map(pair).collect::<Refused<_>>()?,
                 ..Default::default()
             })
         }
@@ -140,7 +154,21 @@ pub(super) async fn scan(
                     .saturating_mul(limit);
                 answer.pairs.reserve(bytes.min(MAX_RESERVED_BYTES));
             }
-            answer.pairs.push_plain(key, value);
+            // Reverse scans do not follow the pointers of Lock records.
+            let misread = match request.reverse {
+                true => Ok(None),
+                false => s.0.lock_records.misread(&s.0.txns, key, options.ts),
+            };
+            match misread {
+                Ok(None) => answer.pairs.push_plain(key, value),
+                Ok(Some(Some(_))) if request.key_only => answer.pairs.push_plain(key, value),
+                Ok(Some(Some(old))) => answer.pairs.push_plain(key, &old),
+                Ok(Some(None)) => {}
+                Err(e) => match failed(e) {
+                    Ok(pair) => answer.pairs.push(pair),
+                    Err(error) => refused = Some(error),
+                },
+            }
         }
         ScannedPair::Locked(info) => match failed(TxnError::Locked(info)) {
             Ok(pair) => answer.pairs.push(pair),
@@ -226,14 +254,12 @@ pub(super) async fn versions(
             start_ts: lock.start_ts.0,
             value,
         }));
+        // TiKV leaves out the time to live and `for_update_ts` here.
         info.lock = Some(MvccLock {
             r#type: convert::lock_kind(lock.kind).into(),
             start_ts: lock.start_ts.0,
             primary: lock.primary,
             short_value,
-            ttl: lock.ttl_ms,
-            for_update_ts: lock.for_update_ts.0,
-            txn_size: lock.txn_size,
             ..Default::default()
         });
     }

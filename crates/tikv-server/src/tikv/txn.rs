@@ -24,9 +24,13 @@ pub(super) async fn prewrite(
         Ok(prewrite) => s.0.txns.prewrite(&prewrite).await,
         Err(e) => Err(e),
     };
+    if let Ok(Ok(_)) = done {
+        s.0.lock_records.prewritten(&request);
+    }
     let errors = match done {
         Ok(Ok(Prewritten::Locked)) => Vec::new(),
         Ok(Ok(Prewritten::Committed(ts))) => {
+            s.0.lock_records.committed(request.start_version, ts);
             return Ok(PrewriteResponse {
                 one_pc_commit_ts: if request.try_one_pc { ts.0 } else { 0 },
                 min_commit_ts: if request.use_async_commit { ts.0 } else { 0 },
@@ -81,10 +85,13 @@ pub(super) async fn commit(
     let start_ts = Timestamp(request.start_version);
     let commit_ts = Timestamp(request.commit_version);
     Ok(match s.0.txns.commit(start_ts, &request.keys, commit_ts).await {
-        Ok(committed) => CommitResponse {
-            commit_version: committed.0.0,
-            ..Default::default()
-        },
+        Ok(committed) => {
+            s.0.lock_records.committed(request.start_version, committed.0);
+            CommitResponse {
+                commit_version: committed.0.0,
+                ..Default::default()
+            }
+        }
         Err(e) => CommitResponse {
             error: Some(key_error(e)?),
             ..Default::default()
@@ -100,6 +107,7 @@ pub(super) async fn rollback(
     for key in &request.keys {
         region.check_key(key)?;
     }
+    s.0.lock_records.released(request.start_version, &request.keys);
     let done =
         s.0.txns
             .rollback(Timestamp(request.start_version), &request.keys)

@@ -3,7 +3,8 @@
 //! **Checks** become what TiKV checks at prewrite. A key the transaction holds a lock on must still be locked by it
 //! (`DO_PESSIMISTIC_CHECK`); for the others `Unchanged` is the optimistic check against the start timestamp, `None` skips
 //! it (`SKIP_PESSIMISTIC_CHECK`, for which the transaction counts as a pessimistic one), and `MustNotExist` is an `Insert`.
-//! Locked keys that are not written are prewritten as `Op::Lock`, so that a lock the store lost is found.
+//! Locked keys that are not written are prewritten as `Op::Lock`, so that a lock the store lost is found. They
+//! become Lock records, which hide later ingests below them: see `Store::keys_leaving_lock_records`.
 //!
 //! **Preconditions** are on keys that the transaction does not write and that many share (the owner's row guards every
 //! step of every job). A lock on such a key would make all of them wait for, or conflict with, each other. Instead they
@@ -37,7 +38,7 @@ mod standoff;
 
 use std::sync::Arc;
 
-use ilmenite_store::{CommitRequest, Error, Result, Timestamp};
+use ilmenite_store::{CommitRequest, Error, LeaseEnd, Result, Timestamp};
 
 use crate::flush;
 use crate::lock::Engine;
@@ -79,7 +80,10 @@ impl Engine {
             true => txn.start_ts,
             false => self.cluster.timestamp().await?,
         };
-        check_not_too_late(now, request.max_commit_ts)?;
+        check_not_too_late(
+            now,
+            LeaseEnd::extend(request.lease.as_ref(), request.max_commit_ts),
+        )?;
         if txn.locks.lock().flushed.is_some() {
             return self.commit_flushed(txn, request).await;
         }

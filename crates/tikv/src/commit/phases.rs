@@ -88,8 +88,7 @@ impl Phases {
                 METRICS.commits.with_label_values(&["one_phase"]).inc();
                 return Ok(commit_ts);
             }
-            // A store that could not commit it in one phase left locks.
-            Ok(None) => self.live(),
+            Ok(None) => {}
             Err(e) => {
                 self.roll_back().await;
                 return Err(e);
@@ -155,7 +154,7 @@ impl Phases {
             for_update_ts: plan.for_update_ts.0,
             min_commit_ts: plan.min_commit_ts.0,
             try_one_pc: one_phase,
-            max_commit_ts: match (one_phase, plan.max_commit_ts) {
+            max_commit_ts: match (one_phase, plan.max_commit_ts()) {
                 (true, Some(ts)) => ts.0,
                 _ => 0,
             },
@@ -163,7 +162,8 @@ impl Phases {
         }
     }
 
-    /// Two phases may take long, so there must be signs of life.
+    /// Starts the heartbeat, because two phases may take long. The primary must be locked already: a heartbeat that
+    /// finds no lock marks the transaction as lost.
     fn live(&self) {
         let primary = || self.plan.primary_key().clone();
         self.txn.locks.lock().primary.get_or_insert_with(primary);
@@ -175,9 +175,6 @@ impl Phases {
         let cluster = self.engine.cluster.clone();
         let mut queue = self.group((0..self.plan.writes.len()).collect()).await?;
         let mut one_phase = queue.len() == 1 && self.plan.required.is_empty();
-        if !one_phase {
-            self.live();
-        }
         let mut retry = false;
         // An optimistic transaction is tried again. Who has taken locks was promised that COMMIT meets no conflict.
         let patience = match self.plan.for_update_ts > Timestamp::ZERO {
@@ -195,7 +192,6 @@ impl Phases {
                     ));
                 }
                 one_phase = false;
-                self.live();
             }
             while running.len() < cluster.options.concurrency.max(1)
                 && let Some(batch) = queue.pop_front()
@@ -221,6 +217,9 @@ impl Phases {
                         return Ok(Some(Timestamp(answer.one_pc_commit_ts)));
                     }
                     if locks.is_empty() {
+                        if writes.contains(&self.plan.primary) {
+                            self.live();
+                        }
                         continue;
                     }
                     let holds_locks = !self.touched.is_empty();
@@ -229,10 +228,9 @@ impl Phases {
                         .await?;
                 }
                 Err(failure) => {
-                    if failure.outcome_unknown() {
-                        retry = true;
-                        self.unknown |= one_phase;
-                    }
+                    // Even a refused request may have been applied, for example after `stale_command`.
+                    retry = true;
+                    self.unknown |= one_phase && failure.outcome_unknown();
                     if failure.too_large().is_some() && writes.len() > 1 {
                         let rest = writes.split_off(writes.len() / 2);
                         queue.extend(self.group(rest).await?);
@@ -270,7 +268,7 @@ impl Phases {
     pub(super) async fn second_phase(&mut self) -> Result<Timestamp> {
         for _ in 0..COMMIT_TIMESTAMPS {
             let commit_ts = self.cluster().timestamp().await?;
-            check_not_too_late(commit_ts, self.plan.max_commit_ts)?;
+            check_not_too_late(commit_ts, self.plan.max_commit_ts())?;
             check_required(self.cluster(), &self.plan.required, commit_ts, self.txn.start_ts).await?;
             match self.commit_primary(commit_ts).await? {
                 Primary::Committed(done) => {

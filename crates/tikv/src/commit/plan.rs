@@ -6,7 +6,7 @@ use ahash::RandomState;
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_proto::kvrpcpb::prewrite_request::PessimisticAction;
-use ilmenite_store::{Check, CommitRequest, Error, Precondition, Result, Timestamp};
+use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Precondition, Result, Timestamp};
 
 use crate::key::{check_key, check_mutation};
 use crate::metrics::METRICS;
@@ -43,7 +43,8 @@ pub(super) struct Plan {
     /// Zero: an optimistic transaction.
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
-    pub max_commit_ts: Option<Timestamp>,
+    max_commit_ts: Option<Timestamp>,
+    lease: Option<LeaseEnd>,
 }
 
 /// Bounds and sense of a request, before anything is done.
@@ -93,6 +94,7 @@ impl Plan {
             for_update_ts: Timestamp::ZERO,
             min_commit_ts: Timestamp::ZERO,
             max_commit_ts: request.max_commit_ts,
+            lease: request.lease,
         }
     }
 
@@ -102,6 +104,7 @@ impl Plan {
             mutations,
             preconditions,
             max_commit_ts,
+            lease,
             ..
         } = request;
         let mut required = required_by(preconditions);
@@ -170,6 +173,7 @@ impl Plan {
             },
             min_commit_ts: now.next(),
             max_commit_ts,
+            lease,
         })
     }
 
@@ -193,7 +197,13 @@ impl Plan {
             for_update_ts: self.for_update_ts,
             min_commit_ts: self.min_commit_ts,
             max_commit_ts: self.max_commit_ts,
+            lease: self.lease.clone(),
         })
+    }
+
+    /// Returns the end of the lease as it is now, because a commit can wait for locks for longer than one lease.
+    pub(super) fn max_commit_ts(&self) -> Option<Timestamp> {
+        LeaseEnd::extend(self.lease.as_ref(), self.max_commit_ts)
     }
 
     pub(super) fn primary_key(&self) -> &Bytes {

@@ -284,7 +284,9 @@ impl Job {
             Ok(answer) => answer,
         };
         count("Write", answer.is_ok());
-        let answer = answer.map_err(Failure::Call)?.into_inner();
+        let answer = answer
+            .map_err(|status| Failure::of_import(status, store_id))?
+            .into_inner();
         match answer.error {
             None if answer.metas.is_empty() => {
                 let text = format!("store {store_id} wrote no file");
@@ -327,7 +329,8 @@ impl Job {
             let answer =
                 answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer to MultiIngest")));
             count("MultiIngest", answer.is_ok());
-            let failure = match answer.map_err(Failure::Call)?.into_inner().error {
+            let answer = answer.map_err(|status| Failure::of_import(status, leader))?;
+            let failure = match answer.into_inner().error {
                 None => return Ok(()),
                 Some(e) => Failure::Region(e),
             };

@@ -134,7 +134,7 @@ async fn nodes_register_their_oldest_transaction() {
         found.map(|(_, (ts, ttl))| (Timestamp(*ts), *ttl))
     };
     let old = s.begin_timestamp().await.unwrap();
-    until("the registration", || node(&fake) == Some((old, 120))).await;
+    until("the registration", || node(&fake) == Some((old.prev(), 120))).await;
     s.unlock(old, None).await.unwrap();
     until("a later registration", || node(&fake).unwrap().0 > old).await;
     s.close().await.unwrap();
@@ -171,9 +171,9 @@ async fn a_transaction_that_was_given_up_does_not_commit() {
     assert_eq!(fake.world.lock().mvcc.locks(), 0);
 }
 
-/// Rounds are made by one node at a time, at their interval, and left to whoever else moves the safe point.
+/// Rounds are made by one node at a time, at their interval, and continue after another client has moved the safe point.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn rounds_are_shared_and_left_to_others() {
+async fn rounds_are_shared_and_survive_another_collector() {
     let fake = Fake::start(1).await;
     let mut quick = eager();
     quick.gc = true;
@@ -188,21 +188,44 @@ async fn rounds_are_shared_and_left_to_others() {
     let rounds = fake.calls("UpdateGCSafePoint");
     let at_most = began.elapsed().div_duration_f64(quick.gc_interval) as usize + 1;
     assert!(rounds <= at_most, "{rounds} rounds of four nodes, not {at_most}");
-    // A TiDB comes along. More than once: a round that is under way takes the move for its own.
-    for _ in 0..5 {
-        let now = nodes[0].timestamp().await.unwrap();
-        fake.world.lock().safe_point = now.0 + 1;
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        let rounds = fake.calls("UpdateGCSafePoint");
-        tokio::time::sleep(Duration::from_millis(800)).await;
-        if fake.calls("UpdateGCSafePoint") == rounds {
-            return;
-        }
+    // More than once, because a round in progress takes the move for its own.
+    for _ in 0..3 {
+        let moved = nodes[0].timestamp().await.unwrap().0 + 1;
+        fake.world.lock().safe_point = moved;
+        until("a round past the other client's safe point", || {
+            fake.world.lock().safe_point > moved
+        })
+        .await;
     }
-    panic!("the rounds go on beside a TiDB");
 }
 
-/// What a round has moved before it failed is not taken for a TiDB's doing.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_leaves_the_oldest_transaction_alive() {
+    let fake = Fake::start(1).await;
+    let s = fake.connect_with(eager()).await;
+    let start_ts = s.begin_timestamp().await.unwrap();
+    let lock = LockRequest {
+        start_ts,
+        keys: vec![b("a")],
+        for_update_ts: start_ts,
+        wait: Duration::ZERO,
+        shared: false,
+        keep_on_conflict: false,
+    };
+    s.lock(lock).await.unwrap();
+    settle().await;
+    let safe_point = s.run_gc().await.unwrap().unwrap();
+    assert!(safe_point < start_ts, "another collector would roll it back");
+    assert!(fake.world.lock().mvcc.keys[&b("a")].lock.is_some());
+    let request = CommitRequest {
+        start_ts,
+        mutations: vec![mutation("a", Some("1"), Check::None)],
+        ..CommitRequest::default()
+    };
+    s.commit(request).await.unwrap();
+}
+
+/// A round that failed after moving the safe point does not stop later rounds.
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_go_on_after_one_that_broke_off() {
     let fake = Fake::start(1).await;

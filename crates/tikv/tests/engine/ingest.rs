@@ -412,3 +412,21 @@ async fn ranges_are_deleted_on_every_store() {
     // The one that failed, again, and the other.
     assert_eq!(fake.calls("UnsafeDestroyRange"), 3);
 }
+
+/// TiKV reports these as the gRPC status UNKNOWN, and not in the reply.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_errors_in_the_status_keep_their_meaning() {
+    let fake = Fake::start(3).await;
+    let mut impatient = small();
+    impatient.store_patience = Duration::ZERO;
+    let s = fake.connect_with(impatient).await;
+    let ts = s.ingest_timestamp().await.unwrap();
+    for passing in ["RequestTooNew(\"epoch\")", "ResourceNotEnough(\"memory\")"] {
+        fake.plan("Write", 6, Trouble::Status(passing));
+        ingest(&s, ts, &rows(10)).await.unwrap();
+    }
+    assert_eq!(fake.calls("KvPrewrite"), 0, "a store that answers is not absent");
+    fake.plan("Write", usize::MAX, Trouble::Status("DiskSpaceNotEnough"));
+    let full = ingest(&s, ts, &rows(10)).await.unwrap_err();
+    assert!(matches!(full, Error::DiskFull(_)), "{full}");
+}

@@ -1,11 +1,13 @@
 //! The engine against a fake of PD and TiKV in this process.
 
+mod failover;
 mod fake;
 mod gc;
 mod ingest;
 mod late;
 mod left_locks;
 mod locks;
+mod long_commits;
 mod names;
 mod outcomes;
 mod pd;

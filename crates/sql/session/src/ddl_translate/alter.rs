@@ -1,17 +1,16 @@
 //! ALTER TABLE: its clauses as actions, in the order they stand.
 
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
-use ilmenite_ddl::schema::{begin_alter, goes_through_rows};
+use ilmenite_ddl::schema::{SubJob, begin_alter, goes_through_rows};
 use ilmenite_ddl::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_types::{Collation, FieldFlags, TypeCode};
 use sqlparser::ast as sql;
 
-use super::column::{ColumnContext, ColumnDefault, check_info, column_info, default_of, origin_default};
+use super::column::{ColumnContext, ColumnDefault, check_info, column_info, default_of};
 use super::create::auto_id_cache;
 use super::field_type::{collation_said, max_varchar};
 use super::foreign_key::foreign_key;
 use super::index::{check_primary_parts, column_key, index_spec};
-use super::names::{check_positions, check_replaced_columns, rename_by_detour};
 use super::partition::{check_partitions_named, partition_change};
 use super::{TranslateContext, check_engine, check_online};
 use crate::context::Warnings;
@@ -53,6 +52,12 @@ pub(super) fn alter_table(
         ctx,
         warnings,
         actions: Vec::new(),
+        drops_primary_key: clauses.iter().any(|clause| match clause {
+            AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint { name } => {
+                name.eq_ignore_ascii_case("PRIMARY")
+            }
+            clause => matches!(clause, AlterAction::DropPrimaryKey),
+        }),
     };
     for clause in clauses {
         altering.clause(clause)?;
@@ -74,17 +79,7 @@ pub(super) fn alter_table(
             table: target,
         });
     }
-    if let Some(table) = ctx.table(&target) {
-        check_replaced_columns(table, &actions)?;
-    }
-    check_positions(&actions)?;
-    rename_by_detour(&mut actions);
-    // Keys are of the columns as the statement leaves them, wherever they stand in it.
-    actions.sort_by_key(|action| match action {
-        Action::AddForeignKey(_) => 2,
-        Action::AddIndex(_) => 1,
-        _ => 0,
-    });
+    refer_to_renamed_table(&target, &mut actions);
     for action in &actions {
         if let Action::AddIndex(index) = action
             && index.primary
@@ -104,7 +99,8 @@ pub(super) fn alter_table(
         // What is wrong with it is the job's to say.
         let mut table = TableInfo::clone(table);
         let begun = begin_alter(&mut table, 0, &actions, "UTC").map(|(subjobs, _)| subjobs);
-        if goes_through_rows(&table) || begun.iter().flatten().any(|s| s.added_index().is_some()) {
+        let checks_rows = |s: &SubJob| s.added_index().is_some() || s.added_foreign_key().is_some();
+        if goes_through_rows(&table) || begun.iter().flatten().any(checks_rows) {
             return Err(Error::alter_not_supported_reason(
                 "ALGORITHM=INSTANT",
                 "Need to rebuild the table to change column type",
@@ -116,6 +112,22 @@ pub(super) fn alter_table(
         table: target,
         actions,
     })
+}
+
+/// A foreign key may refer to its own table by the name that the statement gives it. The job knows the table by its old
+/// name until the end, and then renames the reference too.
+fn refer_to_renamed_table(target: &Target, actions: &mut [Action]) {
+    let renamed = actions.iter().rev().find_map(|action| match action {
+        Action::RenameTable(to) => Some(to.clone()),
+        _ => None,
+    });
+    for action in actions {
+        if let (Action::AddForeignKey(key), Some(to)) = (action, &renamed)
+            && (&key.ref_schema.lower, &key.ref_table.lower) == (&to.schema.lower, &to.table.lower)
+        {
+            (key.ref_schema, key.ref_table) = (target.schema.clone(), target.table.clone());
+        }
+    }
 }
 
 /// The table's default as the statement leaves it: columns that it defines get that, wherever they stand in it.
@@ -148,6 +160,7 @@ struct Altering<'a> {
     warnings: &'a mut Warnings,
     /// What is asked for so far.
     actions: Vec<Action>,
+    drops_primary_key: bool,
 }
 
 impl Altering<'_> {
@@ -235,7 +248,7 @@ impl Altering<'_> {
         let mut info = column_info(column, &self.column_ctx)?;
         let ctx = self.ctx;
         let columns = ctx.table(&self.target).map_or(&[][..], |table| &table.columns);
-        info.origin_default = origin_default(&info, columns, ctx.now, ctx.time_zone)?;
+        info.origin_default = ilmenite_table::default_value_at(&info, columns, ctx.now, ctx.time_zone)?;
         self.actions.push(Action::AddColumn {
             column: Box::new(info),
             position: position(place),
@@ -257,7 +270,7 @@ impl Altering<'_> {
         let mut info = column_info(column, &self.column_ctx)?;
         let before = existing_column(self.ctx, &self.target, name);
         let in_primary = before.is_some_and(|c| c.field_type.flags.has(FieldFlags::PRI_KEY));
-        if in_primary && column.nullable == Some(true) {
+        if in_primary && !self.drops_primary_key && column.nullable == Some(true) {
             return Err(Error::primary_cant_have_null());
         }
         info.origin_default = None;

@@ -9,7 +9,6 @@ use sqlparser::ast as sql;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
 use ilmenite_parser::{CheckDef, ColumnDef, expression_text};
-use ilmenite_table::{Owner, TableExpr};
 
 use super::field_type::{CollationDefaults, field_type};
 
@@ -76,6 +75,7 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
         origin_default: None,
         comment: def.comment.clone(),
         changing_type: None,
+        changing_name: None,
         first_id: None,
         generated,
         unknown: Default::default(),
@@ -362,60 +362,4 @@ fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
         _ => return None,
     };
     Some(Some(found))
-}
-
-/// What rows older than a column read as in it: its default's value now, as text, a TIMESTAMP in UTC. `columns`: of its table.
-pub(super) fn origin_default(
-    column: &ColumnInfo,
-    columns: &[ColumnInfo],
-    now: jiff::Timestamp,
-    zone: &jiff::tz::TimeZone,
-) -> Result<Option<String>> {
-    use ilmenite_types::{Time, TimeKind};
-    let Some(text) = &column.default else {
-        return Ok(None);
-    };
-    let ft = &column.field_type;
-    let utc = jiff::tz::TimeZone::UTC;
-    if !column.default_is_expr {
-        return Ok(Some(text.clone()));
-    }
-    if !text.starts_with("CURRENT_TIMESTAMP") {
-        return Ok(value_now(column, text, columns, now, zone)?.to_default(ft));
-    }
-    let fsp = ft.decimal.clamp(0, 6) as u8;
-    let zone = if ft.tp == TypeCode::Timestamp { &utc } else { zone };
-    let time =
-        Time::from_unix_micros(now.as_microsecond(), zone, TimeKind::DateTime, fsp)?.truncate_to_fsp(fsp);
-    let text = Datum::Time(time).to_text(ft).unwrap_or_default();
-    Ok(Some(String::from_utf8_lossy(&text).into_owned()))
-}
-
-/// What the expression gives at this statement's time, in the column's type; a TIMESTAMP in UTC.
-fn value_now(
-    column: &ColumnInfo,
-    text: &str,
-    columns: &[ColumnInfo],
-    now: jiff::Timestamp,
-    zone: &jiff::tz::TimeZone,
-) -> Result<Datum> {
-    let (ty, name) = (&column.field_type, &column.name.original);
-    let expr = TableExpr::define(columns, text, Owner::Default(name))?.expr;
-    if expr.is_volatile() {
-        return Err(Error::unsafe_system_function());
-    }
-    let eval = EvalContext::new(StatementFacts {
-        now_micros: now.as_microsecond(),
-        time_zone: zone.clone(),
-        writes: true,
-        ..StatementFacts::default()
-    });
-    let value = convert_for_column(expr.eval_exact(&[], &eval)?, expr.field_type(), ty, name, &eval)?;
-    match value {
-        Datum::Null if ty.is_not_null() => Err(Error::column_cannot_be_null(name)),
-        Datum::Time(time) if ty.tp == TypeCode::Timestamp => {
-            Ok(Datum::Time(time.convert_zone(zone, &jiff::tz::TimeZone::UTC)?))
-        }
-        value => Ok(value),
-    }
 }

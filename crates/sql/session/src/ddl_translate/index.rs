@@ -27,6 +27,7 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
         invisible: false,
         comment: String::new(),
         if_not_exists: false,
+        implicit: false,
         condition: None,
         global: def.global,
     };
@@ -113,6 +114,7 @@ pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSp
         invisible: def.invisible,
         comment: def.comment.clone(),
         if_not_exists: def.if_not_exists,
+        implicit: false,
         condition: def.condition.clone(),
         global: def.global,
     })

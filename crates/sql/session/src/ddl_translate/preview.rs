@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
+use ilmenite_ddl::schema::begin_alter;
 use ilmenite_ddl::{
-    AlterAction as Action, BuildEstimate, DdlStatement, JobRequest, Preview, RowsKnown, Work,
+    AlterAction as Action, BuildEstimate, DataLoss, DdlStatement, JobRequest, Preview, RowsKnown, Work,
 };
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_parser::Ddl;
 use ilmenite_planner::Privilege;
 use serde::Serialize;
 
-use super::in_turn::{after, turns};
 use super::rights::check_rights;
 use super::run::{job_settings, translated};
 use super::view::create_view;
@@ -49,6 +49,25 @@ impl PreviewRow {
             ..PreviewRow::default()
         }
     }
+
+    /// The row that marks a change as destructive. Scripts and the console look for that word.
+    pub(crate) fn destructive(info: String) -> PreviewRow {
+        PreviewRow::new("data loss", "destructive", info)
+    }
+
+    fn of_loss(loss: &DataLoss, undo_hours: u64) -> PreviewRow {
+        let undo = match loss.undo {
+            Some(statement) => format!("{statement} can undo it for {undo_hours} h"),
+            None => "it cannot be undone".into(),
+        };
+        PreviewRow {
+            rows: Some(loss.rows),
+            ..PreviewRow::destructive(format!(
+                "discards {}; rows affected: {}; {undo}",
+                loss.what, loss.rows
+            ))
+        }
+    }
 }
 
 /// Errors: whatever the change itself would be refused for.
@@ -62,18 +81,11 @@ pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<P
 }
 
 async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
-    let mut statement = match ddl {
+    let statement = match ddl {
         Ddl::CreateView(create) => create_view(ctx, create).await?,
         _ => translated(ctx, ddl)?,
     };
     ctx.table_locks.check_ddl(&statement)?;
-    let mut afterwards = None;
-    if let Some(turns) = turns(ctx, &statement)?.filter(|turns| !turns.first.is_empty()) {
-        let (table, actions) = (turns.table, turns.first);
-        statement = DdlStatement::AlterTable { table, actions };
-        let info = "in a job of its own afterwards, every row is held against the table that it refers to";
-        afterwards = Some(PreviewRow::new("add foreign key", "online", info));
-    }
     let request = JobRequest {
         query: String::new(),
         settings: job_settings(ctx)?,
@@ -90,7 +102,13 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
         ctx.warnings.push(WarningLevel::Note, code, message);
     }
     let mut rows = work(ctx, &preview);
-    rows.extend(afterwards);
+    let undo_hours = request.settings.undo_seconds / 3600;
+    rows.extend(
+        preview
+            .losses
+            .iter()
+            .map(|loss| PreviewRow::of_loss(loss, undo_hours)),
+    );
     rows.extend(of_indexes(ctx, &request.statement).await?);
     rows.extend(in_the_way(ctx, preview.tables).await?);
     Ok(rows)
@@ -98,6 +116,11 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
 
 fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {
     let (how, info) = match preview.work {
+        Work::LockedCopy => (
+            "blocking",
+            "every row is copied; writes to the table wait until the job ends",
+        ),
+        Work::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
         Work::Schema => ("instant", "only the schema changes, no row is read or written"),
         Work::Check => ("online", "every row is looked at, while statements go on"),
         Work::Build => (
@@ -213,7 +236,7 @@ async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Resul
     let Some(before) = before.filter(|_| actions.iter().all(is_of_index)) else {
         return Ok(Vec::new());
     };
-    let after = Arc::new(after(before, actions)?);
+    let after = Arc::new(begin_alter(&mut TableInfo::clone(before), 0, actions, "UTC")?.1);
     let mut rows = superfluous(before, &after);
     for changed in changed_plans(ctx, &after).await? {
         let (times, (now, then)) = (changed.executions, changed.rows_read);

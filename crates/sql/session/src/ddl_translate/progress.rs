@@ -31,7 +31,7 @@ pub(super) async fn follow(ddl: &Ddl, id: JobId, statement: &StatementContext) -
     }
 }
 
-/// From the statement, which may take several jobs, to its client.
+/// From the statement to its client.
 pub(super) async fn report(statement: &StatementContext, sink: &mut dyn ResultSink) -> Infallible {
     loop {
         tokio::time::sleep(EVERY).await;

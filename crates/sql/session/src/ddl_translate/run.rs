@@ -12,7 +12,7 @@ use super::create::create_table;
 use super::progress::{beside, follow, report};
 use super::rights::check_rights;
 use super::view::create_view;
-use super::{TranslateContext, in_turn, translate};
+use super::{TranslateContext, translate};
 use crate::context::{SessionContext, Warnings};
 use crate::own_tables::run_own;
 use crate::rowset::{RowSet, int_column};
@@ -77,7 +77,7 @@ pub(crate) async fn run(
         return answer.send(sink).await;
     }
     let (running, renames) = (ctx.statement.clone(), renames_of(&statement));
-    beside(Box::pin(in_turn::submit(ctx, statement)), report(&running, sink)).await?;
+    beside(Box::pin(submit_and_wait(ctx, statement)), report(&running, sink)).await?;
     ctx.table_locks.follow(&renames);
     if let Ddl::DropDatabase { name, .. } = ddl
         && ctx
@@ -144,13 +144,13 @@ fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<JobRequest> 
     })
 }
 
-/// Changes of a table that take one job, which needs nobody to wait for it.
+/// Returns whether `ilmenite_ddl_async` applies to the statement.
 fn goes_on_alone(statement: &DdlStatement) -> bool {
     match statement {
-        DdlStatement::AlterTable { actions, .. } => {
-            let is_key = |action: &Action| matches!(action, Action::AddForeignKey(_));
-            !actions.iter().any(is_key)
-        }
+        // Clients rely on waiting for the validation of a foreign key.
+        DdlStatement::AlterTable { actions, .. } => !actions
+            .iter()
+            .any(|action| matches!(action, Action::AddForeignKey(_))),
         DdlStatement::AlterPartitions { .. } => true,
         _ => false,
     }
@@ -172,7 +172,7 @@ fn in_context<T>(
         utf8mb4_collation: ctx.vars.utf8mb4_collation,
         connection_collation: ctx.vars.collation_connection,
         dates: date_flags(ctx.vars.sql_mode),
-        now: ctx.statement.now,
+        now: ctx.now(),
         time_zone: &ctx.vars.time_zone,
         clustered_index: &clustered_index,
         require_primary_key: ctx.vars.sql_require_primary_key,
@@ -272,7 +272,10 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         other => other,
     };
     // What this session does next sees the change, or that it was undone.
-    ctx.engine.catalog.refresh().await?;
+    // A failure here must not replace the job's outcome. The node refuses statements until it has caught up.
+    if let Err(error) = ctx.engine.catalog.refresh().await {
+        ctx.warnings.warn(&error.into());
+    }
     for warning in outcome?.warnings {
         ctx.warnings
             .push(WarningLevel::Note, warning.code, warning.message);

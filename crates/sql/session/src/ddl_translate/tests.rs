@@ -162,7 +162,6 @@ fn alter_table_says_all_its_actions() {
         *position,
         Some(ilmenite_ddl::ColumnPosition::After(Name::new("b")))
     );
-    assert!(matches!(&actions[2], Action::RenameTable(to) if to.to_string() == "e.v"));
-    // Over the columns as all else leaves them.
-    assert!(matches!(&actions[5], Action::AddIndex(_)));
+    assert!(matches!(&actions[3], Action::RenameTable(to) if to.to_string() == "e.v"));
+    assert!(matches!(&actions[1], Action::AddIndex(_)));
 }

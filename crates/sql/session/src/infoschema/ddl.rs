@@ -144,6 +144,14 @@ fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
     }
 }
 
+/// Returns whether the job belongs to a dropped database whose name another database has now. Privileges on the name are
+/// about the new one. Jobs and databases are numbered from one counter.
+fn is_of_earlier_database(ctx: &SessionContext, job: &JobRow) -> bool {
+    let view = ctx.engine.catalog.view();
+    view.schema(&job.db_name)
+        .is_some_and(|now| now.id > job.job_id && now.id != job.schema_id)
+}
+
 /// A job's statement tells what SHOW CREATE does.
 fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
@@ -251,6 +259,7 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
             filter.admits("DB_NAME", &job.db_name)
                 && filter.admits("TABLE_NAME", &job.table_name)
                 && sees(ctx, &job.db_name, &job.table_name)
+                && (ctx.is_administrator() || !is_of_earlier_database(ctx, job))
         };
         let rows = jobs.into_iter().filter(admitted).map(|mut job| {
             let blockers = blockers.iter().filter(|b| b.job_id == job.job_id);

@@ -1,9 +1,7 @@
 //! What DDL does to a session's own tables: no job, no schema version, nobody to wait for.
 
-use ilmenite_catalog::{ColumnInfo, Name, SchemaState, TableInfo};
-use ilmenite_ddl::schema::{
-    begin_alter, build_table, change_row_keys, copy_table, drop_step, leaves_clustered_key, publish_alter,
-};
+use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
+use ilmenite_ddl::schema::{begin_alter, build_table, copy_table, finished_table, leaves_clustered_key};
 use ilmenite_ddl::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::StatementOutcome;
@@ -216,6 +214,8 @@ pub(super) struct Altered {
     renamed: String,
     /// The columns whose values go over, and what gives each.
     kept: Vec<(String, String)>,
+    /// Descriptions of the data that the change discards.
+    pub discarded: Vec<String>,
 }
 
 /// Changes nothing.
@@ -229,9 +229,7 @@ pub(super) fn altered(
     let actions = own_actions(translated(ctx, ddl)?)?;
     let mut new = old.clone();
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
-    change_row_keys(&mut new, leaves_clustered_key(&old, &after), &subjobs);
-    publish_alter(&mut new, &subjobs)?;
-    while !matches!(drop_step(&mut new, &subjobs)?, None | Some(SchemaState::None)) {}
+    let mut new = finished_table(&new, leaves_clustered_key(&old, &after), &subjobs)?;
     for note in subjobs.iter().filter_map(|subjob| subjob.skipped.as_ref()) {
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());
@@ -287,6 +285,7 @@ pub(super) fn altered(
         moved,
         renamed,
         kept,
+        discarded: ilmenite_ddl::discarded_by_alter(&old, &actions)?.0,
     })
 }
 

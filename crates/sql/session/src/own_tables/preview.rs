@@ -27,19 +27,22 @@ pub(crate) async fn preview_own(
             Some(dropped) => {
                 let info = format!("{ONLY_HERE}; tables: {}", dropped.owned.len());
                 let row = PreviewRow::new("drop temporary table", "instant", info);
-                return Ok((vec![row], dropped.others));
+                return Ok((vec![row, permanent_loss("all rows")], dropped.others));
             }
             None => None,
         },
-        Ddl::Truncate(table) => {
-            own(ctx, table)?.map(|_| PreviewRow::new("truncate temporary table", "instant", ONLY_HERE))
+        Ddl::Truncate(table) if own(ctx, table)?.is_some() => {
+            let row = PreviewRow::new("truncate temporary table", "instant", ONLY_HERE);
+            return Ok((vec![row, permanent_loss("all rows")], None));
         }
         Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } | Ddl::DropIndex { table, .. } => {
             match own(ctx, table)? {
                 Some((database, info)) => {
-                    altered(ctx, ddl, &database, &table.name, info)?;
+                    let lost = altered(ctx, ddl, &database, &table.name, info)?.discarded;
                     let info = format!("the table is made anew with all its rows; {ONLY_HERE}");
-                    Some(PreviewRow::new("alter temporary table", "copied", info))
+                    let mut rows = vec![PreviewRow::new("alter temporary table", "copied", info)];
+                    rows.extend(lost.iter().map(|what| permanent_loss(what)));
+                    return Ok((rows, None));
                 }
                 None => None,
             }
@@ -50,6 +53,12 @@ pub(crate) async fn preview_own(
         Some(row) => (vec![row], None),
         None => (Vec::new(), Some(ddl.clone())),
     })
+}
+
+fn permanent_loss(what: &str) -> PreviewRow {
+    PreviewRow::destructive(format!(
+        "discards {what} of a temporary table; it cannot be undone"
+    ))
 }
 
 /// `None`: a job makes it.

@@ -55,6 +55,7 @@ pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) ->
             origin_default: None,
             comment,
             changing_type: None,
+            changing_name: None,
             first_id: None,
             generated: Default::default(),
             unknown: Default::default(),

@@ -105,12 +105,8 @@ pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
 /// What the statement's expressions know. Variables and subqueries join it when it is planned (`begin_run`). `writes`: it is
 /// to write rows.
 pub(crate) fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> EvalContext {
-    let now_micros = match ctx.vars.fixed_timestamp {
-        Some(seconds) => (seconds * 1e6) as i64,
-        None => ctx.statement.now.as_microsecond(),
-    };
     let eval = EvalContext::new(StatementFacts {
-        now_micros,
+        now_micros: ctx.now().as_microsecond(),
         time_zone: ctx.vars.time_zone.clone(),
         sql_mode: ctx.vars.sql_mode,
         writes,

@@ -80,10 +80,7 @@ impl Reading {
             ))
         };
         let mut variables = VARIABLES.iter().map(value).collect::<Result<Vec<_>>>()?;
-        let now_micros = match ctx.vars.fixed_timestamp {
-            Some(seconds) => (seconds * 1e6) as i64,
-            None => ctx.statement.now.as_microsecond(),
-        };
+        let now_micros = ctx.now().as_microsecond();
         let now = format!("{}.{:06}", now_micros / 1_000_000, now_micros % 1_000_000);
         variables.push(("timestamp".into(), now));
         variables.push(("time_zone".into(), time_zone.into()));

@@ -69,6 +69,7 @@ struct Settings {
     bindings: u64,
     div_precision_increment: u8,
     switches: Switches,
+    time_zone: jiff::tz::TimeZone,
     collation: Collation,
     utf8mb4_collation: Collation,
     param_collations: Vec<(usize, Collation)>,
@@ -83,6 +84,7 @@ impl Settings {
             database: ctx.database.clone(),
             sql_mode: ctx.vars.sql_mode.0,
             switches: ctx.vars.switches,
+            time_zone: ctx.vars.time_zone.clone(),
             bindings: ctx.engine.bindings_generation.load(Ordering::Acquire),
             div_precision_increment: ctx.vars.div_precision_increment,
             collation: ctx.vars.collation_connection,
@@ -97,6 +99,7 @@ impl Settings {
         self.database == ctx.database
             && self.sql_mode == ctx.vars.sql_mode.0
             && self.switches == ctx.vars.switches
+            && self.time_zone == ctx.vars.time_zone
             && self.bindings == ctx.engine.bindings_generation.load(Ordering::Acquire)
             && self.div_precision_increment == ctx.vars.div_precision_increment
             && self.collation == ctx.vars.collation_connection

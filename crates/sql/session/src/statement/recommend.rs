@@ -149,6 +149,7 @@ fn with_index(table: &TableInfo, columns: &[usize]) -> Option<TableRef> {
         invisible: false,
         comment: String::new(),
         if_not_exists: false,
+        implicit: false,
         condition: None,
         global: false,
     };

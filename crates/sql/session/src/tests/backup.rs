@@ -365,3 +365,29 @@ async fn a_restore_is_finished_only_once_its_tables_are_there() {
     );
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_does_not_wait_for_a_postponed_job_on_another_table() {
+    let node = Node::open().await;
+    let (a, directory) = (&mut node.session(), tempfile::tempdir().unwrap());
+    let place = format!("'file://{}'", directory.path().display());
+    for sql in [
+        "CREATE TABLE t (a INT)",
+        "CREATE TABLE other (a INT)",
+        "INSERT INTO t VALUES (1)",
+        &format!("BACKUP TABLE t TO {place}"),
+        "DROP TABLE t",
+        "SET ilmenite_ddl_postpone_publish = ON",
+        "ALTER TABLE other ADD INDEX (a)",
+    ] {
+        ok(a, sql).await;
+    }
+    let restore = format!("RESTORE TABLE t FROM {place}");
+    let patience = std::time::Duration::from_secs(30);
+    assert!(
+        tokio::time::timeout(patience, ok(a, &restore)).await.is_ok(),
+        "the restore waits"
+    );
+    assert_eq!(rows(a, "SELECT * FROM t").await, ["1"]);
+    node.stop().await;
+}

@@ -122,7 +122,10 @@ async fn every_change_is_explained_and_none_is_made() {
             &["alter temporary table|copied|"][..],
         ),
         ("TRUNCATE TABLE own", &["truncate temporary table|instant|"][..]),
-        ("DROP TABLE own, t", &["drop temporary table|", "drop table|"][..]),
+        (
+            "DROP TABLE own, t",
+            &["drop temporary table|", "data loss|destructive|", "drop table|"][..],
+        ),
     ] {
         let planned = rows(a, &format!("EXPLAIN {change}")).await;
         for (at, start) in expected.iter().enumerate() {

@@ -5,13 +5,13 @@ use crate::context::SessionContext;
 use crate::testing::Node;
 
 /// The newest job's number.
-async fn last_job(ctx: &mut SessionContext) -> String {
+pub(super) async fn last_job(ctx: &mut SessionContext) -> String {
     let jobs = rows(ctx, "ADMIN SHOW DDL JOBS 1").await;
     jobs[0].split('|').next().unwrap().to_owned()
 }
 
 /// What the undo of the newest job says.
-async fn undo(ctx: &mut SessionContext) -> String {
+pub(super) async fn undo(ctx: &mut SessionContext) -> String {
     let job = last_job(ctx).await;
     undo_of(ctx, &job).await
 }

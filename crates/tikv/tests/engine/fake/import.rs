@@ -56,6 +56,7 @@ impl ImportSst for Store {
         let mut world = self.world.lock();
         match world.trouble("Write") {
             Some(Trouble::Refuse(e)) => return Ok(Response::new(import_error(e))),
+            Some(Trouble::Status(message)) => return Err(Status::unknown(message)),
             Some(Trouble::Fail) => return Err(Status::unavailable("planned: failed")),
             _ => {}
         }

@@ -42,6 +42,8 @@ pub(crate) enum Trouble {
     LoseReply,
     /// Not done, and the call fails.
     Fail,
+    /// Not done, and the call ends with the status UNKNOWN and this message, as import errors do.
+    Status(&'static str),
     /// Done after a while.
     Delay(Duration),
 }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use ilmenite_proto::kvrpcpb::{self as pb, Action, KeyError, Op};
+use ilmenite_store::Timestamp;
+use ilmenite_store::lock_records::{LockRecords, NewestChange};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Lock {
@@ -37,6 +39,7 @@ pub(crate) struct Key {
 pub(crate) struct Mvcc {
     pub keys: BTreeMap<Bytes, Key>,
     pub max_ts: u64,
+    pub lock_records: LockRecords,
     /// Who waits for whom.
     pub waits: HashMap<u64, u64>,
 }
@@ -124,10 +127,12 @@ impl Mvcc {
             }
             return Ok((lock.op == Op::Put).then(|| lock.value.clone()));
         }
-        let visible = state
-            .writes
-            .iter()
-            .find(|w| w.commit_ts <= ts && matches!(w.op, Op::Put | Op::Del));
+        let change_at = |ts: u64| {
+            let mut writes = state.writes.iter();
+            writes.find(|w| w.commit_ts <= ts && matches!(w.op, Op::Put | Op::Del))
+        };
+        let changed_at = || Timestamp(change_at(ts).map_or(0, |w| w.commit_ts));
+        let visible = change_at(self.lock_records.read_ts(key, Timestamp(ts), changed_at).0);
         Ok(visible.filter(|w| w.op == Op::Put).map(|w| w.value.clone()))
     }
 
@@ -186,10 +191,13 @@ impl Mvcc {
         if action == Some(PessimisticAction::SkipPessimisticCheck) {
             return Ok(());
         }
+        // An optimistic prewrite also conflicts with another transaction's Rollback record.
+        let conflicts = |w: &&Write| w.op != Op::Rollback || r.for_update_ts == 0;
         if let Some(w) = state
             .writes
             .iter()
-            .find(|w| w.commit_ts > r.start_version && w.op != Op::Rollback)
+            .filter(conflicts)
+            .find(|w| w.commit_ts > r.start_version)
         {
             return Err(conflict(
                 &m.key,
@@ -232,6 +240,9 @@ impl Mvcc {
         let one_phase = r.try_one_pc && (r.max_commit_ts == 0 || commit_ts <= r.max_commit_ts);
         for m in &r.mutations {
             let op = if m.op() == Op::Insert { Op::Put } else { m.op() };
+            if op != Op::Lock {
+                self.lock_records.release(&m.key, Timestamp(r.start_version));
+            }
             let state = self.key(&m.key);
             if one_phase {
                 state.lock = None;
@@ -255,6 +266,8 @@ impl Mvcc {
             }
         }
         if one_phase {
+            self.lock_records
+                .commit(Timestamp(r.start_version), Timestamp(commit_ts));
             answer.one_pc_commit_ts = commit_ts;
         }
         answer
@@ -295,11 +308,14 @@ impl Mvcc {
                 }
             }
         }
+        self.lock_records
+            .commit(Timestamp(start_ts), Timestamp(commit_ts));
         Ok(())
     }
 
     pub(crate) fn rollback(&mut self, start_ts: u64, keys: &[Bytes]) {
         for key in keys {
+            self.lock_records.release(key, Timestamp(start_ts));
             let state = self.key(key);
             if state.lock.as_ref().is_some_and(|l| l.start_ts == start_ts) {
                 state.lock = None;
@@ -323,6 +339,7 @@ impl Mvcc {
             };
             if state.lock.as_ref().is_some_and(own) {
                 state.lock = None;
+                self.lock_records.release(key, Timestamp(start_ts));
             }
         }
     }
@@ -356,8 +373,13 @@ impl Mvcc {
         }
         let mut values = Vec::new();
         for m in &r.mutations {
-            let state = self.key(&m.key);
+            let state = self.keys.entry(m.key.clone()).or_default();
             values.push(state.value());
+            let newest = NewestChange {
+                commit_ts: Timestamp(state.newest().map_or(0, |w| w.commit_ts)),
+                has_value: state.value().is_some(),
+            };
+            self.lock_records.lock(&m.key, Timestamp(r.start_version), newest);
             if state.lock.is_none() {
                 state.lock = Some(Lock {
                     op: Op::PessimisticLock,
@@ -372,6 +394,32 @@ impl Mvcc {
             }
         }
         Ok(values)
+    }
+
+    /// The answer to a waiter once the lock it waited for is gone. TiKV never hands it the lock. The conflict has no
+    /// commit timestamp if the holder rolled back.
+    pub(crate) fn wake_up(&self, r: &pb::PessimisticLockRequest, lock: &pb::LockInfo) -> Option<KeyError> {
+        let state = self.keys.get(&lock.key)?;
+        if state
+            .lock
+            .as_ref()
+            .is_some_and(|l| l.start_ts == lock.lock_version)
+        {
+            return None;
+        }
+        let committed = |w: &&Write| w.start_ts == lock.lock_version && w.op != Op::Rollback;
+        let end = Write {
+            op: Op::Rollback,
+            start_ts: lock.lock_version,
+            commit_ts: state.writes.iter().find(committed).map_or(0, |w| w.commit_ts),
+            value: Bytes::new(),
+        };
+        Some(conflict(
+            &lock.key,
+            r.start_version,
+            &end,
+            pb::write_conflict::Reason::PessimisticRetry,
+        ))
     }
 
     /// Notes a wait; the error if it closes a circle.

@@ -50,6 +50,7 @@ fn store_meta(world: &World, id: u64) -> metapb::Store {
     metapb::Store {
         id,
         address: world.stores[id as usize - 1].clone(),
+        version: "8.5.8".into(),
         ..Default::default()
     }
 }

@@ -240,6 +240,7 @@ impl Tikv for Store {
     ) -> Answer<pb::PessimisticLockResponse> {
         let r = r.into_inner();
         let until = Instant::now() + Duration::from_millis(r.wait_timeout.max(0) as u64);
+        let mut waited_for = None;
         loop {
             let mut wait = false;
             let answer = self
@@ -250,7 +251,12 @@ impl Tikv for Store {
                     |w, _, _| {
                         w.mvcc.waits.remove(&r.start_version);
                         let mut answer = pb::PessimisticLockResponse::default();
-                        match w.mvcc.pessimistic_lock(&r) {
+                        let woken = waited_for.as_ref().and_then(|lock| w.mvcc.wake_up(&r, lock));
+                        let locked = match woken {
+                            Some(error) => Err(error),
+                            None => w.mvcc.pessimistic_lock(&r),
+                        };
+                        match locked {
                             Ok(values) => {
                                 for value in values {
                                     answer.not_founds.push(value.is_none());
@@ -262,7 +268,7 @@ impl Tikv for Store {
                                 let refused = match met {
                                     Some(lock) if Instant::now() < until => {
                                         wait = true;
-                                        w.mvcc.wait_for(r.start_version, &lock).err()
+                                        w.mvcc.wait_for(r.start_version, waited_for.insert(lock)).err()
                                     }
                                     _ => None,
                                 };
@@ -437,6 +443,10 @@ impl Tikv for Store {
         if let Some(Trouble::Fail) = world.trouble("UnsafeDestroyRange") {
             return Err(Status::unavailable("planned: failed"));
         }
+        assert!(
+            !r.start_key.is_empty() && !r.end_key.is_empty(),
+            "TiKV panics here"
+        );
         world.mvcc.keys.retain(|k, _| k < &r.start_key || k >= &r.end_key);
         Ok(Response::new(Default::default()))
     }

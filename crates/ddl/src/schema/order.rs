@@ -1,0 +1,159 @@
+//! Orders the clauses of an ALTER TABLE so that applying them one by one gives MySQL's result.
+//!
+//! In MySQL, DROP, CHANGE, MODIFY and RENAME name the columns of the old table. AFTER, keys, constraints and expressions
+//! name the columns of the new table. Only the new table has to be valid.
+
+use ilmenite_catalog::{IndexInfo, Name, TableInfo};
+
+use super::index::PRIMARY;
+use super::uncluster::make_key_plain;
+use super::undo::spec_of;
+use crate::statement::AlterAction;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    DropKeys,
+    DropColumns,
+    Change,
+    /// Gives columns and indexes that had a temporary name their final one.
+    FinishRenames,
+    /// Adds and moves columns.
+    Place,
+    Convert,
+    AddIndexes,
+    AddConstraints,
+}
+
+fn phase(action: &AlterAction) -> Phase {
+    use AlterAction as A;
+    match action {
+        A::DropIndex { .. }
+        | A::DropPrimaryKey
+        | A::DropForeignKey { .. }
+        | A::DropCheck { .. }
+        | A::DropConstraint { .. } => Phase::DropKeys,
+        A::DropColumn { .. } => Phase::DropColumns,
+        A::AddColumn { .. } => Phase::Place,
+        A::Charset { .. } => Phase::Convert,
+        A::AddIndex(_) | A::RestoreIndex { .. } => Phase::AddIndexes,
+        A::AddCheck(_) | A::EnforceCheck { .. } | A::AddForeignKey(_) => Phase::AddConstraints,
+        _ => Phase::Change,
+    }
+}
+
+/// Returns the actions in the order in which they can be applied one by one.
+pub(super) fn in_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
+    let changes_columns = |action: &&AlterAction| {
+        use AlterAction as A;
+        matches!(
+            action,
+            A::AddColumn { .. } | A::ModifyColumn { .. } | A::RenameColumn { .. }
+        )
+    };
+    let several = actions.iter().filter(changes_columns).count() > 1;
+    let mut phased = Vec::with_capacity(actions.len());
+    for (at, action) in actions.iter().enumerate() {
+        let mut action = action.clone();
+        if let AlterAction::ModifyColumn { column, position, .. } = &mut action
+            && several
+            && position.is_some()
+        {
+            let moved = AlterAction::ModifyColumn {
+                name: column.name.clone(),
+                column: column.clone(),
+                position: position.take(),
+            };
+            phased.push((Phase::Place, moved));
+        }
+        let finish = rename_temporarily(&mut action, at, &actions[at + 1..]);
+        phased.extend(finish.map(|finish| (Phase::FinishRenames, finish)));
+        phased.push((phase(&action), action));
+    }
+    let moved = indexes_of_replaced_columns(table, actions);
+    phased.extend(moved.into_iter().map(|action| (phase(&action), action)));
+    phased.sort_by_key(|(phase, _)| *phase);
+    phased.into_iter().map(|(_, action)| action).collect()
+}
+
+/// Returns whether the action renames an index rather than a column, the old name and the new name.
+fn renaming(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
+    match action {
+        AlterAction::RenameColumn { from, to } => Some((false, from, to)),
+        AlterAction::ModifyColumn { name, column, .. } if name.lower != column.name.lower => {
+            Some((false, name, &column.name))
+        }
+        AlterAction::RenameIndex { from, to } => Some((true, from, to)),
+        _ => None,
+    }
+}
+
+/// Gives an action a temporary target if a later action frees its target name, as in `RENAME INDEX a TO b, RENAME INDEX b
+/// TO a`. Returns the action that completes the rename.
+fn rename_temporarily(action: &mut AlterAction, at: usize, later: &[AlterAction]) -> Option<AlterAction> {
+    let (is_index, _, to) = renaming(action)?;
+    let mut later = later.iter().filter_map(renaming);
+    if !later.any(|(of_index, freed, _)| of_index == is_index && freed.lower == to.lower) {
+        return None;
+    }
+    let (from, to) = (Name::new(format!("_$renamed_{at}")), to.clone());
+    match action {
+        AlterAction::ModifyColumn { column, .. } => column.name = from.clone(),
+        AlterAction::RenameColumn { to, .. } | AlterAction::RenameIndex { to, .. } => *to = from.clone(),
+        _ => return None,
+    }
+    Some(match is_index {
+        true => AlterAction::RenameIndex { from, to },
+        false => AlterAction::RenameColumn { from, to },
+    })
+}
+
+/// In MySQL, the indexes of a dropped column pass to a new column of the same name. Returns the actions that rebuild them.
+fn indexes_of_replaced_columns(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
+    let is_replaced = |column: &Name| {
+        let drops =
+            |a: &AlterAction| matches!(a, AlterAction::DropColumn { name, .. } if name.lower == column.lower);
+        let adds = |a: &AlterAction| matches!(a, AlterAction::AddColumn { column: new, .. } if new.name.lower == column.lower);
+        actions.iter().any(drops) && actions.iter().any(adds)
+    };
+    if !table.public_columns().any(|column| is_replaced(&column.name)) {
+        return Vec::new();
+    }
+    let is_dropped = |index: &IndexInfo| {
+        actions.iter().any(|action| match action {
+            AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint { name } => {
+                name.lower == index.name.lower
+            }
+            AlterAction::DropPrimaryKey => index.primary,
+            _ => false,
+        })
+    };
+    // An integer primary key is not in the list of indexes.
+    let mut table = table.clone();
+    make_key_plain(&mut table, 0);
+    let mut rebuilds = Vec::new();
+    for index in table.indexes.iter().filter(|index| !is_dropped(index)) {
+        let moves = index.columns.iter().any(|part| is_replaced(&part.name));
+        let Some(mut spec) = spec_of(&table, index).filter(|_| moves) else {
+            continue;
+        };
+        for part in &mut spec.columns {
+            let mut renames = actions.iter().filter_map(renaming);
+            if let Some((_, _, to)) =
+                renames.find(|(of_index, from, _)| !of_index && from.lower == part.column.lower)
+            {
+                part.column = to.clone();
+            }
+            part.column_id = None;
+        }
+        rebuilds.push(AlterAction::DropIndex {
+            name: if index.primary {
+                Name::new(PRIMARY)
+            } else {
+                index.name.clone()
+            },
+            if_exists: false,
+        });
+        rebuilds.push(AlterAction::AddIndex(spec));
+    }
+    rebuilds
+}

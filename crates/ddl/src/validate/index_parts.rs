@@ -1,0 +1,39 @@
+//! Checks that every row has a valid value for the virtual columns and expressions of new indexes.
+
+use async_trait::async_trait;
+use ilmenite_catalog::TableInfo;
+use ilmenite_table::Extension;
+use ilmenite_task::TaskError;
+
+use super::{RowCheck, Rows, Violation};
+use crate::error::Result;
+
+pub(super) struct IndexPartsCheck {
+    extension: Extension,
+    buffer: Vec<u8>,
+}
+
+impl IndexPartsCheck {
+    /// Returns `None` if the new indexes contain only stored columns.
+    pub(super) fn new(table: &TableInfo) -> Result<Option<Self>> {
+        let (extension, buffer) = (Extension::of_new_index_parts(table)?, Vec::new());
+        Ok((!extension.is_empty()).then_some(IndexPartsCheck { extension, buffer }))
+    }
+}
+
+#[async_trait]
+impl RowCheck for IndexPartsCheck {
+    async fn check(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError> {
+        for at in 0..rows.len() {
+            ilmenite_base::background::at(at);
+            self.extension.at_row(first + at as u64);
+            if let Err(error) =
+                self.extension
+                    .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)
+            {
+                return Violation::of_expression(at, error);
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,150 @@
+//! The first step of an ALTER TABLE, and its publish.
+
+use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
+
+use super::step::Step;
+use crate::error::Result;
+use crate::job::Stage;
+use crate::schema::{
+    SubJob, begin_alter, check_tied_values, drop_step, duplicate_indexes, gains_members, goes_through_rows,
+    leaves_clustered_key, publish_alter,
+};
+use crate::statement::{AlterAction, TableName};
+
+impl Step<'_> {
+    /// Checks the whole ALTER, and makes what it adds exist. When it adds nothing, it is published in the same step.
+    pub(super) async fn begin_alter(&mut self, name: &TableName, actions: &[AlterAction]) -> Result<()> {
+        let (schema, mut table) = self.known_base_table(name).await?;
+        self.job.schema_id = schema.id;
+        self.job.table_id = table.id;
+        let before = table.clone();
+        let (subjobs, mut preview) = begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?;
+        self.job.subjobs = subjobs;
+        self.job.leaves_key = leaves_clustered_key(&before, &preview);
+        self.retie(&schema, &before, &mut preview).await?;
+        if !self.job.loose_foreign_keys {
+            check_tied_values(&before, &preview)?;
+        }
+        let renamed = self.job.subjobs.iter().filter_map(|s| s.action.new_name());
+        for to in renamed.cloned().collect::<Vec<_>>() {
+            self.check_rename(&table, &to).await?;
+        }
+        self.delete_forgotten(&before, &table)?;
+        self.check_postponable()?;
+        let adds_index = self.job.builds_indexes();
+        let adds_column = self.job.subjobs.iter().any(|s| s.added_column().is_some());
+        let adds_foreign_key = self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some());
+        for subjob in &self.job.subjobs {
+            self.job.warnings.extend(subjob.skipped.clone());
+        }
+        let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
+        self.job
+            .warnings
+            .extend(duplicate_indexes(&schema.name, &preview, is_new));
+        self.plan_numbering(&before).await?;
+        // Without `foreign_key_checks` the rows are taken as they are, and the publish adds the keys.
+        if adds_foreign_key && !self.job.loose_foreign_keys {
+            match adds_index {
+                true => self.job.foreign_keys_wait = true,
+                false => self.add_foreign_keys(&schema, &mut table).await?,
+            }
+        }
+        self.job.validates = goes_through_rows(&table);
+        if !adds_index && !adds_column && !self.job.validates && !self.job.replaces() {
+            return self.publish_to(schema, table).await;
+        }
+        self.names.update_table(self.txn, &schema, &table).await?;
+        (self.job.schema_state, self.job.stage) = match adds_index {
+            true => (SchemaState::DeleteOnly, Stage::DeleteOnly),
+            false if self.job.validates => (SchemaState::WriteOnly, Stage::Validate),
+            false => (SchemaState::WriteOnly, Stage::Publish),
+        };
+        Ok(())
+    }
+
+    /// Makes the whole change visible in one schema version.
+    pub(super) async fn publish_to(&mut self, schema: SchemaInfo, mut table: TableInfo) -> Result<()> {
+        let before = table.clone();
+        self.change_row_keys(&schema, &mut table).await?;
+        self.end_division(&mut table)?;
+        let subjobs = std::mem::take(&mut self.job.subjobs);
+        let published = publish_alter(&mut table, &subjobs);
+        self.job.subjobs = subjobs;
+        published?;
+        self.settle_built(&mut table)?;
+        let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
+        // An older snapshot may have rows that lack the new values, or that the new definition forbids or misreads.
+        let narrows = before.columns.iter().any(|column| column.changing_type.is_some());
+        if narrows || self.job.subjobs.iter().any(writes_rows) {
+            table.rows_since = self.txn.start_ts().0;
+        }
+        if gains_members(&before, &table) {
+            self.names.locks.need(table.id, LockMode::Write);
+        }
+        let alone = self.job.replaces();
+        if alone {
+            self.replace(&mut table)?;
+        }
+        self.keep_for_undo(&schema, &before, &mut table)?;
+        self.update_ties(&schema, &before, &mut table).await?;
+        if let Some(copy) = self.job.locked_copy.take() {
+            let old = table.clone();
+            table.id = copy.targets[0];
+            self.replace_table(&schema, &old, &mut table).await?;
+            table.rows_since = self.txn.start_ts().0;
+            ilmenite_stats::written::begin_with(self.txn, table.id, self.job.row_count, Some(old.id)).await?;
+        }
+        // Outside of the table: its allocator and its name.
+        let subjobs = &self.job.subjobs;
+        self.names
+            .alter_auto_ids(self.txn, &schema, (&before, &mut table), subjobs)
+            .await?;
+        let moved = subjobs
+            .iter()
+            .rev()
+            .find_map(|subjob| subjob.action.new_name())
+            .cloned();
+        match moved {
+            Some(to) => {
+                self.check_rename(&table, &to).await?;
+                let target = self.known_schema(&to.schema).await?;
+                let from = std::mem::replace(&mut table.name, to.table.clone());
+                self.rename_ties(&from, &target, &mut table).await?;
+                self.names.move_table(self.txn, &schema, &target, &table).await?;
+                self.job.schema_id = target.id;
+            }
+            None => self.names.update_table(self.txn, &schema, &table).await?,
+        }
+        let drops = self
+            .job
+            .subjobs
+            .iter()
+            .any(|s| s.dropped_indexes().next().is_some() || s.dropped_column().is_some());
+        let adds = self.job.adds();
+        if drops && !alone {
+            self.job.stage = Stage::Dropping;
+            self.job.schema_state = if adds {
+                SchemaState::Public
+            } else {
+                SchemaState::WriteOnly
+            };
+        } else {
+            self.done(SchemaState::Public);
+        }
+        Ok(())
+    }
+
+    /// Removes dropped and replaced objects in one step, which is safe because the job holds the table exclusively.
+    fn replace(&mut self, table: &mut TableInfo) -> Result<()> {
+        self.names.locks.need(table.id, LockMode::Write);
+        while !matches!(
+            drop_step(table, &self.job.subjobs)?,
+            None | Some(SchemaState::None)
+        ) {}
+        let subjobs = &self.job.subjobs;
+        let mut gone: Vec<i64> = subjobs.iter().flat_map(SubJob::dropped_indexes).collect();
+        let copies = subjobs.iter().filter(|s| s.added_index().is_some());
+        gone.extend(copies.filter_map(|copy| copy.stands_in_for));
+        self.delete_indexes(table, &gone)
+    }
+}

@@ -1,0 +1,210 @@
+//! Releases the dropped tables, indexes and columns that were retained for an undo: when their window ends, and earlier
+//! when the disk stays full.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_codec::key::index_range;
+use ilmenite_store::KeyRange;
+use ilmenite_table::whole_tables;
+use tokio::time::Instant;
+
+use super::Worker;
+use crate::error::Result;
+use crate::job::Job;
+use crate::statement::{AlterAction, DdlStatement, JobRequest, JobSettings, TableName};
+
+/// How long the disk must stay full before anything is released early, and again before each further release. A
+/// shorter dip is usually another program's temporary file.
+const SHORTAGE_GRACE: Duration = Duration::from_secs(30);
+
+/// A retained object that occupies disk space.
+#[derive(Debug, Clone, PartialEq)]
+struct Retained {
+    until_ms: u64,
+    bytes: u64,
+    table: TableId,
+    /// It is an index of `table`, and not the dropped table itself.
+    is_index: bool,
+    name: String,
+}
+
+/// Returns the oldest objects that together free `shortfall` bytes. Returns none if all of them together do not, because
+/// releasing them would lose data without making the store writable.
+fn to_release(mut retained: Vec<Retained>, shortfall: u64) -> Vec<Retained> {
+    retained.retain(|one| one.bytes > 0);
+    retained.sort_by_key(|one| (one.until_ms, one.table));
+    let mut freed = 0;
+    let enough = retained.iter().position(|one| {
+        freed += one.bytes;
+        freed >= shortfall
+    });
+    retained.truncate(enough.map_or(0, |last| last + 1));
+    // An older object is spared if the others suffice without it.
+    for at in (0..retained.len()).rev() {
+        if freed - retained[at].bytes >= shortfall {
+            freed -= retained.remove(at).bytes;
+        }
+    }
+    retained
+}
+
+impl Worker {
+    /// `short_since` is the caller's record of when the current shortage of disk space began.
+    pub(super) async fn release_retained(&self, short_since: &mut Option<Instant>) -> Result<()> {
+        let now_ms = self.store.timestamp().await?.millis();
+        let early = self.released_for_space(short_since).await?;
+        let tables: BTreeSet<TableId> = early
+            .iter()
+            .filter(|one| !one.is_index)
+            .map(|one| one.table)
+            .collect();
+        self.give_up_dropped(|dropped| dropped.until_ms <= now_ms || tables.contains(&dropped.table.id))
+            .await?;
+        let view = self.catalog.view();
+        let retains = |table: &TableInfo| !table.kept_indexes.is_empty() || !table.kept_columns.is_empty();
+        let mut retaining: Vec<_> = view.all_tables().filter(|table| retains(table)).collect();
+        retaining.sort_by_key(|table| table.id);
+        for table in retaining {
+            let released = early.iter().filter(|one| one.is_index && one.table == table.id);
+            let until_ms = released.map(|one| one.until_ms).fold(now_ms, u64::max);
+            let is_due = table.kept_indexes.iter().any(|kept| kept.until_ms <= until_ms)
+                || table.kept_columns.iter().any(|kept| kept.until_ms <= now_ms);
+            if let Some(schema) = view.schema_of(table.id).filter(|_| is_due) {
+                let name = TableName {
+                    schema: schema.name.clone(),
+                    table: table.name.clone(),
+                };
+                let columns_until_ms = now_ms;
+                self.submit_release(
+                    name,
+                    AlterAction::ForgetKept {
+                        until_ms,
+                        columns_until_ms,
+                    },
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn submit_release(&self, table: TableName, action: AlterAction) -> Result<()> {
+        let request = JobRequest {
+            statement: DdlStatement::AlterTable {
+                table,
+                actions: vec![action],
+            },
+            query: "(dropped indexes or columns that were kept for ADMIN UNDO DDL JOBS)".into(),
+            settings: JobSettings {
+                by_administrator: true,
+                ..JobSettings::default()
+            },
+        };
+        // It may be running already, or would block another job.
+        let probe = Job::new(
+            0,
+            request.statement.clone(),
+            String::new(),
+            &request.settings,
+            Default::default(),
+        );
+        if !self
+            .rows
+            .jobs()
+            .await?
+            .iter()
+            .any(|job| probe.conflicts_with(&job.value))
+        {
+            self.submit_job(&request).await?;
+        }
+        Ok(())
+    }
+
+    /// Chooses what to release before its time, and logs a warning for each object.
+    async fn released_for_space(&self, short_since: &mut Option<Instant>) -> Result<Vec<Retained>> {
+        let shortfall = self.store.disk_shortfall();
+        if shortfall == 0 {
+            *short_since = None;
+            return Ok(Vec::new());
+        }
+        if short_since.get_or_insert_with(Instant::now).elapsed() < SHORTAGE_GRACE {
+            return Ok(Vec::new());
+        }
+        *short_since = Some(Instant::now());
+        let released = to_release(self.retained().await?, shortfall);
+        for one in &released {
+            tracing::warn!(
+                object = one.name,
+                bytes = one.bytes,
+                shortfall,
+                "the disk is full: a dropped object is deleted before its undo window ends"
+            );
+        }
+        Ok(released)
+    }
+
+    async fn retained(&self) -> Result<Vec<Retained>> {
+        let mut all = Vec::new();
+        for dropped in self.rows.dropped_tables().await? {
+            let dropped = dropped.value;
+            all.push(Retained {
+                until_ms: dropped.until_ms,
+                bytes: self.bytes_in(whole_tables(dropped.table.ids_in_keys())).await?,
+                table: dropped.table.id,
+                is_index: false,
+                name: format!("table {}.{}", dropped.schema, dropped.table.name),
+            });
+        }
+        let view = self.catalog.view();
+        for table in view.all_tables() {
+            for kept in &table.kept_indexes {
+                let range = |id| {
+                    let (start, end) = index_range(id, kept.index.id);
+                    KeyRange::new(start, end)
+                };
+                all.push(Retained {
+                    until_ms: kept.until_ms,
+                    bytes: self
+                        .bytes_in(table.ids_of_index(&kept.index).into_iter().map(range).collect())
+                        .await?,
+                    table: table.id,
+                    is_index: true,
+                    name: format!("index {} of table {}", kept.index.name, table.name),
+                });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the store's estimate of the size of the ranges.
+    pub(crate) async fn bytes_in(&self, ranges: Vec<KeyRange>) -> Result<u64> {
+        let mut bytes = 0;
+        for range in ranges {
+            let regions = self.store.regions(&range).await?;
+            bytes += regions.iter().map(|region| region.approximate_bytes).sum::<u64>();
+        }
+        Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn the_oldest_objects_that_suffice_are_released() {
+    let released = |sizes: &[u64], shortfall| -> Vec<TableId> {
+        let retained = sizes.iter().enumerate().rev().map(|(at, bytes)| Retained {
+            until_ms: at as u64,
+            bytes: *bytes,
+            table: at as TableId,
+            is_index: false,
+            name: String::new(),
+        });
+        let released = to_release(retained.collect(), shortfall);
+        released.iter().map(|one| one.table).collect()
+    };
+    assert_eq!(released(&[50, 50, 50], 40), [0]);
+    assert_eq!(released(&[50, 50, 50], 60), [0, 1]);
+    assert_eq!(released(&[1, 0, 100, 100], 60), [2]);
+    assert_eq!(released(&[50, 50, 50], 151), [0; 0]);
+}

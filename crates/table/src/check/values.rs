@@ -1,0 +1,175 @@
+//! Checks the values of stored rows against the table's definition.
+
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
+use ilmenite_codec::key::{decode_record_handle, record_range};
+use ilmenite_codec::row::Cell;
+use ilmenite_codec::{HandleRef, RowDecoder, RowView};
+use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
+use ilmenite_types::Datum;
+use tokio_util::sync::CancellationToken;
+
+use crate::derive::{Extension, NewChecks, is_looked_at};
+use crate::duplicate::{handle_text, push_value};
+use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
+use crate::error::{Error, Result};
+
+/// Finds rows whose values contradict the table's definition.
+pub struct ValueCheck<'t> {
+    table: &'t TableInfo,
+    /// Columns that are NOT NULL or were rewritten, each with whether a row without a cell reads as NULL.
+    required: Vec<(&'t ColumnInfo, bool)>,
+    /// Stored columns whose values follow from other columns.
+    computed: Vec<&'t ColumnInfo>,
+    recompute: Extension,
+    /// Decodes `computed`.
+    decoder: RowDecoder,
+    checks: Option<NewChecks>,
+    recomputed_row: Vec<u8>,
+}
+
+impl<'t> ValueCheck<'t> {
+    /// Checks NOT NULL, stored generated columns, CHECK constraints, and that no rewrite has lost a value.
+    fn of_public_rules(table: &'t TableInfo) -> Result<Self> {
+        let is_public = |column: &ColumnInfo| column.state == SchemaState::Public;
+        let mut check = ValueCheck::recomputing(table, is_public)?;
+        let handle = handle_layout(table)?;
+        for column in table.public_columns().filter(|column| !column.is_virtual()) {
+            let is_required = column.field_type.is_not_null() || column.first_id.is_some();
+            if is_required && !is_in_handle(&handle, column)? {
+                check
+                    .required
+                    .push((column, missing_value(column)? == Datum::Null));
+            }
+        }
+        check.checks = NewChecks::in_state(table, |state| state == SchemaState::Public)?;
+        Ok(check)
+    }
+
+    /// Checks that each column that a job has rewritten or computed holds the conversion of its source.
+    pub fn of_rewritten_columns(table: &'t TableInfo) -> Result<Self> {
+        ValueCheck::recomputing(table, |column| is_looked_at(table, column))
+    }
+
+    fn recomputing(table: &'t TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
+        let wanted = |column: &ColumnInfo| column.generated.stored && wanted(column);
+        let computed: Vec<&ColumnInfo> = table.columns.iter().filter(|column| wanted(column)).collect();
+        let columns: Vec<_> = computed
+            .iter()
+            .map(|column| row_column(column))
+            .collect::<Result<_>>()?;
+        Ok(ValueCheck {
+            table,
+            required: Vec::new(),
+            computed,
+            recompute: Extension::new(table, wanted)?,
+            decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
+            checks: None,
+            recomputed_row: Vec::new(),
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.required.is_empty() && self.computed.is_empty() && self.checks.is_none()
+    }
+
+    /// Returns `Inconsistent` for the first wrong row in a batch of record keys and rows.
+    pub fn check(&mut self, rows: &KvBatch) -> Result<()> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        for (at, (key, row)) in rows.iter().enumerate() {
+            ilmenite_base::background::at(at);
+            let handle = decode_record_handle(key)?;
+            if let Some(problem) = self.problem(row, handle)? {
+                let handle = handle_text(self.table, &handle.to_owned());
+                return Err(Error::Inconsistent {
+                    table: self.table.name.original.clone(),
+                    index: String::new(),
+                    detail: format!("handle: {handle}, {problem}"),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn problem(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<Option<String>> {
+        let cells = RowView::new(row)?;
+        for (column, missing_is_null) in &self.required {
+            let cell = cells.find(column.id)?;
+            let is_missing = matches!(cell, Cell::Missing) && *missing_is_null;
+            if column.field_type.is_not_null() && (is_missing || matches!(cell, Cell::Null)) {
+                return Ok(Some(format!(
+                    "column '{}' is NULL although it is NOT NULL",
+                    column.name
+                )));
+            }
+            // A rewrite leaves the old cell in the row, and never converts a value to NULL.
+            if is_missing && !column.is_generated() && matches!(cells.find(column.lineage())?, Cell::Value(_))
+            {
+                return Ok(Some(format!(
+                    "column '{}' lost its value when its type was changed",
+                    column.name
+                )));
+            }
+        }
+        let recomputed = self.recompute.extend(row, handle, &mut self.recomputed_row)?;
+        if recomputed != row {
+            // Equal values can have different bytes, so only the decoded values decide.
+            let (mut stored, mut expected) = (Vec::new(), Vec::new());
+            self.decoder
+                .decode(&Bytes::copy_from_slice(row), handle, None, &mut stored)?;
+            self.decoder
+                .decode(&Bytes::copy_from_slice(recomputed), handle, None, &mut expected)?;
+            if let Some(at) = stored.iter().zip(&expected).position(|(a, b)| a != b) {
+                let column = self.computed[at];
+                let [stored, expected] = [&stored[at], &expected[at]].map(|value| {
+                    let mut text = String::new();
+                    push_value(&column.field_type, -1, value, &mut text);
+                    text
+                });
+                return Ok(Some(format!(
+                    "column '{}' holds '{stored}' instead of '{expected}'",
+                    column.name
+                )));
+            }
+        }
+        let Some(checks) = &mut self.checks else {
+            return Ok(None);
+        };
+        let broken = checks.broken_by(&Bytes::copy_from_slice(row), handle)?;
+        Ok(broken.map(|broken| {
+            format!(
+                "CHECK constraint '{}' is violated by '{}'",
+                broken.check, broken.values
+            )
+        }))
+    }
+}
+
+/// Scans every row at `ts`, and returns `Inconsistent` for the first one that breaks a public rule of the table.
+pub(super) async fn check_values_at(
+    store: &StoreRef,
+    table: &TableInfo,
+    ts: Timestamp,
+    cancel: &CancellationToken,
+) -> Result<()> {
+    let mut check = ValueCheck::of_public_rules(table)?;
+    if check.is_empty() {
+        return Ok(());
+    }
+    let mut batch = KvBatch::new();
+    for id in table.physical_ids() {
+        let (start, end) = record_range(id);
+        let mut scan = store.scan(KeyRange::new(start, end), ts, crate::scan::stored())?;
+        while scan.next_batch(&mut batch).await? {
+            if cancel.is_cancelled() {
+                return Err(ilmenite_store::Error::Cancelled.into());
+            }
+            check.check(&batch)?;
+            // An embedded scan is always ready, and would otherwise keep the thread.
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! Evaluates a column's default once, for rows that get it without being written.
+
+use ilmenite_catalog::ColumnInfo;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
+use ilmenite_types::{Datum, Time, TimeKind, TypeCode};
+use jiff::tz::TimeZone;
+
+use crate::derive::{Owner, TableExpr};
+
+/// Returns the default's value at the time `now` in a session with this zone, in the form of
+/// `ColumnInfo::origin_default`. Fails for a default that differs from row to row, such as UUID().
+pub fn default_value_at(
+    column: &ColumnInfo,
+    columns: &[ColumnInfo],
+    now: jiff::Timestamp,
+    zone: &TimeZone,
+) -> Result<Option<String>> {
+    let Some(text) = column.default.as_ref().filter(|_| column.default_is_expr) else {
+        return Ok(column.default.clone());
+    };
+    let ty = &column.field_type;
+    if !text.starts_with("CURRENT_TIMESTAMP") {
+        return Ok(evaluate(column, columns, text, now, zone)?.to_default(ty));
+    }
+    let (fsp, utc) = (ty.decimal.clamp(0, 6) as u8, TimeZone::UTC);
+    let zone = if ty.tp == TypeCode::Timestamp { &utc } else { zone };
+    let time =
+        Time::from_unix_micros(now.as_microsecond(), zone, TimeKind::DateTime, 6)?.truncate_to_fsp(fsp);
+    let text = Datum::Time(time).to_text(ty).unwrap_or_default();
+    Ok(Some(String::from_utf8_lossy(&text).into_owned()))
+}
+
+fn evaluate(
+    column: &ColumnInfo,
+    columns: &[ColumnInfo],
+    text: &str,
+    now: jiff::Timestamp,
+    zone: &TimeZone,
+) -> Result<Datum> {
+    let (ty, name) = (&column.field_type, &column.name.original);
+    let expr = TableExpr::define(columns, text, Owner::Default(name))?.expr;
+    if expr.is_volatile() {
+        return Err(Error::unsafe_system_function());
+    }
+    let eval = EvalContext::new(StatementFacts {
+        now_micros: now.as_microsecond(),
+        time_zone: zone.clone(),
+        writes: true,
+        ..StatementFacts::default()
+    });
+    let value = convert_for_column(expr.eval_exact(&[], &eval)?, expr.field_type(), ty, name, &eval)?;
+    match value {
+        Datum::Null if ty.is_not_null() => Err(Error::column_cannot_be_null(name)),
+        Datum::Time(time) if ty.tp == TypeCode::Timestamp => {
+            Ok(Datum::Time(time.convert_zone(zone, &TimeZone::UTC)?))
+        }
+        value => Ok(value),
+    }
+}

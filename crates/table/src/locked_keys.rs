@@ -1,0 +1,100 @@
+//! Protects backfills from TiKV's Lock records.
+//!
+//! A job ingests rewritten rows and index entries at a past timestamp. On TiKV, a key that a transaction locks without
+//! writing it is committed as a Lock record, and that record hides the version ingested below it. The damage can appear
+//! long after the job, so verification cannot rule it out. Instead, a transaction writes such keys before it commits:
+//!
+//! - **A row** that is being rewritten is written with its new columns, which is the value that the job ingests.
+//! - **A key of a unique index** that is being built is written with its current entry. If it has none, it is deleted
+//!   and noted, so that reconciliation restores the entry that the job ingests below the delete marker.
+//!
+//! No other ingested key is ever locked: non-unique entries are covered by their row's lock, and repartitioning, imports
+//! and restores fill ranges that statements cannot reach yet. Every table whose keys a transaction locks is pinned, and a
+//! job takes its snapshot only after all transactions that pinned an earlier version have ended.
+
+use bytes::Bytes;
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::{IndexInfo, TableInfo, TableRef};
+use ilmenite_codec::HandleRef;
+use ilmenite_codec::key::{decode_record_handle, decode_table_id, index_prefix, record_range};
+use ilmenite_store::{Check, Transaction};
+
+use crate::derive::{Extension, is_looked_at};
+use crate::error::Result;
+use crate::note::append_note;
+
+/// Returns whether a job may be ingesting keys of this table that transactions can lock.
+pub fn has_lockable_backfill(table: &TableInfo) -> bool {
+    rewrites_rows(table) || unique_builds(table).next().is_some()
+}
+
+/// Returns whether a job is adding a stored column to the existing rows.
+pub fn rewrites_rows(table: &TableInfo) -> bool {
+    let mut columns = table.columns.iter();
+    columns.any(|column| column.generated.stored && is_looked_at(table, column))
+}
+
+fn unique_builds(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
+    let indexes = table.indexes.iter();
+    indexes.filter(|index| index.unique && index.building_job.is_some() && index.state.writes())
+}
+
+/// Writes the keys that the transaction has only locked and that a job may ingest. Call it just before the commit, with
+/// the pinned versions of the tables.
+pub async fn write_locked_keys(txn: &mut Transaction, tables: &[TableRef]) -> Result<()> {
+    for table in tables {
+        if rewrites_rows(table) {
+            write_rows(txn, table).await?;
+        }
+        for index in unique_builds(table) {
+            write_entries(txn, table, index).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn write_rows(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
+    let is_row = |key: &[u8]| {
+        let id = decode_table_id(key).filter(|id| table.physical_ids().any(|own| own == *id));
+        id.is_some_and(|id| key.starts_with(&record_range(id).0))
+    };
+    let locked = txn.unwritten_locks(is_row).await?;
+    if locked.is_empty() {
+        return Ok(());
+    }
+    txn.keep_in_memory();
+    let mut extension = Extension::of_new_columns(table)?;
+    for (key, row) in locked {
+        // A missing row was deleted or never existed, so no ingested version of it should be visible.
+        let Some(row) = row else { continue };
+        match extension.extended(&row, decode_record_handle(&key)?) {
+            Ok(row) => txn.put(key, row.into_owned(), Check::None)?,
+            // The job fails on this row too, so nothing is ingested for it.
+            Err(error) if error.class() == ErrorClass::User => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+async fn write_entries(txn: &mut Transaction, table: &TableInfo, index: &IndexInfo) -> Result<()> {
+    let ids = table.ids_of_index(index);
+    let is_entry = |key: &[u8]| {
+        let id = decode_table_id(key).filter(|id| ids.contains(id));
+        id.is_some_and(|id| key.starts_with(&index_prefix(id, index.id)))
+    };
+    for (key, entry) in txn.unwritten_locks(is_entry).await? {
+        txn.keep_in_memory();
+        if let Some(entry) = entry {
+            txn.put(key, entry, Check::None)?;
+            continue;
+        }
+        // No row has an empty handle. The note counts as a second candidate, so the key is reconciled.
+        let (mut note, no_row) = (Vec::new(), HandleRef::Common(&[]));
+        let partition = index.is_global().then_some(table.id);
+        append_note((table.id, index.id), &key, partition, no_row, &mut note);
+        txn.put(note, Bytes::new(), Check::None)?;
+        txn.delete(key, Check::None)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Imitates how TiKV's Lock records hide ingested versions (see [`ilmenite_store::lock_records`]).
+//!
+//! This loses data on purpose and keeps its state in memory, so it is active only with `--testing`. It lets tests on this
+//! server find a client that would lose data on TiKV.
+
+use bytes::Bytes;
+use ilmenite_embedded::twophase::{LockedKey, TwoPhase, TxnResult, VersionKind};
+use ilmenite_proto::kvrpcpb::{Op, PrewriteRequest};
+use ilmenite_store::Timestamp;
+use ilmenite_store::lock_records::{LockRecords, NewestChange};
+use parking_lot::Mutex;
+
+pub(crate) struct LockRecordModel(Option<Mutex<LockRecords>>);
+
+impl LockRecordModel {
+    pub(crate) fn new(testing: bool) -> Self {
+        LockRecordModel(testing.then(Mutex::default))
+    }
+
+    fn update(&self, change: impl FnOnce(&mut LockRecords)) {
+        if let Some(records) = &self.0 {
+            change(&mut records.lock());
+        }
+    }
+
+    pub(crate) fn locked(&self, start_ts: Timestamp, keys: &[Bytes], locked: &[LockedKey]) {
+        self.update(|records| {
+            for (key, locked) in keys.iter().zip(locked) {
+                let newest = NewestChange {
+                    commit_ts: locked.changed_ts,
+                    has_value: locked.value.is_some(),
+                };
+                records.lock(key, start_ts, newest);
+            }
+        });
+    }
+
+    pub(crate) fn released(&self, start_ts: u64, keys: &[Bytes]) {
+        self.update(|records| {
+            keys.iter()
+                .for_each(|key| records.release(key, Timestamp(start_ts)))
+        });
+    }
+
+    /// Keys that the transaction writes leave no Lock record.
+    pub(crate) fn prewritten(&self, request: &PrewriteRequest) {
+        self.update(|records| {
+            for written in request.mutations.iter().filter(|m| m.op() != Op::Lock) {
+                records.release(&written.key, Timestamp(request.start_version));
+            }
+        });
+    }
+
+    pub(crate) fn committed(&self, start_ts: u64, commit_ts: Timestamp) {
+        self.update(|records| records.commit(Timestamp(start_ts), commit_ts));
+    }
+
+    /// Returns what TiKV would read at `ts` in place of the key's true value, or `None` if it reads the true value.
+    pub(crate) fn misread(
+        &self,
+        txns: &TwoPhase,
+        key: &[u8],
+        ts: Timestamp,
+    ) -> TxnResult<Option<Option<Bytes>>> {
+        let Some(records) = &self.0 else {
+            return Ok(None);
+        };
+        // The first call only finds out whether the versions are needed, so that the mutex is not held during the read.
+        let mut has_pointer = false;
+        records.lock().read_ts(key, ts, || {
+            has_pointer = true;
+            ts
+        });
+        if !has_pointer {
+            return Ok(None);
+        }
+        let (_, mut versions) = txns.versions(&Bytes::copy_from_slice(key))?;
+        versions.retain(|(at, kind, _)| *at <= ts && *kind != VersionKind::Lock);
+        let changed_at = versions.first().map_or(Timestamp::ZERO, |(at, ..)| *at);
+        let read_ts = records.lock().read_ts(key, ts, || changed_at);
+        let put =
+            |(at, kind, value): (_, _, Bytes)| (at == read_ts && kind == VersionKind::Put).then_some(value);
+        Ok((read_ts != ts).then(|| versions.into_iter().find_map(put)))
+    }
+}

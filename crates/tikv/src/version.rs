@@ -1,0 +1,39 @@
+//! Warns about TiKV releases in which an ingest is unsafe while transactions write.
+
+use ilmenite_proto::metapb::Store;
+
+use crate::links::is_row_store;
+
+/// Earlier releases can be left with inconsistent MVCC state when an ingest races with foreground writes.
+const FIRST_SAFE: [u64; 3] = [8, 5, 8];
+
+pub(crate) fn warn_about_old_stores(stores: &[Store]) {
+    for store in stores {
+        if is_row_store(store) && is_too_old(&store.version) {
+            tracing::warn!(
+                store = store.id,
+                address = store.address,
+                version = store.version,
+                "TiKV before 8.5.8 can corrupt data when a schema change or import runs during writes; upgrade this store"
+            );
+        }
+    }
+}
+
+/// A version that cannot be parsed counts as too old.
+fn is_too_old(version: &str) -> bool {
+    let parts = version.trim_start_matches('v').split(['.', '-', '+']);
+    let numbers: Vec<u64> = parts.map_while(|part| part.parse().ok()).collect();
+    numbers[..] < FIRST_SAFE[..]
+}
+
+#[cfg(test)]
+#[test]
+fn versions_are_compared_as_numbers() {
+    for old in ["8.5.7", "v8.5.0", "7.5.10", "8.1.12-hotfix", "8.5", ""] {
+        assert!(is_too_old(old), "{old}");
+    }
+    for safe in ["8.5.8", "v8.5.10", "8.10.0", "9.0.0-beta.1"] {
+        assert!(!is_too_old(safe), "{safe}");
+    }
+}

@@ -1,0 +1,40 @@
+//! A store that stops answering without closing its connections.
+
+use std::time::{Duration, Instant};
+
+use ilmenite_store::Store;
+use ilmenite_store::conformance::{b, write};
+
+use crate::fake::{Fake, Trouble, options};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_to_a_frozen_leader_moves_on_once_another_is_elected() {
+    let fake = Fake::start(3).await;
+    let mut patient = options();
+    (patient.call_timeout, patient.retry_time) = (Duration::from_secs(60), Duration::from_secs(60));
+    let s = fake.connect_with(patient).await;
+    let ts = write(&*s, &[("a", Some("1"))]).await;
+    fake.plan("KvGet", 1, Trouble::Delay(Duration::from_secs(60)));
+    let began = Instant::now();
+    let elect = async {
+        while fake.planned() > 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        fake.world.lock().lead(b"a", 2);
+    };
+    let (read, ()) = tokio::join!(s.get(b"a", ts), elect);
+    assert_eq!(read.unwrap(), Some(b("1")));
+    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_to_a_slow_leader_is_not_repeated() {
+    let fake = Fake::start(3).await;
+    let mut patient = options();
+    patient.call_timeout = Duration::from_secs(60);
+    let s = fake.connect_with(patient).await;
+    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_secs(3)));
+    write(&*s, &[("a", Some("1"))]).await;
+    assert_eq!(fake.calls("KvPrewrite"), 1);
+    assert!(fake.calls("KvGet") >= 2, "the followers were not asked");
+}
