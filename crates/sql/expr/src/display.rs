@@ -78,6 +78,9 @@ impl fmt::Display for Expr {
             Op::Bit(op) => infix(args, op.symbol(), f),
             Op::BitNot => write!(f, "~({})", args[0]),
             Op::Collate => write!(f, "({} collate {})", args[0], self.ty.collation),
+            Op::Let => call("let", args, f),
+            Op::Bound(at) => write!(f, "${}", at + 1),
+            Op::Selected(_) => write!(f, "{}", args[0]),
             Op::Row => call("", args, f),
             Op::Subquery { id, usage, .. } => subquery(id.0, *usage, args, f),
             Op::DateArith { unit, subtract } => {

@@ -5,7 +5,8 @@ use crate::node::{Expr, Op, Purity};
 impl PartialEq for Expr {
     /// The same computation over the same slots. Names are not looked at.
     fn eq(&self, other: &Self) -> bool {
-        self.op == other.op && self.args == other.args && self.ty == other.ty
+        let same_args = || matches!(self.op, Op::Selected(_)) || self.args == other.args;
+        self.op == other.op && same_args() && self.ty == other.ty
     }
 }
 
@@ -14,7 +15,8 @@ impl PartialEq for Op {
         use Op::*;
         match (self, other) {
             (Const { value: a, written: x }, Const { value: b, written: y }) => a == b && x == y,
-            (Param(a), Param(b)) => a == b,
+            (Param(a), Param(b)) | (Bound(a), Bound(b)) => a == b,
+            (Selected(a), Selected(b)) => std::sync::Arc::ptr_eq(a, b),
             (Column { slot: a, .. }, Column { slot: b, .. }) => a == b,
             (Outer { slot: a, .. }, Outer { slot: b, .. }) => a == b,
             (Aggregate { index: a, .. }, Aggregate { index: b, .. }) => a == b,

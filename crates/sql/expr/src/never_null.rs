@@ -70,6 +70,7 @@ impl Expr {
             | Op::In { .. }
             | Op::Like { .. }
             | Op::Negate(_)
+            | Op::Selected(_)
             | Op::Collate => all(),
             Op::ArithInt(op) | Op::Arith(op, _) => {
                 matches!(op, ArithOp::Add | ArithOp::Sub | ArithOp::Mul) && all()

@@ -156,6 +156,12 @@ pub enum Op {
     BitNot,
     /// `a COLLATE c`: the value is the operand's.
     Collate,
+    /// Evaluates each operand but the last once, then the last, which reads those values through [`Op::Bound`].
+    Let,
+    /// The value of this operand of the innermost [`Op::Let`].
+    Bound(usize),
+    /// A volatile select item. Its copies in GROUP BY and ORDER BY are equal to it, so it is evaluated once per row.
+    Selected(Arc<()>),
     Row,
     Subquery {
         id: SubqueryId,
@@ -246,7 +252,7 @@ impl Op {
             Op::Func(def) => def.purity >= Purity::Volatile,
             Op::UserVariable { assigned, .. } => *assigned,
             Op::Subquery { has_effect, .. } => *has_effect,
-            Op::Assign(_) => true,
+            Op::Assign(_) | Op::Bound(_) => true,
             _ => false,
         }
     }
@@ -430,6 +436,7 @@ impl Expr {
             Op::Const { written, .. } => *written == Written::Truth,
             Op::Subquery { usage, .. } => *usage != SubqueryUse::Scalar,
             Op::Func(def) => PREDICATES.contains(&def.name),
+            Op::Let | Op::Selected(_) => self.args.last().is_some_and(Expr::is_condition),
             op => matches!(
                 op,
                 Op::And
@@ -483,6 +490,15 @@ impl Expr {
             Op::DateArith { .. } => of_time && self.ty.tp != TypeCode::Duration,
             Op::Extract(Unit::Week) => true,
             Op::Extract(_) | Op::TimestampDiff(_) | Op::Compare(_, Comparer::Time) => of_time,
+            _ => false,
+        }
+    }
+
+    /// Whether the result for a TIMESTAMP operand is the same in every time zone.
+    pub fn ignores_time_zone(&self) -> bool {
+        match &self.op {
+            Op::IsNull { .. } => true,
+            Op::Func(def) => def.name == "UNIX_TIMESTAMP" && self.args.len() == 1,
             _ => false,
         }
     }

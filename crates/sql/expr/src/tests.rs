@@ -78,6 +78,13 @@ impl Scope for Table {
     }
 
     fn aggregate(&mut self, call: AggregateCall) -> Result<Expr> {
+        if call
+            .args
+            .iter()
+            .any(|arg| matches!(arg.op, crate::Op::Aggregate { .. }))
+        {
+            return Err(ilmenite_error::Error::invalid_group_func());
+        }
         let result = call.result(self.calls.len());
         self.calls.push(call);
         Ok(result)

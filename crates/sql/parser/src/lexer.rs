@@ -31,7 +31,12 @@ pub struct LexMode {
 /// Comments `/*!NNNNN … */` are run up to this version: that of the MySQL we claim to be.
 const VERSION_NUMBER: u32 = 80036;
 /// TiDB's feature comments `/*T![feature] … */` we know what to do with.
-const FEATURES: &[&[u8]] = &[b"clustered_index", b"auto_id_cache", b"partial_index"];
+const FEATURES: &[&[u8]] = &[
+    b"clustered_index",
+    b"auto_id_cache",
+    b"partial_index",
+    b"global_index",
+];
 /// No feature's name is longer, with its brackets.
 const FEATURE_BYTES_MAX: usize = 64;
 

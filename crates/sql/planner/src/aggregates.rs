@@ -38,6 +38,10 @@ impl Binder<'_> {
         };
         let place = places.into_iter().find(|(at, _)| may(*at));
         let (owner, call) = place.ok_or_else(Error::invalid_group_func)?;
+        // Inside another aggregate, only one over the outer query's columns belongs to the outer query.
+        if self.blocks[level].in_aggregate && !args(&call).any(|arg| contains(arg, is_column)) {
+            return Err(Error::invalid_group_func());
+        }
         let mut expr = self.result_of(owner, call);
         // What only the arguments read outwards is not read there any more.
         let between = read_before.iter().enumerate().take(level).skip(owner + 1);

@@ -5,6 +5,7 @@ mod slots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::indexed::is_utc;
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, SubqueryId, WindowCall};
@@ -150,6 +151,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn open_block(&mut self, parent: Option<usize>) -> usize {
         self.blocks.push(Block {
             parent,
+            in_utc: is_utc(&self.env.eval.time_zone),
             ..Block::default()
         });
         self.blocks.len() - 1
@@ -287,6 +289,8 @@ pub(crate) struct Block {
     pub hints: JoinHints,
     /// The source whose columns ORDER BY names, if they are all of one table.
     pub ordered_by: Option<usize>,
+    /// The session shows TIMESTAMP values in UTC, the zone in which indexes evaluate expressions and conditions.
+    pub in_utc: bool,
 }
 
 #[derive(Debug, Clone)]

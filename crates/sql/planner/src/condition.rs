@@ -128,12 +128,14 @@ pub(crate) fn walk(expr: &Expr, f: &mut impl FnMut(&Expr)) {
 /// Are the two the same computation? (What differs from call to call, like RAND(), is not.)
 pub(crate) fn same_expr(a: &Expr, b: &Expr) -> bool {
     // A subquery is known by its number, which no other place in the text has.
-    let is_call = |node: &Expr| node.op.is_volatile() && !matches!(node.op, Op::Subquery { .. });
-    a == b && {
-        let mut differs = false;
-        walk(a, &mut |node| differs |= is_call(node));
-        !differs
+    fn differs(node: &Expr) -> bool {
+        match node.op {
+            Op::Selected(_) => false,
+            Op::Subquery { .. } => node.args.iter().any(differs),
+            _ => node.op.is_volatile() || node.args.iter().any(differs),
+        }
     }
+    a == b && !differs(a)
 }
 
 /// Does it give another value at every call, or have an effect?

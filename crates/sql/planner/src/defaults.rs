@@ -34,7 +34,7 @@ fn column_default(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Option<Expr>
     let value = match ty.tp {
         // Kept as the bytes of the number.
         TypeCode::Bit => Datum::parse_default(text, ty, DateFlags::ZEROS)?,
-        // Kept in UTC; a plan serves sessions of all zones.
+        // Stored in UTC.
         TypeCode::Timestamp if !text.starts_with("0000-") => {
             return expression(env, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
         }

@@ -4,7 +4,8 @@ use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
 use ilmenite_table::{Owner, TableExpr};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, TypeCode};
+use jiff::tz::TimeZone;
 
 use super::binder::{Binder, Block};
 use super::condition::split_and;
@@ -120,10 +121,10 @@ fn implies(block: &Block, source: usize, given: &Expr, needed: &Expr) -> bool {
                 | Op::CompareInt(CmpOp::Eq | CmpOp::Lt | CmpOp::Le | CmpOp::Gt | CmpOp::Ge)
         );
     has_value
-        && given
-            .args
-            .iter()
-            .any(|arg| is_same(block, source, &needed.args[0], arg))
+        && given.args.iter().any(|arg| {
+            is_same_column(block, source, &needed.args[0], arg)
+                || is_same(block, source, &needed.args[0], arg)
+        })
 }
 
 pub(super) fn is_indexed(table: &TableInfo, column: &ColumnInfo) -> bool {
@@ -185,8 +186,16 @@ pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr)
     let types = (indexed.field_type(), expr.field_type());
     let (indexed, expr) = (past_collate(indexed), past_collate(expr));
     match (&indexed.op, &expr.op) {
-        (Op::Column { slot: column, .. }, Op::Column { slot, .. }) => {
-            block.owner(*slot) == Some((source, *column))
+        (Op::Column { .. }, _) => {
+            is_same_column(block, source, indexed, expr)
+                && (block.in_utc || types.1.tp != TypeCode::Timestamp)
+        }
+        (a, b)
+            if a == b
+                && expr.ignores_time_zone()
+                && is_same_column(block, source, &indexed.args[0], &expr.args[0]) =>
+        {
+            true
         }
         (Op::Const { value: a, .. }, Op::Const { value: b, .. }) => a == b,
         _ if expr.goes_by_settings() => false,
@@ -198,4 +207,14 @@ pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr)
                 && args.into_iter().all(|(a, b)| is_same(block, source, a, b))
         }
     }
+}
+
+fn is_same_column(block: &Block, source: usize, indexed: &Expr, expr: &Expr) -> bool {
+    matches!((&indexed.op, &expr.op), (Op::Column { slot: column, .. }, Op::Column { slot, .. })
+        if block.owner(*slot) == Some((source, *column)))
+}
+
+pub(super) fn is_utc(zone: &TimeZone) -> bool {
+    let epoch = jiff::Timestamp::UNIX_EPOCH;
+    zone.to_offset(epoch).is_zero() && zone.following(epoch).next().is_none()
 }

@@ -20,8 +20,8 @@ pub(crate) struct BlockScope<'s, 'a> {
     pub level: usize,
     /// The expression is a name and nothing else.
     pub alone: bool,
-    /// What blocks had read outwards before the arguments of the aggregate that is being built.
-    pub read_before: Vec<usize>,
+    /// For each aggregate being built, innermost last: how many outer expressions each block read before its arguments.
+    pub read_before: Vec<Vec<usize>>,
     /// The clause that the window function being built stands in.
     pub around_window: Clause,
 }
@@ -209,13 +209,15 @@ impl Scope for BlockScope<'_, '_> {
     }
 
     fn aggregate_begins(&mut self) {
-        self.read_before = self.binder.blocks.iter().map(|block| block.outer.len()).collect();
+        let read = self.binder.blocks.iter().map(|block| block.outer.len());
+        self.read_before.push(read.collect());
         self.binder.blocks[self.level].in_aggregate = true;
     }
 
     fn aggregate(&mut self, call: AggregateCall) -> Result<Expr> {
-        self.binder.blocks[self.level].in_aggregate = false;
-        self.binder.aggregate(self.level, call, &self.read_before)
+        let read_before = self.read_before.pop().unwrap_or_default();
+        self.binder.blocks[self.level].in_aggregate = !self.read_before.is_empty();
+        self.binder.aggregate(self.level, call, &read_before)
     }
 
     fn grouping(&mut self, args: Vec<Expr>) -> Result<Expr> {

@@ -15,13 +15,11 @@ impl ExprBuilder<'_> {
         clauses: &[FunctionArgumentClause],
         distinct: bool,
     ) -> Result<Expr> {
-        if self.in_aggregate {
-            return Err(Error::invalid_group_func());
-        }
-        self.in_aggregate = true;
+        // A nested aggregate is valid if it belongs to an outer query, which the scope decides.
+        let was_in_aggregate = std::mem::replace(&mut self.in_aggregate, true);
         self.scope.aggregate_begins();
         let call = self.aggregate_call(kind, args, clauses, distinct);
-        self.in_aggregate = false;
+        self.in_aggregate = was_in_aggregate;
         let result = self.scope.aggregate(call?)?;
         self.finish(result)
     }

@@ -8,6 +8,7 @@ use sqlparser::ast::{
 
 use super::ExprBuilder;
 use super::names::object_name;
+use super::once::Bindings;
 use crate::func;
 use crate::json_value::JsonValue;
 use crate::kernel::time_unit::Unit;
@@ -88,7 +89,11 @@ impl ExprBuilder<'_> {
         conditions: &[CaseWhen],
         otherwise: Option<&Ast>,
     ) -> Result<Expr> {
-        let operand = operand.map(|x| self.operand(x)).transpose()?;
+        let mut once = Bindings::default();
+        let operand = operand
+            .map(|x| self.operand(x))
+            .transpose()?
+            .map(|x| once.bind(x));
         let mut args = Vec::with_capacity(conditions.len() * 2 + 1);
         let sought = conditions.iter().map(|when| self.operand(&when.condition));
         let sought = sought.collect::<Result<Vec<_>>>()?;
@@ -110,7 +115,7 @@ impl ExprBuilder<'_> {
             args.push(self.operand(otherwise)?);
         }
         let case = control::case(args, "CASE")?;
-        self.finish(case)
+        Ok(once.around(self.finish(case)?))
     }
 
     fn cast(&mut self, x: &Ast, data_type: &DataType) -> Result<Expr> {

@@ -7,6 +7,7 @@ mod fold;
 mod forms;
 mod literal;
 mod names;
+mod once;
 mod operators;
 mod predicates;
 mod subquery;

@@ -5,6 +5,7 @@ use ilmenite_types::Datum;
 use sqlparser::ast::Expr as Ast;
 
 use super::ExprBuilder;
+use super::once::Bindings;
 use crate::kernel::compare::{CmpOp, Comparer, InSet};
 use crate::kernel::like::escape_of;
 use crate::mode::SqlMode;
@@ -15,11 +16,13 @@ use crate::typing::{compare, pattern};
 
 impl ExprBuilder<'_> {
     pub(super) fn in_list(&mut self, x: &Ast, list: &[Ast], negated: bool) -> Result<Expr> {
-        let x = self.expr(x)?;
-        let mut list = list
-            .iter()
-            .map(|item| self.expr(item))
-            .collect::<Result<Vec<_>>>()?;
+        let mut once = Bindings::default();
+        let x = once.bind(self.expr(x)?);
+        let list = list.iter().map(|item| self.expr(item)).collect::<Result<_>>()?;
+        Ok(once.around(self.is_among(x, list, negated)?))
+    }
+
+    fn is_among(&mut self, x: Expr, mut list: Vec<Expr>, negated: bool) -> Result<Expr> {
         if matches!(x.op, Op::Row) {
             self.count_copies(&x, list.len())?;
             let equal = list

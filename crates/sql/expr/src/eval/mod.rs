@@ -123,6 +123,9 @@ impl Expr {
             Op::BitNot if self.ty.is_string() => Ok(bytes::bit_not(&*operand(0)?)),
             Op::BitNot => arith::bit_not(&*number(0)?, ctx),
             Op::Collate => self.args[0].eval(row, ctx),
+            Op::Let => self.with_bound_values(row, ctx),
+            Op::Bound(at) => slot_of(row, row.len().wrapping_sub(at + 1), "operand").cloned(),
+            Op::Selected(_) => self.args[0].eval_exact(row, ctx),
             Op::Row => Err(Error::operand_columns(1)),
             Op::Subquery {
                 id, usage, comparers, ..
@@ -186,6 +189,21 @@ impl Expr {
             (Datum::Bytes(from), Datum::Bytes(to)) if to.len() <= from.len() => Ok(value),
             _ => ctx.made(value),
         }
+    }
+
+    /// Evaluates an [`Op::Let`]. The values follow the row in reverse order, where [`Op::Bound`] finds them.
+    fn with_bound_values(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+        let (body, operands) = self
+            .args
+            .split_last()
+            .ok_or_else(|| Error::bug("LET without a body"))?;
+        let mut extended = Vec::with_capacity(row.len() + operands.len());
+        extended.extend_from_slice(row);
+        for operand in operands {
+            extended.push(operand.eval_exact(row, ctx)?);
+        }
+        extended[row.len()..].reverse();
+        body.eval_exact(&extended, ctx)
     }
 
     /// The result that a CASE takes for this row.

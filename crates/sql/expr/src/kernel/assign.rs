@@ -39,9 +39,10 @@ pub fn convert_for_column(
             };
             time
         }
-        // Members meet every other type by name, and their own by number.
+        // Only an identical type keeps the number: an ENUM stores a position, a SET a bit mask.
         Datum::Enum(_) | Datum::Set(_)
-            if !types::eval_type(target).is_number() && from.elems != target.elems =>
+            if !types::eval_type(target).is_number()
+                && (from.tp, &from.elems) != (target.tp, &target.elems) =>
         {
             Datum::Bytes(value::text_of(&value, from))
         }

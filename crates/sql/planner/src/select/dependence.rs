@@ -193,7 +193,7 @@ impl Binder<'_> {
     /// Columns of the source that together are different in each row.
     pub(crate) fn keys_of_source(&self, source: &Source) -> Vec<Vec<usize>> {
         match &source.kind {
-            SourceKind::Table(table) => keys_of_table(&table.info),
+            SourceKind::Table(table) => self.keys_of_table(&table.info),
             SourceKind::Derived { plan: Some(plan), .. } => self.keys_of_rows(&plan.root),
             _ => Vec::new(),
         }
@@ -211,9 +211,9 @@ impl Binder<'_> {
             found.map(|(_, slot)| *slot)
         };
         match &node.kind {
-            NodeKind::Table(scan) => {
-                moved(keys_of_table(&scan.table), &|column| place(&scan.columns, column))
-            }
+            NodeKind::Table(scan) => moved(self.keys_of_table(&scan.table), &|column| {
+                place(&scan.columns, column)
+            }),
             NodeKind::Derived(scan) => {
                 let keys = self.keys_of_rows(&scan.query.root);
                 moved(keys, &|column| place(&scan.columns, column))
@@ -239,20 +239,22 @@ impl Binder<'_> {
             _ => Vec::new(),
         }
     }
-}
 
-fn keys_of_table(info: &TableInfo) -> Vec<Vec<usize>> {
-    let handle = info.handle_column().map(|column| vec![column.offset]);
-    let unique = info
-        .indexes
-        .iter()
-        .filter(|index| index.unique && index.has_each_row() && index.state == SchemaState::Public);
-    let whole = unique.filter(|index| {
-        index.columns.iter().all(|part| {
-            let column = &info.columns[part.offset];
-            part.length < 0 && column.field_type.flags.has(FieldFlags::NOT_NULL)
-        })
-    });
-    let indexes = whole.map(|index| index.columns.iter().map(|part| part.offset).collect());
-    handle.into_iter().chain(indexes).collect()
+    /// A unique index that is newer than the statement's snapshot says nothing about the snapshot's rows.
+    fn keys_of_table(&self, info: &TableInfo) -> Vec<Vec<usize>> {
+        let handle = info.handle_column().map(|column| vec![column.offset]);
+        let unique = info
+            .indexes
+            .iter()
+            .filter(|index| index.unique && index.has_each_row() && index.state == SchemaState::Public)
+            .filter(|index| self.env.may_read(index));
+        let whole = unique.filter(|index| {
+            index.columns.iter().all(|part| {
+                let column = &info.columns[part.offset];
+                part.length < 0 && column.field_type.flags.has(FieldFlags::NOT_NULL)
+            })
+        });
+        let indexes = whole.map(|index| index.columns.iter().map(|part| part.offset).collect());
+        handle.into_iter().chain(indexes).collect()
+    }
 }

@@ -43,11 +43,13 @@ impl Binder<'_> {
                 SelectItem::UnnamedExpr(ast) => {
                     let expr = self.expr(level, Clause::Fields, ast)?;
                     let column = self.result_column(level, &expr, None, ast);
+                    let expr = expr.into_selected();
                     items.push(Item { expr, column });
                 }
                 SelectItem::ExprWithAlias { expr: ast, alias } => {
                     let expr = self.expr(level, Clause::Fields, ast)?;
                     let column = self.result_column(level, &expr, Some(alias.value.clone()), ast);
+                    let expr = expr.into_selected();
                     items.push(Item { expr, column });
                 }
                 SelectItem::Wildcard(options) => {

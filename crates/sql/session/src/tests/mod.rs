@@ -5,6 +5,7 @@ mod analyses;
 mod backup;
 mod cardinalities;
 mod defaults;
+mod destructive;
 mod estimates;
 mod exports;
 mod foreign_keys;
@@ -36,6 +37,7 @@ mod still;
 mod transactions;
 mod undo;
 mod unusable;
+mod values;
 mod waits;
 mod writes;
 

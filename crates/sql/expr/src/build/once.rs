@@ -1,0 +1,55 @@
+//! Evaluates a volatile expression once although the compiled form uses it several times.
+
+use std::sync::Arc;
+
+use crate::node::{Expr, Op};
+
+/// The volatile operands of one construct, such as `CASE RAND() WHEN …`.
+#[derive(Default)]
+pub(super) struct Bindings(Vec<Expr>);
+
+impl Bindings {
+    /// Returns an expression that may be copied in place of `operand`.
+    pub(super) fn bind(&mut self, mut operand: Expr) -> Expr {
+        if matches!(operand.op, Op::Row) {
+            operand.args = operand.args.into_iter().map(|value| self.bind(value)).collect();
+            return operand;
+        }
+        // A subquery runs before the expression, once per row.
+        if !operand.is_volatile() || matches!(operand.op, Op::Subquery { .. }) {
+            return operand;
+        }
+        let bound = like(&operand, Op::Bound(self.0.len()));
+        self.0.push(operand);
+        bound
+    }
+
+    /// Wraps the construct that reads the bound operands.
+    pub(super) fn around(self, body: Expr) -> Expr {
+        let Bindings(mut args) = self;
+        if args.is_empty() {
+            return body;
+        }
+        let mut whole = like(&body, Op::Let);
+        args.push(body);
+        whole.args = args;
+        whole
+    }
+}
+
+impl Expr {
+    /// Marks a select item, so that clauses which name it share its value. See [`Op::Selected`].
+    pub fn into_selected(self) -> Expr {
+        if !self.is_volatile() || matches!(self.op, Op::Subquery { .. }) {
+            return self;
+        }
+        let mut selected = like(&self, Op::Selected(Arc::new(())));
+        selected.args.push(self);
+        selected
+    }
+}
+
+/// A node with the type and collation of `model`.
+fn like(model: &Expr, op: Op) -> Expr {
+    Expr::new(op, Vec::new(), model.ty.clone()).with_coercibility(model.coercibility)
+}
