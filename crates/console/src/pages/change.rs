@@ -111,11 +111,11 @@ impl Page for Change {
                 section {
                     h2 { "What it would do" }
                     @match explained {
-                        Ok(plan) => { (plan_table(plan)) (self.run_form(visitor, "Run it")) },
+                        Ok(plan) => { (plan_table(plan)) (self.run_form(visitor, "Run it", is_destructive(plan))) },
                         // What is not explained yet can be done all the same.
                         Err(error) if error.code == 1235 => {
                             p.notice { (error.message) "." }
-                            (self.run_form(visitor, "Run it all the same"))
+                            (self.run_form(visitor, "Run it all the same", false))
                         },
                         Err(error) => (parts::trouble(error)),
                     }
@@ -130,7 +130,7 @@ impl Page for Change {
 }
 
 impl Change {
-    fn run_form(&self, visitor: &Visitor, word: &str) -> Markup {
+    fn run_form(&self, visitor: &Visitor, word: &str, is_destructive: bool) -> Markup {
         parts::order(
             visitor,
             "/change",
@@ -141,6 +141,10 @@ impl Change {
                     label for="window" { "Build only during " span.dim { "(in UTC unless a zone is named; empty: as the server is set)" } }
                     input id="window" name="window" size="32" autocomplete="off" placeholder="Mon-Fri 22:00-05:00 Europe/Berlin";
                     label.check { input id="postpone" name="postpone" type="checkbox" checked[self.postpone]; "Build new indexes, and wait with making them visible" }
+                    @if is_destructive {
+                        p.notice { strong { "This change is destructive." } " The rows marked \"data loss\" above show what it discards." }
+                        label.check { input id="confirm" name="confirm" type="checkbox" required; "I understand that this change discards data" }
+                    }
                     button name="act" value="run" { (word) }
                 }
             },
@@ -148,8 +152,17 @@ impl Change {
     }
 }
 
+fn plan_text(plan: &Answer) -> &str {
+    plan.first().and_then(|row| row.get("EXPLAIN")).unwrap_or("[]")
+}
+
+fn is_destructive(plan: &Answer) -> bool {
+    let steps: Vec<Step> = serde_json::from_str(plan_text(plan)).unwrap_or_default();
+    steps.iter().any(|step| step.how == "destructive")
+}
+
 fn plan_table(plan: &Answer) -> Markup {
-    let text = plan.first().and_then(|row| row.get("EXPLAIN")).unwrap_or("[]");
+    let text = plan_text(plan);
     let steps: Vec<Step> = match serde_json::from_str(text) {
         Ok(steps) => steps,
         Err(_) => return html! { pre { (text) } },

@@ -357,6 +357,32 @@ async fn a_dropped_database_comes_back_from_its_page_for_who_could_have_moved_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn privileges_on_a_new_database_do_not_reach_the_tables_of_a_dropped_one_of_its_name() {
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE DATABASE d",
+        "CREATE TABLE d.salaries (a INT)",
+        "INSERT INTO d.salaries VALUES (7)",
+        "DROP TABLE d.salaries",
+        "DROP DATABASE d",
+        "CREATE DATABASE d",
+        "CREATE USER ann IDENTIFIED BY 'a'",
+        "GRANT ALL ON d.* TO ann",
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let recover = [("statement", "RECOVER TABLE d.salaries"), ("act", "run")];
+    let ann = Visitor::login(server.status_address(), "ann", "a").await;
+    assert!(!ann.get("/").await.body.contains("salaries"));
+    assert_ne!(ann.post("/change", &recover).await.status, 303);
+    let root = Visitor::login(server.status_address(), "root", "").await;
+    assert!(root.get("/").await.body.contains("salaries"));
+    assert_eq!(root.post("/change", &recover).await.status, 303);
+    assert_eq!(value(&mut conn, "SELECT a FROM d.salaries").await, "7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_of_a_truncate_brings_back_its_own_rows_and_not_those_of_a_later_one() {
     let server = Server::start().await;
     let mut conn = server.connect().await;

@@ -236,6 +236,41 @@ async fn follow_advice(browser: &mut Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_destructive_change_runs_only_after_it_is_confirmed() {
+    let Some(mut browser) = Browser::start().await else {
+        println!("skipped: chromium is not installed");
+        return;
+    };
+    let browser = &mut browser;
+    let server = crate::support::Server::start().await;
+    let mut conn = server.connect().await;
+    run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, x INT)").await;
+    run(&mut conn, "INSERT INTO t VALUES (1, 7)").await;
+    browser
+        .open(&format!("http://{}/change", server.status_address()))
+        .await;
+    browser.fill("user", "root").await;
+    browser.press("Log in").await;
+    browser
+        .fill("statement", "ALTER TABLE test.t DROP COLUMN x")
+        .await;
+    browser.press("See what it would do").await;
+    browser
+        .sees("discards the values of column x; rows affected: 1")
+        .await;
+    inspect(browser, "change-destructive").await;
+    browser
+        .until("!document.getElementById('confirm').form.checkValidity()")
+        .await;
+    browser
+        .evaluate("document.getElementById('confirm').click()")
+        .await;
+    browser.press("Run it").await;
+    browser.sees("can be undone").await;
+    assert_eq!(rows(&mut conn, "SELECT * FROM t").await, [["1"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_browser_uses_every_page_and_asks_nobody_else() {
     let Some(mut browser) = Browser::start().await else {
         println!("skipped: chromium is not installed");
