@@ -43,7 +43,7 @@ const OWN_INDEX: &str = "ALTER TABLE lineitem ADD INDEX i_shipmode (l_shipmode)"
 const OWN_ENTRY_BYTES: u64 = 64;
 const OWN_SECONDS: u64 = 30;
 
-/// Exit code 0 means: every index was built, checked equal to its table, no acknowledged write lost, no object left.
+/// Exit code 0 means: every index was sorted through the object store and checked equal to its table, no acknowledged write lost, no object left.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DemoArgs {
     /// Rows of lineitem, about
@@ -183,7 +183,7 @@ impl<'a> Demo<'a> {
         );
 
         let mut conn = self.connect().await?;
-        // As a table is sorted that is too large for memory.
+        // With the shuffle off, entries go through the object store even if they fit in memory.
         let set = format!(
             "SET GLOBAL tidb_cloud_storage_uri = '{}', GLOBAL ilmenite_ddl_shuffle = OFF",
             uri.replace('\'', "''")
@@ -230,7 +230,25 @@ impl<'a> Demo<'a> {
             .await
             .map_err(|e| e.to_string())?
             .len();
-        println!("{left} objects left on {}.\n", storage.redacted_uri());
+        let jobs = self
+            .node
+            .engine
+            .ddl
+            .jobs(INDEXES.len())
+            .await
+            .map_err(|e| e.to_string())?;
+        let builds = jobs
+            .iter()
+            .filter(|job| !job.is_subjob)
+            .filter_map(|job| job.taken);
+        let written: u64 = builds.map(|taken| taken.objects).sum();
+        println!(
+            "{written} objects written to {}, {left} objects left.\n",
+            storage.redacted_uri()
+        );
+        if written == 0 {
+            return Err("no index was sorted through the object store".into());
+        }
 
         // Nobody writes any more: both are of the same rows.
         let without = report::measure_query(&mut conn, QUERY_WITHOUT).await?;
