@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ilmenite_oracle::{Family, Settings};
+use ilmenite_oracle::{Family, HistorySettings, HistoryStore, Settings};
 
 const SEEDS: u64 = 20;
 /// The sample must not take longer; seeds beyond it are left out.
@@ -25,4 +25,28 @@ async fn each_answer_is_the_same_in_every_way_it_is_asked_for() {
     };
     let found = ilmenite_oracle::run(settings).await.expect("the server comes up");
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// The reference is the MySQL server program in `ILMENITE_MYSQLD`, or else a second Ilmenite.
+async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
+    let settings = HistorySettings {
+        server: env!("CARGO_BIN_EXE_ilmenite").into(),
+        store,
+        mysqld: std::env::var_os("ILMENITE_MYSQLD").map(Into::into),
+        seeds,
+    };
+    let found = ilmenite_oracle::histories(settings)
+        .await
+        .expect("the servers start");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[tokio::test]
+async fn histories_on_the_embedded_store_match_the_reference() {
+    check_histories(HistoryStore::Embedded, 1..41).await;
+}
+
+#[tokio::test]
+async fn histories_on_a_store_process_match_the_reference() {
+    check_histories(HistoryStore::Process, 41..53).await;
 }

@@ -5,6 +5,7 @@
 //!   orders of joins, as a prepared statement, cut in three by a condition, through a DELETE, before and after an ALTER or a commit.
 //! - [`compare`] says whether two outcomes are the same; [`arbiter`] asks further servers about a difference, and
 //!   [`known`] lists those that are right though no server says so.
+//! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's after each.
 //! - [`letters`](mod@letters) holds each character beside MySQL's or MariaDB's, collation by collation.
 //! - [`pairs`](mod@pairs) holds each function of each pair of types beside theirs.
 //! - [`reduce`] cuts the statements down to the smallest that still differ.
@@ -18,6 +19,7 @@ mod chance;
 mod check;
 mod client;
 mod compare;
+mod history;
 mod known;
 mod letters;
 mod make;
@@ -29,6 +31,7 @@ mod server;
 mod tree;
 mod zones;
 
+pub use history::{HistorySettings, HistoryStore, histories};
 pub use letters::letters;
 pub use pairs::pairs;
 pub use round::Theme;

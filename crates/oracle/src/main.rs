@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ilmenite_oracle::{Family, Settings, Theme};
+use ilmenite_oracle::{Family, HistorySettings, HistoryStore, Settings, Theme};
 
 /// Finds wrong answers: random statements, each answered in two ways that must agree.
 #[derive(Debug, Parser)]
@@ -41,9 +41,24 @@ struct Arguments {
     /// Instead of random statements, each function and comparison of each pair of types.
     #[arg(long)]
     pairs: bool,
+    /// Instead of random statements, this many histories of schema changes, compared with --peer or else a second Ilmenite.
+    #[arg(long, value_name = "COUNT")]
+    histories: Option<u64>,
+    /// The store for --histories: embedded, process (a new `ilmenite store`), or the tikv:// URL of a test cluster.
+    #[arg(long, default_value = "embedded", requires = "histories", value_parser = history_store)]
+    store: HistoryStore,
     /// The server under test; by default the `ilmenite` beside this program.
     #[arg(long)]
     server: Option<PathBuf>,
+}
+
+fn history_store(text: &str) -> Result<HistoryStore, String> {
+    match text {
+        "embedded" => Ok(HistoryStore::Embedded),
+        "process" => Ok(HistoryStore::Process),
+        url if url.starts_with("tikv://") => Ok(HistoryStore::Cluster(url.into())),
+        _ => Err("expected embedded, process or a tikv:// URL".into()),
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -81,6 +96,18 @@ async fn main() -> ExitCode {
         if arguments.letters {
             let found = ilmenite_oracle::letters(&settings.server, settings.peer.as_deref()).await?;
             found.iter().for_each(|collation| println!("{collation}"));
+            return Ok(found);
+        }
+        if let Some(count) = arguments.histories {
+            let first = settings.seeds[0];
+            let found = ilmenite_oracle::histories(HistorySettings {
+                server: settings.server,
+                store: arguments.store,
+                mysqld: settings.peer,
+                seeds: first..first.saturating_add(count),
+            })
+            .await?;
+            found.iter().for_each(|report| println!("\n{report}"));
             return Ok(found);
         }
         if arguments.pairs {

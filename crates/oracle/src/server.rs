@@ -79,6 +79,8 @@ impl Server {
             "127.0.0.1:0",
             "--sync",
             "off",
+            // Imitates TiKV's Lock records.
+            "--testing",
             "--path",
             &data,
         ];
@@ -88,15 +90,21 @@ impl Server {
         };
         let mut servers = vec![store];
         for _ in 0..nodes {
-            let url = format!("tikv://{address}");
-            servers.push(Server::node(program, directory()?, &["--store", &url]).await?);
+            servers.push(Server::on_store(program, &format!("tikv://{address}")).await?);
         }
         Ok(servers)
     }
 
+    /// A node on a cluster that is running.
+    pub(crate) async fn on_store(program: &Path, url: &str) -> Result<Server, String> {
+        Server::node(program, directory()?, &["--store", url]).await
+    }
+
     async fn node(program: &Path, dir: TempDir, store: &[&str]) -> Result<Server, String> {
         let ports = ["server", "--port", "0", "--status-port", "0"];
-        let arguments = [&ports, store].concat();
+        // Backups go to the temporary directory.
+        let files = std::env::temp_dir().display().to_string();
+        let arguments = [&ports, store, &["--secure-file-priv", &files]].concat();
         Server::of_ours(program, dir, &arguments).await
     }
 

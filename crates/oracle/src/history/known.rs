@@ -1,0 +1,51 @@
+//! Intended differences from MySQL. None of them concerns the rows of a statement that succeeds on both servers.
+
+use super::pair::succeeded;
+use super::shape::{Column, Shape};
+use crate::client::Outcome;
+
+/// Explains a statement that Ilmenite refuses by design. The reference skips it, and the table must be unchanged.
+pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
+    match code {
+        1235 | 8200 => Some("Ilmenite does not support the change"),
+        _ => None,
+    }
+}
+
+/// Explains a statement that succeeds on only one server. The history ends there. `table` is Ilmenite's, afterwards.
+pub(super) fn different_outcome(
+    sql: &str,
+    table: &Shape,
+    ours: &Outcome,
+    theirs: &Outcome,
+) -> Option<&'static str> {
+    let Outcome::Error { code, text } = (if succeeded(ours) { theirs } else { ours }) else {
+        return None;
+    };
+    if !MISFITS.contains(code) {
+        return None;
+    }
+    let is_named = |column: &&Column| text.contains(&format!("olumn '{}'", column.name));
+    let named = table.columns.iter().find(is_named);
+    let is_only_virtual =
+        |column: &Column| column.definition.contains("VIRTUAL") && !table.is_indexed(column);
+    let is_changed = |column: &Column| sql.split([' ', '(', ')', ',']).any(|word| word == column.name);
+    match named {
+        Some(column) if sql.starts_with("UPDATE") && column.is_generated() => Some(RECOMPUTES),
+        _ if [1048, 1265].contains(code) && sql.contains("timestamp NOT NULL") && !succeeded(ours) => {
+            Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL")
+        }
+        _ if !sql.starts_with("ALTER") || !succeeded(ours) => None,
+        _ if text.contains("'0000-00-00") => Some("Ilmenite keeps a stored zero date in every sql_mode"),
+        Some(column) if is_only_virtual(column) || !is_changed(column) => Some(REVALIDATES),
+        None if table.columns.iter().any(Column::is_generated) => Some(REVALIDATES),
+        _ => None,
+    }
+}
+
+/// The errors for a value that does not fit its column.
+const MISFITS: [u16; 6] = [1048, 1264, 1265, 1292, 1366, 1406];
+const RECOMPUTES: &str =
+    "the servers recompute a generated value that never fitted its column in different UPDATEs";
+const REVALIDATES: &str =
+    "MySQL's copy of a table validates unchanged columns and virtual columns without an index";

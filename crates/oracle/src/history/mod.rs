@@ -1,0 +1,148 @@
+//! Random histories of one table: schema changes, overlapping transactions, dumps, backups, undo and exchange. After every
+//! step the table's definition and rows are compared with those on a reference server.
+
+mod known;
+mod pair;
+mod shape;
+mod statements;
+mod steps;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use crate::client::{Client, Place};
+use crate::server::Server;
+use pair::{Pair, Stop};
+use statements::Generator;
+use steps::History;
+
+/// The servers are replaced after this many histories, because they slow down with every table that they have had.
+const HISTORIES_PER_SERVER: usize = 20;
+
+/// The store under the server that is tested.
+#[derive(Debug, Clone)]
+pub enum HistoryStore {
+    Embedded,
+    /// A new `ilmenite store`.
+    Process,
+    /// A running cluster, such as `tikv://127.0.0.1:2379`.
+    Cluster(String),
+}
+
+pub struct HistorySettings {
+    /// The `ilmenite` program.
+    pub server: PathBuf,
+    pub store: HistoryStore,
+    /// The `mysqld` program of the reference. Without one, the reference is a second Ilmenite on the embedded store, which
+    /// finds the faults of stores, concurrency, dumps, backups and undo, but none of SQL semantics.
+    pub mysqld: Option<PathBuf>,
+    /// One history for each.
+    pub seeds: Range<u64>,
+}
+
+#[derive(Default)]
+struct Tally {
+    statements: usize,
+    explained: BTreeMap<&'static str, usize>,
+    differences: Vec<String>,
+}
+
+/// Runs the histories, prints a summary, and returns a report with all statements for each unexplained difference.
+pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String> {
+    let program = &settings.server;
+    let reference = match &settings.mysqld {
+        Some(mysqld) => Server::peer(Some(mysqld)).await?.0,
+        None => Server::ilmenite(program).await?,
+    };
+    // MySQL needs this for partitioned tables. A second Ilmenite may refuse it.
+    Client::new(reference.place.clone())
+        .run("SET GLOBAL innodb_file_per_table = ON")
+        .await;
+    let backups = tempfile::tempdir().map_err(|e| format!("no temporary directory: {e}"))?;
+    let tally = RefCell::new(Tally::default());
+    for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
+        let servers = start(program, &settings.store).await?;
+        // With several nodes, the two connections go to different ones.
+        let nodes = [servers.len().saturating_sub(2), servers.len() - 1].map(|at| servers[at].place.clone());
+        let seeds = RefCell::new((first..settings.seeds.end).take(HISTORIES_PER_SERVER));
+        let next_seed = || seeds.borrow_mut().next();
+        let worker = async || {
+            while let Some(seed) = next_seed() {
+                let backups = backups.path().join(seed.to_string());
+                run_one(seed, &nodes, &reference.place, &backups, &tally).await;
+            }
+        };
+        // A schema change often waits, so several histories run at once.
+        tokio::join!(worker(), worker(), worker(), worker());
+    }
+    let tally = tally.into_inner();
+    println!(
+        "{} histories, {} statements, {} unexplained differences",
+        settings.seeds.count(),
+        tally.statements,
+        tally.differences.len()
+    );
+    for (reason, count) in tally.explained {
+        println!("{count:>8} explained: {reason}");
+    }
+    Ok(tally.differences)
+}
+
+async fn start(program: &Path, store: &HistoryStore) -> Result<Vec<Server>, String> {
+    Ok(match store {
+        HistoryStore::Embedded => vec![Server::ilmenite(program).await?],
+        HistoryStore::Process => Server::cluster(program, 2).await?,
+        HistoryStore::Cluster(url) => vec![
+            Server::on_store(program, url).await?,
+            Server::on_store(program, url).await?,
+        ],
+    })
+}
+
+async fn run_one(seed: u64, nodes: &[Place; 2], reference: &Place, backups: &Path, tally: &RefCell<Tally>) {
+    let mut generator = Generator::new(seed);
+    let zone = generator.chance.pick(&["+00:00", "+05:00"]);
+    let database = format!("history_{seed}");
+    let greeting = vec![
+        format!("SET NAMES utf8mb4, time_zone = '{zone}'"),
+        format!("CREATE DATABASE IF NOT EXISTS {database} COLLATE utf8mb4_0900_ai_ci"),
+        format!("USE {database}"),
+    ];
+    let connect = |place: &Place| {
+        let mut client = Client::new(place.clone());
+        client.greet(greeting.clone());
+        client
+    };
+    let pair = Pair {
+        ours: connect(&nodes[0]),
+        reference: connect(reference),
+        log: vec![format!("{};", greeting[0])],
+        refusals: Vec::new(),
+    };
+    let mut history = History {
+        pair,
+        other: connect(&nodes[1]),
+        generator,
+        backups,
+    };
+    let result = history.run().await;
+    let mut pair = history.pair;
+    pair.ours.run("SET ilmenite_ddl_undo_hours = 0").await;
+    for client in [&mut pair.ours, &mut pair.reference] {
+        client.run(&format!("DROP DATABASE {database}")).await;
+    }
+    let mut tally = tally.borrow_mut();
+    tally.statements += pair.log.len();
+    match result {
+        Ok(()) => {}
+        Err(Stop::Explained(reason)) => pair.refusals.push(reason),
+        Err(Stop::Difference(what)) => tally
+            .differences
+            .push(format!("{}\nseed {seed}: {what}\n", pair.log.join("\n"))),
+    }
+    for reason in pair.refusals {
+        *tally.explained.entry(reason).or_default() += 1;
+    }
+}

@@ -1,0 +1,386 @@
+//! Generates statements for the table `t` from its current definition. Many of them fail, which is intended.
+//!
+//! The column `id` is never dropped or renamed, and always gets an explicit value: the servers leave different gaps in
+//! generated ids.
+
+use super::shape::{Column, Shape};
+use crate::chance::Chance;
+
+/// Types between which most values convert, and values for them.
+struct Family {
+    types: &'static [&'static str],
+    values: &'static [&'static str],
+}
+
+const NUMBERS: Family = Family {
+    types: &[
+        "int",
+        "tinyint",
+        "bigint",
+        "int unsigned",
+        "decimal(6,2)",
+        "decimal(9,0)",
+        "double",
+    ],
+    values: &[
+        "1", "2", "3", "0", "4", "5", "6", "100", "2.25", "1.23456", "-1", "300",
+    ],
+};
+const TEXTS: Family = Family {
+    types: &[
+        "varchar(20)",
+        "varchar(4)",
+        "char(6)",
+        "varchar(20) COLLATE utf8mb4_bin",
+        "text",
+        "varbinary(8)",
+    ],
+    values: &[
+        "'a'",
+        "'b'",
+        "'c'",
+        "'A'",
+        "'1'",
+        "'2'",
+        "'abc'",
+        "'abcd'",
+        "''",
+        "'abcdef'",
+        "'2020-01-02'",
+    ],
+};
+const MEMBERS: Family = Family {
+    types: &[
+        "enum('a','b','c')",
+        "set('a','b','c')",
+        "enum('c','b','a','d')",
+        "set('c','a','b','d')",
+        "enum('a','c')",
+    ],
+    values: &["'c'", "'a'", "'b'", "'a,b'"],
+};
+const TIMES: Family = Family {
+    types: &["date", "datetime", "datetime(2)", "timestamp"],
+    values: &[
+        "'2020-01-02'",
+        "'2021-06-30 12:30:00'",
+        "'1999-12-31 23:59:58.75'",
+        "'2050-01-01'",
+    ],
+};
+const YEARS: Family = Family {
+    types: &["year"],
+    values: &["2020", "1999", "2155"],
+};
+const FAMILIES: [&Family; 8] = [
+    &NUMBERS, &TEXTS, &MEMBERS, &NUMBERS, &TEXTS, &TIMES, &NUMBERS, &YEARS,
+];
+
+const MAX_ID: usize = 12;
+const MAX_COLUMNS: usize = 7;
+
+pub(super) const PARENT: [&str; 2] = [
+    "CREATE TABLE parent (id int PRIMARY KEY)",
+    "INSERT INTO parent VALUES (0), (1), (2), (3), (4), (5), (6)",
+];
+
+fn family_of(column: &Column) -> &'static Family {
+    let name = |definition: &'static str| definition.split([' ', '(']).next().unwrap_or_default();
+    let has = |family: &&Family| {
+        family
+            .types
+            .iter()
+            .any(|ty| column.definition.starts_with(name(ty)))
+    };
+    FAMILIES.into_iter().find(has).unwrap_or(&TEXTS)
+}
+
+/// Returns the column, index or constraint that the clause changes.
+fn changed_object(clause: &str) -> Option<&str> {
+    if clause.contains("FOREIGN KEY") {
+        return Some("the implicit index");
+    }
+    let verbs = [
+        "MODIFY ",
+        "DROP CONSTRAINT ",
+        "DROP INDEX ",
+        "DROP COLUMN ",
+        "RENAME COLUMN ",
+        "ALTER ",
+    ];
+    verbs
+        .iter()
+        .find_map(|verb| clause.strip_prefix(verb))?
+        .split(' ')
+        .next()
+}
+
+pub(super) struct Generator {
+    pub chance: Chance,
+    /// Numbers new columns, indexes and constraints.
+    names: usize,
+}
+
+impl Generator {
+    pub(super) fn new(seed: u64) -> Self {
+        Generator {
+            chance: Chance::new(seed),
+            names: 0,
+        }
+    }
+
+    fn name(&mut self, prefix: &str) -> String {
+        self.names += 1;
+        format!("{prefix}{}", self.names)
+    }
+
+    fn one_of(&mut self, names: &[String]) -> String {
+        match names.is_empty() {
+            true => "missing".into(),
+            false => self.chance.pick(names).clone(),
+        }
+    }
+
+    /// A column other than `id`.
+    fn column(&mut self, shape: &Shape) -> Column {
+        let others: Vec<&Column> = shape
+            .columns
+            .iter()
+            .filter(|column| column.name != "id")
+            .collect();
+        match others.is_empty() {
+            true => Column {
+                name: "missing".into(),
+                definition: "int".into(),
+            },
+            false => (*self.chance.pick(&others)).clone(),
+        }
+    }
+
+    fn definition(&mut self, family: &Family) -> String {
+        let ty = self.chance.pick(family.types);
+        let default = self.chance.pick_early(family.values);
+        match self.chance.below(8) {
+            0 | 1 if *ty != "text" => format!("{ty} NOT NULL DEFAULT {default}"),
+            2 | 3 if *ty != "text" => format!("{ty} DEFAULT {default}"),
+            _ => format!("{ty} NULL"),
+        }
+    }
+
+    fn any_definition(&mut self) -> String {
+        let family = *self.chance.pick(&FAMILIES);
+        self.definition(family)
+    }
+
+    pub(super) fn create_table(&mut self) -> String {
+        let mut parts = vec!["id int NOT NULL".to_owned()];
+        for _ in 0..self.chance.between(2, 4) {
+            parts.push(format!("{} {}", self.name("c"), self.any_definition()));
+        }
+        parts.push(
+            (*self
+                .chance
+                .pick(&["PRIMARY KEY (id)", "PRIMARY KEY (id)", "UNIQUE KEY u (id)"]))
+            .into(),
+        );
+        format!("CREATE TABLE t ({})", parts.join(", "))
+    }
+
+    fn value(&mut self, column: &Column) -> &'static str {
+        match column.is_nullable() && self.chance.percent(15) {
+            true => "NULL",
+            false => self.chance.pick_early::<&str>(family_of(column).values),
+        }
+    }
+
+    pub(super) fn insert(&mut self, shape: &Shape) -> String {
+        let (mut names, mut values) = (vec!["id"], vec![self.chance.between(1, MAX_ID).to_string()]);
+        for column in shape.stored_columns().filter(|column| column.name != "id") {
+            if self.chance.percent(85) {
+                names.push(&column.name);
+                values.push(self.value(column).into());
+            }
+        }
+        let verb = self
+            .chance
+            .pick(&["INSERT", "INSERT", "INSERT", "INSERT IGNORE", "REPLACE"]);
+        format!(
+            "{verb} INTO t ({}) VALUES ({})",
+            names.join(", "),
+            values.join(", ")
+        )
+    }
+
+    pub(super) fn delete(&mut self) -> String {
+        format!("DELETE FROM t WHERE id = {}", self.chance.between(1, MAX_ID))
+    }
+
+    pub(super) fn write(&mut self, shape: &Shape) -> String {
+        let column = self.column(shape);
+        let rows = format!("id % 3 = {}", self.chance.below(3));
+        match self.chance.below(10) {
+            0 => self.delete(),
+            1..=3 => format!(
+                "UPDATE t SET {} = {} WHERE {rows}",
+                column.name,
+                self.value(&column)
+            ),
+            _ => self.insert(shape),
+        }
+    }
+
+    /// Statements that lock rows or keys of `t` and leave them unchanged.
+    pub(super) fn lock_only(&mut self, shape: &Shape) -> Vec<String> {
+        match self.chance.below(3) {
+            0 => vec!["SELECT id FROM t FOR UPDATE".into()],
+            1 => vec!["UPDATE t SET id = id".into()],
+            _ => vec!["SAVEPOINT s".into(), self.write(shape), "ROLLBACK TO s".into()],
+        }
+    }
+
+    pub(super) fn alter(&mut self, shape: &Shape) -> String {
+        if self.chance.percent(8) {
+            return format!("ALTER TABLE t {}", self.partitioning(shape));
+        }
+        let count = *self.chance.pick(&[1, 1, 1, 2, 2, 3]);
+        let mut clauses: Vec<String> = Vec::new();
+        for _ in 0..count {
+            let clause = self.clause(shape);
+            // MySQL and Ilmenite differ on statements that change one object twice.
+            let changed = changed_object(&clause);
+            if changed.is_none() || clauses.iter().all(|earlier| changed_object(earlier) != changed) {
+                clauses.push(clause);
+            }
+        }
+        format!("ALTER TABLE t {}", clauses.join(", "))
+    }
+
+    fn partitioning(&mut self, shape: &Shape) -> &'static str {
+        match self.chance.below(3) {
+            0 if shape.is_partitioned => "REMOVE PARTITIONING",
+            1 => "PARTITION BY HASH (id) PARTITIONS 2",
+            _ => {
+                "PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (6), PARTITION p1 VALUES LESS THAN MAXVALUE)"
+            }
+        }
+    }
+
+    fn clause(&mut self, shape: &Shape) -> String {
+        let column = self.column(shape);
+        let name = &column.name;
+        let has_room = shape.columns.len() < MAX_COLUMNS;
+        let is_number = family_of(&column).types == NUMBERS.types;
+        match self.chance.below(24) {
+            0..=2 if has_room => {
+                let place = self.chance.pick(&["", "", " FIRST", " AFTER id"]);
+                format!("ADD {} {}{place}", self.name("c"), self.any_definition())
+            }
+            3 | 4 if has_room => format!("ADD {} {}", self.name("c"), self.generated(&column)),
+            5 => format!("DROP COLUMN {name}"),
+            6..=9 => self.add_index(shape),
+            10 if !shape.indexes.is_empty() => format!("DROP INDEX {}", self.one_of(&shape.indexes)),
+            11 => self.primary_key(shape),
+            12 if is_number => format!("ADD CONSTRAINT {} CHECK ({name} + 0 < 50)", self.name("k")),
+            13 if !shape.constraints.is_empty() => {
+                format!("DROP CONSTRAINT {}", self.one_of(&shape.constraints))
+            }
+            // MySQL renames an implicit index after each new foreign key on its columns, and Ilmenite does not.
+            14 | 15
+                if is_number
+                    && !shape.is_partitioned
+                    && !column.is_generated()
+                    && !shape.has_implicit_index() =>
+            {
+                let key = self.name("f");
+                format!("ADD CONSTRAINT {key} FOREIGN KEY ({name}) REFERENCES parent (id)")
+            }
+            16 => {
+                let to = self.name("c");
+                let reader = match self.chance.percent(40) && is_number {
+                    true => format!(", ADD CONSTRAINT {} CHECK ({to} + 0 < 50)", self.name("k")),
+                    false => String::new(),
+                };
+                format!("RENAME COLUMN {name} TO {to}{reader}")
+            }
+            17 => format!(
+                "MODIFY id {} NOT NULL{}",
+                self.chance.pick(&["int", "bigint"]),
+                self.chance.pick(&["", " AUTO_INCREMENT"])
+            ),
+            18 if !column.is_generated() && !column.definition.starts_with("text") => {
+                format!("ALTER {name} SET DEFAULT {}", self.value(&column))
+            }
+            _ => format!("MODIFY {name} {}", self.modified(&column)),
+        }
+    }
+
+    fn generated(&mut self, from: &Column) -> String {
+        let family = family_of(from);
+        let (ty, expression) = match self.chance.below(3) {
+            0 if family.types == NUMBERS.types => ("tinyint", format!("{} * 2", from.name)),
+            // Expressions are evaluated in UTC, and by MySQL in the session's zone.
+            _ if family.types == TIMES.types => ("int", "id + 1".into()),
+            _ => (*self.chance.pick(family.types), from.name.clone()),
+        };
+        format!(
+            "{ty} AS ({expression}) {}",
+            self.chance.pick(&["VIRTUAL", "STORED"])
+        )
+    }
+
+    fn modified(&mut self, column: &Column) -> String {
+        match column.definition.split_once("GENERATED") {
+            Some((_, expression)) => format!(
+                "{} GENERATED{expression}",
+                self.chance.pick(family_of(column).types)
+            ),
+            None if self.chance.percent(25) => self.any_definition(),
+            None => self.definition(family_of(column)),
+        }
+    }
+
+    fn key_part(&mut self, shape: &Shape) -> String {
+        let column = self.column(shape);
+        let is_long = ["text", "varchar(20)"]
+            .iter()
+            .any(|ty| column.definition.starts_with(ty));
+        match is_long && self.chance.percent(70) {
+            true => format!("{}({})", column.name, self.chance.pick(&[2, 5])),
+            false => column.name,
+        }
+    }
+
+    fn add_index(&mut self, shape: &Shape) -> String {
+        let is_unique = self.chance.percent(35);
+        let mut parts = vec![self.key_part(shape)];
+        if self.chance.percent(30) || is_unique && shape.is_partitioned {
+            parts.push("id".into());
+        }
+        let kind = if is_unique { "UNIQUE" } else { "INDEX" };
+        format!("ADD {kind} {} ({})", self.name("i"), parts.join(", "))
+    }
+
+    fn primary_key(&mut self, shape: &Shape) -> String {
+        let key = match self.chance.percent(50) {
+            true => "id".into(),
+            false => format!("id, {}", self.key_part(shape)),
+        };
+        match shape.has_primary_key {
+            true if self.chance.percent(40) => "DROP PRIMARY KEY".into(),
+            true => format!("DROP PRIMARY KEY, ADD PRIMARY KEY ({key})"),
+            false => format!("ADD PRIMARY KEY ({key})"),
+        }
+    }
+
+    /// A change that ADMIN UNDO DDL JOBS can take back.
+    pub(super) fn undoable(&mut self, shape: &Shape) -> String {
+        let clause = match self.chance.below(4) {
+            0 if !shape.indexes.is_empty() => format!("DROP INDEX {}", self.one_of(&shape.indexes)),
+            1 if !shape.has_implicit_index() => {
+                format!("ADD INDEX {} ({})", self.name("i"), self.key_part(shape))
+            }
+            _ => format!("DROP COLUMN {}", self.column(shape).name),
+        };
+        format!("ALTER TABLE t {clause}")
+    }
+}

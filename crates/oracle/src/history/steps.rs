@@ -1,0 +1,245 @@
+//! The steps of one history. After each, both servers must have the same table.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::pair::{Checked, Pair, Stop, succeeded};
+use super::shape::Shape;
+use super::statements::{Generator, PARENT};
+use crate::client::{Client, Outcome};
+
+const STEPS: usize = 30;
+/// How long an ALTER runs before the transaction that overlaps it continues.
+const OVERLAP: Duration = Duration::from_millis(5);
+const CANNOT_UNDO: &str = "[ddl:8290]";
+
+pub(super) struct History<'a> {
+    pub pair: Pair,
+    /// A second connection to the server under test.
+    pub other: Client,
+    pub generator: Generator,
+    /// An empty directory for this history's backups.
+    pub backups: &'a Path,
+}
+
+impl History<'_> {
+    pub(super) async fn run(&mut self) -> Checked {
+        for sql in PARENT.into_iter().chain(["CREATE TABLE log (n int)"]) {
+            self.pair.on_both(sql).await?;
+        }
+        // A random default may not fit its type.
+        while !self.pair.on_both(&self.generator.create_table()).await? {}
+        let mut shape = self.pair.compare("t").await?;
+        self.writes(&shape, 6).await?;
+        for step in 0..STEPS {
+            match self.generator.chance.below(30) {
+                0..=11 => drop(self.pair.on_both(&self.generator.alter(&shape)).await?),
+                12..=14 => self.alter_during_transaction(&shape).await?,
+                15 | 16 => self.alter_under_lock_only_transactions(&shape).await?,
+                17 => self.dump_and_reload(&shape).await?,
+                18 if !shape.has_foreign_key => self.backup_and_restore(step).await?,
+                19 | 20 => self.change_and_undo(&shape).await?,
+                21 if !shape.has_foreign_key => self.drop_and_recover().await?,
+                22..=24 if shape.is_partitioned => self.exchange().await?,
+                _ => self.writes(&shape, 3).await?,
+            }
+            shape = self.pair.compare("t").await?;
+            self.check_next_id(&shape).await?;
+        }
+        Ok(())
+    }
+
+    async fn writes(&mut self, shape: &Shape, count: usize) -> Checked {
+        for _ in 0..count {
+            self.pair.on_both(&self.generator.write(shape)).await?;
+        }
+        Ok(())
+    }
+
+    /// A transaction begins before the ALTER and commits while it waits. The reference runs them in that order.
+    async fn alter_during_transaction(&mut self, shape: &Shape) -> Checked {
+        let alter = self.generator.alter(shape);
+        for sql in ["BEGIN", "SELECT id FROM t FOR UPDATE"] {
+            self.pair.on_both(sql).await?;
+        }
+        self.writes(shape, 1).await?;
+        self.pair
+            .log
+            .push(format!("-- another connection starts: {alter}"));
+        let rest = [
+            self.generator.write(shape),
+            "INSERT INTO log VALUES (1)".into(),
+            "COMMIT".into(),
+        ];
+        let transaction = async {
+            tokio::time::sleep(OVERLAP).await;
+            let mut outcomes = Vec::new();
+            for sql in &rest {
+                outcomes.push(self.pair.ours.run(sql).await);
+            }
+            outcomes
+        };
+        let (altered, outcomes) = tokio::join!(self.other.run(&alter), transaction);
+        for (sql, outcome) in rest.iter().zip(outcomes) {
+            self.pair.follow(sql, outcome).await?;
+        }
+        self.pair.follow(&alter, altered).await.map(drop)
+    }
+
+    /// Transactions commit locks on the table for as long as the ALTER runs. They change nothing, so the reference skips them.
+    async fn alter_under_lock_only_transactions(&mut self, shape: &Shape) -> Checked {
+        let alter = self.generator.alter(shape);
+        let locks = self.generator.lock_only(shape);
+        self.pair
+            .log
+            .push(format!("-- meanwhile, in transactions: {}", locks.join("; ")));
+        let is_over = std::cell::Cell::new(false);
+        let altering = async {
+            let outcome = self.pair.ours.run(&alter).await;
+            is_over.set(true);
+            outcome
+        };
+        let locking = async {
+            while !is_over.get() {
+                self.other.run("BEGIN").await;
+                for sql in locks
+                    .iter()
+                    .map(String::as_str)
+                    .chain(["INSERT INTO log VALUES (1)", "COMMIT"])
+                {
+                    // They may fail, for example because a column is gone.
+                    self.other.run(sql).await;
+                }
+                tokio::time::sleep(OVERLAP).await;
+            }
+        };
+        let (altered, ()) = tokio::join!(altering, locking);
+        self.pair.follow(&alter, altered).await.map(drop)
+    }
+
+    /// Creates the table again from its own SHOW CREATE TABLE and rows, with the settings of a dump.
+    async fn dump_and_reload(&mut self, shape: &Shape) -> Checked {
+        let create = self.pair.our_create_table().await?;
+        let names: Vec<&str> = shape
+            .stored_columns()
+            .map(|column| column.name.as_str())
+            .collect();
+        let quoted: Vec<String> = names.iter().map(|name| format!("QUOTE({name})")).collect();
+        let dump = format!("SELECT CONCAT_WS(', ', {}) FROM t", quoted.join(", "));
+        let rows = self.pair.on_ours(&dump).await?;
+        let insert = |row: String| format!("INSERT INTO t ({}) VALUES ({row})", names.join(", "));
+        let mut reload = vec![
+            "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO'".into(),
+            "DROP TABLE t".into(),
+            create,
+        ];
+        reload.extend(rows.into_iter().flatten().flatten().map(insert));
+        reload.push("SET sql_mode = DEFAULT".into());
+        for sql in reload {
+            self.pair.on_ours(&sql).await?;
+            // A dump makes the implicit index of a foreign key explicit, on both servers.
+            if shape.has_implicit_index() {
+                self.pair.reference.run(&sql).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn backup_and_restore(&mut self, step: usize) -> Checked {
+        let place = format!("'file://{}/{step}'", self.backups.display());
+        for sql in [
+            &format!("BACKUP TABLE t TO {place}"),
+            "DROP TABLE t",
+            &format!("RESTORE TABLE t FROM {place}"),
+        ] {
+            self.pair.on_ours(sql).await?;
+        }
+        Ok(())
+    }
+
+    async fn drop_and_recover(&mut self) -> Checked {
+        self.pair.on_ours("DROP TABLE t").await?;
+        self.pair.on_ours("RECOVER TABLE t").await.map(drop)
+    }
+
+    /// The reference sees neither the change nor its undo, only the DELETE between them.
+    async fn change_and_undo(&mut self, shape: &Shape) -> Checked {
+        let change = self.generator.undoable(shape);
+        let changed = self.pair.ours.run(&change).await;
+        if !succeeded(&changed) {
+            return self.pair.follow(&change, changed).await.map(drop);
+        }
+        self.pair.log.push(format!("{change}; -- Ilmenite only"));
+        self.pair.on_both(&self.generator.delete()).await?;
+        let last = "ADMIN SHOW DDL JOBS 60 WHERE DB_NAME = DATABASE()";
+        let newest = self
+            .pair
+            .on_ours(last)
+            .await?
+            .into_iter()
+            .flatten()
+            .flatten()
+            .next();
+        let job = newest.unwrap_or_default();
+        let undo = format!("ADMIN UNDO DDL JOBS {job}");
+        let answer: String = self
+            .pair
+            .on_ours(&undo)
+            .await?
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect();
+        if answer.ends_with("successful") {
+            Ok(())
+        } else if answer.contains(CANNOT_UNDO) {
+            self.pair.follow(&change, changed).await.map(drop)
+        } else {
+            Err(Stop::Difference(format!("{undo}: {answer}")))
+        }
+    }
+
+    /// Exchanges a partition with a new table of the same definition, and usually back again.
+    async fn exchange(&mut self) -> Checked {
+        const EXCHANGE: &str = "ALTER TABLE t EXCHANGE PARTITION p0 WITH TABLE x";
+        if self.pair.on_both("CREATE TABLE x LIKE t").await? {
+            self.pair.on_both("ALTER TABLE x REMOVE PARTITIONING").await?;
+            // MySQL refuses the exchange until the columns that it added instantly are in the rows.
+            self.pair.reference.run("ALTER TABLE t FORCE").await;
+            self.pair.on_both(EXCHANGE).await?;
+            self.pair.on_ours("ADMIN CHECK TABLE x").await?;
+            self.pair.compare("t").await?;
+            if self.generator.chance.percent(80) {
+                self.pair.on_both(EXCHANGE).await?;
+            }
+            self.pair.on_both("DROP TABLE x").await?;
+        }
+        Ok(())
+    }
+
+    /// Generated ids are not compared between the servers, but must be greater than every id in the table.
+    async fn check_next_id(&mut self, shape: &Shape) -> Checked {
+        if !shape
+            .columns
+            .iter()
+            .any(|column| column.definition.contains("AUTO_INCREMENT"))
+        {
+            return Ok(());
+        }
+        let ours = &mut self.pair.ours;
+        ours.run("BEGIN").await;
+        ours.run("SELECT IFNULL(MAX(id), 0) INTO @greatest FROM t").await;
+        // The other columns' defaults may be refused.
+        let inserted = succeeded(&ours.run("REPLACE INTO t (id) VALUES (NULL)").await);
+        let reused = ours
+            .run("SELECT 1 FROM DUAL WHERE LAST_INSERT_ID() <= @greatest")
+            .await;
+        ours.run("ROLLBACK").await;
+        match reused {
+            Outcome::Rows(rows) if !inserted || rows.is_empty() => Ok(()),
+            _ => Err(Stop::Difference(
+                "AUTO_INCREMENT gave an id below the greatest in the table".into(),
+            )),
+        }
+    }
+}
