@@ -11,8 +11,9 @@ use std::time::Duration;
 use common::*;
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::Handle;
-use ilmenite_ddl::JobSettings;
-use ilmenite_store::{Transaction, TxnMode};
+use ilmenite_codec::key::record_range;
+use ilmenite_ddl::{JobChange, JobSettings};
+use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use ilmenite_table::RowOutcome;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
@@ -265,5 +266,52 @@ async fn a_unique_index_in_place_of_another_leaves_no_notes() {
     node.wait(id).await.unwrap();
     node.check("t").await;
     node.assert_nothing_left(dir.path()).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rewritten_column_that_has_lost_a_value_is_not_published() {
+    let dir = TempDir::new().unwrap();
+    let node = Node::open(dir.path()).await;
+    let (start, end) = record_range(node.create(plain("t")).await.id);
+    node.insert("t", &[row(1, Some(5), "x")]).await;
+    let stored = async || {
+        node.scan(KeyRange::new(start.clone(), end.clone()))
+            .await
+            .remove(0)
+    };
+    let (before, (key_of_row, old_row)) = (node.rows("t").await, stored().await);
+    // The limit lets the rewritten row through, and holds the job at its index.
+    let slow = JobSettings {
+        max_write_speed_bytes: 1,
+        ..JobSettings::default()
+    };
+    let change = alter("t", vec![modify(varchar("a", 9)), add(key("k", &["b"]))]);
+    let id = node.submit(change, slow).await;
+    let rewritten = async {
+        while stored().await.1 == old_row {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), rewritten)
+        .await
+        .unwrap();
+    let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)
+        .await
+        .unwrap();
+    txn.put(key_of_row, old_row, Check::None).unwrap();
+    txn.commit(CommitOptions::default()).await.unwrap();
+    let unlimited = JobChange {
+        max_write_speed_bytes: Some(0),
+        ..JobChange::default()
+    };
+    node.ddl.alter(id, unlimited).await.unwrap();
+
+    let error = node.wait(id).await.unwrap_err().to_string();
+    assert!(
+        error.contains("column 'a' holds 'NULL' instead of '5'"),
+        "{error}"
+    );
+    assert_eq!(node.rows("t").await, before);
     node.stop().await;
 }

@@ -28,6 +28,8 @@ pub(crate) struct Client {
     given_up: Option<u32>,
     /// To Ilmenite, which is held to what it says of columns. Others are not: they are known to err in that.
     is_ours: bool,
+    /// How long a statement may take.
+    patience: Duration,
     /// How long the last statement was waited for.
     waited: Duration,
 }
@@ -57,6 +59,7 @@ impl Client {
             greeting: Vec::new(),
             given_up: None,
             is_ours: false,
+            patience: PATIENCE,
             waited: Duration::ZERO,
         }
     }
@@ -66,6 +69,10 @@ impl Client {
             is_ours: true,
             ..Client::new(place)
         }
+    }
+
+    pub(crate) fn with_patience(self, patience: Duration) -> Client {
+        Client { patience, ..self }
     }
 
     /// What every connection from now on begins with.
@@ -138,7 +145,7 @@ impl Client {
             return Outcome::Broken("no connection".into());
         };
         let began = Instant::now();
-        let answer = tokio::time::timeout(PATIENCE, work(conn)).await;
+        let answer = tokio::time::timeout(self.patience, work(conn)).await;
         self.waited = began.elapsed();
         let broken = match answer {
             Ok(Ok(outcome)) => return outcome,
@@ -149,7 +156,7 @@ impl Client {
                 };
             }
             Ok(Err(e)) => e.to_string(),
-            Err(_) => format!("{NO_ANSWER} in {} s", PATIENCE.as_secs()),
+            Err(_) => format!("{NO_ANSWER} in {} s", self.patience.as_secs()),
         };
         self.given_up = self.conn.take().map(|conn| conn.id());
         Outcome::Broken(broken)

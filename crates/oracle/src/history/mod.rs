@@ -11,6 +11,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::client::{Client, Place};
 use crate::server::Server;
@@ -20,6 +21,9 @@ use steps::History;
 
 /// The servers are replaced after this many histories, because they slow down with every table that they have had.
 const HISTORIES_PER_SERVER: usize = 20;
+
+/// A schema change on a development build of TiKV can take most of a minute on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The store under the server that is tested.
 #[derive(Debug, Clone)]
@@ -111,7 +115,7 @@ async fn run_one(seed: u64, nodes: &[Place; 2], reference: &Place, backups: &Pat
         format!("USE {database}"),
     ];
     let connect = |place: &Place| {
-        let mut client = Client::new(place.clone());
+        let mut client = Client::new(place.clone()).with_patience(PATIENCE);
         client.greet(greeting.clone());
         client
     };

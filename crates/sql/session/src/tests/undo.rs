@@ -5,7 +5,7 @@ use crate::context::SessionContext;
 use crate::testing::Node;
 
 /// The newest job's number.
-pub(super) async fn last_job(ctx: &mut SessionContext) -> String {
+async fn last_job(ctx: &mut SessionContext) -> String {
     let jobs = rows(ctx, "ADMIN SHOW DDL JOBS 1").await;
     jobs[0].split('|').next().unwrap().to_owned()
 }

@@ -58,35 +58,6 @@ async fn admin_check_finds_wrong_values() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rewritten_column_with_a_wrong_value_is_not_published() {
-    let node = Node::open().await;
-    let a = &mut node.session();
-    for table in ["loose", "t"] {
-        ok(
-            a,
-            &format!("CREATE TABLE {table} (id INT PRIMARY KEY, a INT, b INT)"),
-        )
-        .await;
-        ok(a, &format!("INSERT INTO {table} VALUES (1, 5, 6)")).await;
-    }
-    ok(a, "SET ilmenite_ddl_postpone_publish = ON").await;
-    ok(a, "ALTER TABLE t MODIFY a VARCHAR(9), ADD INDEX (b)").await;
-    // The row is again as it was before the rewrite.
-    copy_stored_row(&node, "loose", "t").await;
-    let job = super::undo::last_job(a).await;
-    ok(a, &format!("ADMIN COMPLETE DDL JOBS {job}")).await;
-    ok(a, &format!("ADMIN WAIT FOR DDL JOBS {job}")).await;
-    let ended = rows(a, "ADMIN SHOW DDL JOBS 1").await;
-    assert!(
-        ended[0].contains("column 'a' holds 'NULL' instead of '5'"),
-        "{ended:?}"
-    );
-    assert!(rows(a, "SHOW CREATE TABLE t").await[0].contains("`a` int"));
-    assert_eq!(rows(a, "SELECT * FROM t").await, ["1|5|6"]);
-    node.stop().await;
-}
-
 /// Takes a snapshot without using table `t`, so that it does not block a change of `t`.
 async fn take_snapshot(ctx: &mut SessionContext) {
     ok(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
