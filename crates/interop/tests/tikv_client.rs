@@ -244,7 +244,10 @@ async fn locks_left_behind_are_resolved() {
         .await
         .expect("begins");
     assert_eq!(txn.get(key("z")).await.expect("gets"), Some(value("kept")));
-    client.unsafe_destroy_range(key("k")..).await.expect("destroys");
+    client
+        .unsafe_destroy_range(key("k")..key("zz"))
+        .await
+        .expect("destroys");
     let mut txn = client.begin_optimistic().await.expect("begins");
     assert_eq!(txn.get(key("z")).await.expect("gets"), None);
     txn.rollback().await.expect("ends");

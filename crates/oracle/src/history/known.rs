@@ -22,6 +22,9 @@ pub(super) fn different_outcome(
     let Outcome::Error { code, text } = (if succeeded(ours) { theirs } else { ours }) else {
         return None;
     };
+    if *code == 3819 && succeeded(ours) && sql.starts_with("ALTER") && !sql.contains("CHECK") {
+        return Some(REVALIDATES);
+    }
     if !MISFITS.contains(code) {
         return None;
     }
@@ -32,12 +35,25 @@ pub(super) fn different_outcome(
     let is_changed = |column: &Column| sql.split([' ', '(', ')', ',']).any(|word| word == column.name);
     match named {
         Some(column) if sql.starts_with("UPDATE") && column.is_generated() => Some(RECOMPUTES),
+        Some(column)
+            if column.definition.contains("VIRTUAL")
+                && is_changed(column)
+                && sql.contains("INDEX")
+                && *code == 1265
+                && succeeded(theirs) =>
+        {
+            Some("Ilmenite refuses every index on a virtual value that does not fit, and MySQL only some")
+        }
+        None if text.contains("incorrect DOUBLE") && !sql.starts_with("ALTER") && !succeeded(ours) => {
+            Some("Ilmenite refuses a row whose CHECK or generated column reads a text as a number")
+        }
         _ if [1048, 1265].contains(code) && sql.contains("timestamp NOT NULL") && !succeeded(ours) => {
             Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL")
         }
         _ if !sql.starts_with("ALTER") || !succeeded(ours) => None,
         _ if text.contains("'0000-00-00") => Some("Ilmenite keeps a stored zero date in every sql_mode"),
         Some(column) if is_only_virtual(column) || !is_changed(column) => Some(REVALIDATES),
+        Some(column) if column.is_generated() && !sql.contains("ADD ") => Some(REVALIDATES),
         None if table.columns.iter().any(Column::is_generated) => Some(REVALIDATES),
         _ => None,
     }
@@ -47,5 +63,4 @@ pub(super) fn different_outcome(
 const MISFITS: [u16; 6] = [1048, 1264, 1265, 1292, 1366, 1406];
 const RECOMPUTES: &str =
     "the servers recompute a generated value that never fitted its column in different UPDATEs";
-const REVALIDATES: &str =
-    "MySQL's copy of a table validates unchanged columns and virtual columns without an index";
+const REVALIDATES: &str = "MySQL's copy of a table validates all its columns and constraints again";

@@ -87,6 +87,8 @@ impl Pair {
         if succeeded(&ours) == succeeded(&theirs) {
             return Ok(succeeded(&ours));
         }
+        // No explanation excuses an inconsistent table.
+        rows(&mut self.ours, "ADMIN CHECK TABLE t").await?;
         let table = Shape::parse(&self.our_create_table().await?);
         Err(match known::different_outcome(sql, &table, &ours, &theirs) {
             Some(reason) => Stop::Explained(reason),
