@@ -90,7 +90,7 @@ pub fn begin_alter(
     Ok((subjobs, preview))
 }
 
-/// Applies one action to `preview`, and puts what it adds into `table`.
+/// Applies one action to `preview`, and puts its new columns and indexes into `table`.
 fn apply(
     table: &mut TableInfo,
     preview: &mut TableInfo,
@@ -120,7 +120,7 @@ fn apply(
         Err(Refusal::Fail(error)) => return Err(error),
     };
     publish_alter(preview, std::slice::from_ref(&subjob))?;
-    // What is dropped leaves the preview at once: its name is free for the actions behind it.
+    // A dropped object leaves the preview immediately, so that later actions can reuse its name.
     remove_dropped(preview, std::slice::from_ref(&subjob))?;
     Ok(subjob)
 }

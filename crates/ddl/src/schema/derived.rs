@@ -15,7 +15,7 @@ use crate::statement::{AlterAction, IndexSpec};
 /// A part of a key that takes more bytes is a TEXT.
 const MAX_PART_BYTES: i64 = 65_535;
 
-/// Completes an action with what only the table can tell: the columns that its expressions read, and missing names.
+/// Completes an action from the table's definition: the columns that its expressions read, and missing names.
 /// `later` are the statement's remaining actions.
 pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterAction]) -> Result<AlterAction> {
     let mut action = action.clone();

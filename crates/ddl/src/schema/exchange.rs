@@ -44,7 +44,7 @@ pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableI
     }
 }
 
-/// Returns what must be equal in two columns. As in MySQL, defaults and comments may differ.
+/// Returns the attributes that must be equal in two columns. As in MySQL, defaults and comments may differ.
 fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &Generated) {
     let mut ty = column.field_type.clone();
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
@@ -53,7 +53,7 @@ fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &Generated) {
     (&column.name.lower, ty, &column.generated)
 }
 
-/// Returns the keys by name, without what only their history decides.
+/// Returns the keys by name, without the attributes that depend only on the table's history.
 fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
     let mut table = table.clone();
     make_key_plain(&mut table, 0);

@@ -65,7 +65,7 @@ fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     }
 }
 
-/// Returns what must happen to implicit indexes before the action. As in MySQL, a new foreign key gets an index if it has
+/// Returns the changes to implicit indexes that precede the action. As in MySQL, a new foreign key gets an index if it has
 /// none, and an implicit index is replaced by any later index that begins with its columns.
 pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) -> Vec<AlterAction> {
     let replaced_by = |new: &IndexSpec| -> Vec<&IndexInfo> {

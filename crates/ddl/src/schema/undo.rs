@@ -208,7 +208,7 @@ impl DdlStatement {
 }
 
 impl Reversible {
-    /// Is what the job did still as it left it? `all` are all changes of the job.
+    /// Checks that this change has not been altered since its job. `all` lists the job's changes.
     pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[Reversible]) -> bool {
         let undo = Undo {
             job,

@@ -12,7 +12,7 @@ use crate::schema::{
 use crate::statement::{AlterAction, TableName};
 
 impl Step<'_> {
-    /// Checks the whole ALTER, and makes what it adds exist. When it adds nothing, it is published in the same step.
+    /// Validates the whole ALTER and creates its new objects. An ALTER without new objects is published in the same step.
     pub(super) async fn begin_alter(&mut self, name: &TableName, actions: &[AlterAction]) -> Result<()> {
         let (schema, mut table) = self.known_base_table(name).await?;
         self.job.schema_id = schema.id;
