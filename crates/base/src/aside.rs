@@ -1,9 +1,9 @@
-//! Work that takes long at one go, where others share the thread.
+//! Runs long synchronous work without blocking other tasks on the async runtime.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs work that neither waits nor pauses: those who share the thread with it go on on another one meanwhile. It costs some
-/// ten microseconds, so it is for what takes milliseconds.
+/// Runs long synchronous `work` after moving this worker thread's other tasks to another thread. The handoff
+/// costs some tens of microseconds, so use this function only for work that takes milliseconds.
 pub fn off_the_runtime<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

@@ -1,9 +1,10 @@
-//! Threads whose work may wait, and how they let others run.
+//! Runs low-priority work on background threads that yield the CPU to SQL statements.
 //!
-//! A lower priority alone is felt late: Linux lets a thread that runs finish its time slice, milliseconds, before one of
-//! a higher priority that woke up meanwhile has its turn, and a commit wakes up a thread several times. So what works
-//! long without a pause offers the processor several thousand times a second, and sleeps for a moment while statements come.
-//! Where these threads run meanwhile, and in which of the scheduler's classes, is up to the steward.
+//! A lower priority alone does not protect latency. Linux lets a running thread finish its time slice, which
+//! lasts milliseconds, before it schedules a higher-priority thread that has just woken up, and one commit
+//! involves several such wakeups. CPU-bound background work therefore yields several thousand times per
+//! second, and sleeps briefly while statements are arriving. The watchdog in `steward` sets the CPU affinity
+//! and scheduling class of background threads.
 
 mod runtime;
 #[cfg(target_os = "linux")]
@@ -11,7 +12,7 @@ mod steward;
 #[cfg(target_os = "linux")]
 mod thread;
 
-/// Other systems place threads by themselves.
+/// A no-op watchdog for systems other than Linux, where thread placement is left to the OS.
 #[cfg(not(target_os = "linux"))]
 mod steward {
     pub fn start_steward() {}
@@ -32,80 +33,87 @@ use crate::pacing::ALL;
 pub use runtime::Background;
 pub use steward::{leaves_a_processor, start_steward};
 
-/// How long a thread works before it lets others run.
+/// The time slice: how long a background thread works before it yields.
 const TURN: Duration = Duration::from_micros(200);
-/// When statements came in the meantime, it then sleeps so long: where no processor is ever idle, a thread that wakes up is
-/// queued on one of them, often behind another statement while the other processor has only work that may wait. One that
-/// is idle takes it at once. Longer does no better.
+/// How long a background thread sleeps after a time slice during which statements arrived. If no CPU is ever
+/// idle, a thread that wakes up is often queued behind another statement, even though a different CPU runs
+/// only background work. Sleeping makes that CPU idle, so it picks up the thread immediately. A longer sleep
+/// brings no further benefit.
 const REST: Duration = Duration::from_micros(100);
-/// So much longer than it works a thread lets others run, in the long run. Without a bound it would never get on: where
-/// others always want to, a thread that yields gives up a whole time slice, of which it had used little.
+/// The maximum long-run ratio of time spent yielding to time spent working. Without this bound a background
+/// thread would make no progress on a busy machine, because each yield forfeits a mostly unused OS time
+/// slice.
 const PATIENCE: i64 = 4;
-/// The same for the engine's threads: in the end commits wait for what they do.
+/// The maximum ratio of yielding to working for storage engine threads. It is lower because commits
+/// eventually wait for their work.
 const ENGINE_PATIENCE: i64 = 1;
-/// What it may have saved up, and what it may owe.
+/// The bounds of a thread's yield budget, in microseconds: the maximum credit and the maximum debt.
 const MAX_PATIENCE_MICROS: i64 = 100_000;
 const MAX_OWED_MICROS: i64 = 1_000_000;
-/// A longer turn was rather a wait for something else.
+/// The maximum time that one time slice counts towards the yield budget. A longer slice was probably blocked
+/// rather than working.
 const MAX_TURN: Duration = Duration::from_millis(10);
 
-/// Of a turn that waited long, so much counts where work is held back; and so long it is held at once: to be told to stop.
+/// Throttling limits: the maximum part of a long time slice that counts as work, and the maximum length of
+/// one sleep. The sleep is capped so that the thread notices cancellation promptly.
 const MAX_HELD_TURN: Duration = Duration::from_millis(100);
 const MAX_HELD: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 struct Turn {
     since: Instant,
-    /// Gained with each microsecond of work.
+    /// The microseconds of yield budget earned per microsecond of work.
     patience: i64,
     patience_micros: i64,
-    /// When it began.
+    /// The value of the statement counter when the time slice began.
     statements: u64,
 }
 
-/// Statements that came so far.
+/// The number of statements that this process has received.
 static STATEMENTS: AtomicU64 = AtomicU64::new(0);
 
-/// What background threads may have of the time, in thousandths.
+/// The share of time that background threads may spend working, in thousandths.
 static SHARE: AtomicU32 = AtomicU32::new(ALL);
 
-/// One that can be held back has had a turn.
+/// Set when a thread that is subject to throttling completes a time slice.
 static HAS_WORKED: AtomicBool = AtomicBool::new(false);
 
-/// Whether one has, since the last call, which only one may make.
+/// Returns whether a thread that is subject to throttling has worked since the previous call. The call resets
+/// the flag, so there must be only one caller.
 pub fn has_worked() -> bool {
     HAS_WORKED.swap(false, Ordering::Relaxed)
 }
 
-/// From now on background threads rest so long after each turn that they have this share of the time, in thousandths. Those of the
-/// engine do not: commits wait for them.
+/// Throttles background threads to `share` thousandths of the time, by making them sleep after each time
+/// slice. Storage engine threads are exempt because commits wait for them.
 pub fn hold_to(share: u32) {
     SHARE.store(share.clamp(1, ALL), Ordering::Relaxed);
 }
 
-/// A statement has come: background threads leave it room.
+/// Records the arrival of a statement, so that background threads yield to it.
 pub fn note_statement() {
     STATEMENTS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// How many have come so far.
+/// Returns the number of statements that this process has received.
 pub fn statements() -> u64 {
     STATEMENTS.load(Ordering::Relaxed)
 }
 
-/// A priority for threads; on systems where threads have none of their own, that of the process.
+/// A thread's scheduling priority (nice value). On systems without per-thread priorities, threads keep the
+/// process's priority.
 #[derive(Debug, Clone, Copy)]
 pub struct Priority(Option<i32>);
 
 impl Priority {
-    /// The caller's, lower by `niceness`.
+    /// Returns the calling thread's priority, lowered by `niceness`.
     pub fn lower(niceness: i32) -> Priority {
         let of_threads = cfg!(target_os = "linux");
         let ours = of_threads.then(|| rustix::process::getpriority_process(None).ok());
         Priority(ours.flatten().map(|ours| (ours + niceness).min(19)))
     }
 
-    /// From now on this thread has it, and those that it starts.
+    /// Applies this priority to the calling thread. Threads that it spawns later inherit the priority.
     pub fn take(self) {
         if let Some(priority) = self.0
             && let Err(error) = rustix::process::setpriority_process(None, priority)
@@ -116,13 +124,15 @@ impl Priority {
 }
 
 thread_local! {
-    /// `None`: it is no background thread.
+    /// The current time slice, or `None` if this is not a background thread.
     static TURNS: Cell<Option<Turn>> = const { Cell::new(None) };
-    /// Above 0: somebody waits for what this thread does.
+    /// The number of live `Urgent` guards on this thread. It is positive while another thread waits for this
+    /// thread's work.
     static URGENT: Cell<u32> = const { Cell::new(0) };
 }
 
-/// As long as it lives, its thread is not held back: it has something that others want.
+/// A guard that exempts its thread from throttling, for use while the thread holds a resource that other
+/// threads need.
 #[must_use]
 pub struct Urgent(());
 
@@ -137,13 +147,14 @@ impl Drop for Urgent {
     }
 }
 
-/// From now on this is a background thread. What it starts is not, by itself.
+/// Marks the calling thread as a background thread. Threads that it spawns do not inherit the mark.
 pub fn enter() {
     TURNS.set(Some(Turn::begin(PATIENCE)));
     steward::enrol();
 }
 
-/// From now on this, a thread of the engine, is one.
+/// Marks the calling storage engine thread as a background thread. Engine threads yield less and are never
+/// throttled.
 pub fn enter_engine() {
     if !entered() {
         TURNS.set(Some(Turn::begin(ENGINE_PATIENCE)));
@@ -161,19 +172,21 @@ impl Turn {
     }
 }
 
-/// Whether this is a background thread that is held to a share of the time. What others would do for it while it rests is not, so it
-/// had better wait for that.
+/// Returns whether the calling thread is a background thread that is currently throttled. Work that it hands
+/// to other threads would escape throttling while it sleeps, so a throttled thread should wait for such work
+/// to finish.
 pub fn is_held() -> bool {
     entered() && SHARE.load(Ordering::Relaxed) < ALL
 }
 
-/// Whether this is a background thread.
+/// Returns whether the calling thread is a background thread.
 pub fn entered() -> bool {
     TURNS.get().is_some()
 }
 
-/// On a background thread whose turn has lasted long enough, lets others run. To be called after some ten microseconds of
-/// work; costs about as much as reading the clock, and nothing on other threads.
+/// Yields the CPU if the calling thread is a background thread whose time slice has expired. Call this
+/// function every few tens of microseconds of work. It costs about one clock read on a background thread, and
+/// nothing on other threads.
 #[inline]
 pub fn let_others_run() {
     if let Some(turn) = TURNS.get() {
@@ -184,7 +197,8 @@ pub fn let_others_run() {
     }
 }
 
-/// `let_others_run` for each 64th of many small pieces of work: rows encoded, entries walked, merged or written.
+/// Calls `let_others_run` on every 64th iteration of a loop over small items, such as rows or index entries.
+/// `piece` is the iteration number.
 #[inline]
 pub fn at(piece: usize) {
     if piece.is_multiple_of(64) {
@@ -192,8 +206,9 @@ pub fn at(piece: usize) {
     }
 }
 
-/// This thread has waited for another background thread, or for something to do: that was no work, and a turn begins now. Otherwise
-/// two that are held back and hand each other work rest for each other's rests, and longer each time.
+/// Starts a new time slice after the thread was blocked, so that the wait does not count as work. Otherwise
+/// two throttled threads that pass work to each other would count each other's sleeps as work, and sleep
+/// longer each time.
 pub fn has_waited() {
     if let Some(turn) = TURNS.get() {
         TURNS.set(Some(Turn {
@@ -203,7 +218,8 @@ pub fn has_waited() {
     }
 }
 
-/// After a turn, for work that has this share of the time. Beside statements it rests no less than work that is not held.
+/// Returns how long to sleep after working for `worked`, given a throttle of `share` thousandths. If
+/// statements are arriving (`is_in_the_way`), the sleep is at least as long as that of an unthrottled thread.
 fn held_for(worked: Duration, share: u32, is_in_the_way: bool) -> Duration {
     let least = if is_in_the_way { REST } else { Duration::ZERO };
     (worked.min(MAX_HELD_TURN) * (ALL - share) / share).clamp(least, MAX_HELD)
@@ -216,7 +232,8 @@ fn end_turn(turn: Turn, worked: Duration) {
     if may_be_held {
         HAS_WORKED.store(true, Ordering::Relaxed);
     }
-    // For the scheduler a processor with only the idle class on it is idle: no rest is needed to make it so.
+    // The scheduler treats a CPU that runs only `SCHED_IDLE` threads as idle, so such threads need not sleep
+    // to free the CPU.
     let is_of_idle_class = turn.patience == PATIENCE && steward::at_work();
     let is_in_the_way = statements() != turn.statements && !is_of_idle_class;
     if may_be_held && share < ALL {
@@ -295,7 +312,7 @@ mod tests {
             began.elapsed() >= REST
         };
         assert!((0..10).all(|_| rested()));
-        // Without patience it goes on.
+        // A thread with no yield budget keeps working.
         let turn = Turn {
             patience_micros: -MAX_OWED_MICROS,
             ..Turn::begin(PATIENCE)
@@ -335,7 +352,7 @@ mod tests {
             end_turn(turn(before), Duration::from_millis(worked_ms));
             TURNS.take().unwrap().patience_micros
         };
-        // Without patience it does not yield, so that exactly what it worked is added.
+        // A thread with no yield budget does not yield, so the budget grows by exactly the amount earned.
         assert_eq!(after(-MAX_OWED_MICROS, 2), -MAX_OWED_MICROS + PATIENCE * 2000);
         assert_eq!(
             after(-MAX_OWED_MICROS, 60_000),

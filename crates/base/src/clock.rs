@@ -1,5 +1,7 @@
-//! The time of day. It is for people (since when something is retried) and for SQL's NOW(). Nothing may be decided by it
-//! but on one node and against itself; what nodes agree on is in store time.
+//! Provides wall-clock time, for display (such as when retries began) and for SQL's `NOW()`.
+//!
+//! Code may compare this clock only with its own earlier readings on the same node. Decisions that nodes must
+//! agree on use the store's timestamps.
 
 #![expect(clippy::disallowed_methods, reason = "the one place that asks the machine")]
 
@@ -7,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::simulated;
 
-/// Since 1970, by this machine's clock.
+/// Returns the time since the Unix epoch, according to this machine's clock.
 pub fn since_epoch() -> Duration {
     simulated::with(
         |s| Duration::from_millis((s.wall_ms)()),
@@ -15,7 +17,7 @@ pub fn since_epoch() -> Duration {
     )
 }
 
-/// Milliseconds since 1970 by this machine's clock.
+/// Returns the milliseconds since the Unix epoch, according to this machine's clock.
 pub fn wall_ms() -> u64 {
     since_epoch().as_millis() as u64
 }

@@ -1,11 +1,12 @@
-//! How many files and connections the process may have open.
+//! Reads and raises the process's limit on open file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Takes all that the system allows: the usual 1,024 is for programs that use `select`, and too few for a large store or application.
+/// Raises the soft limit to the hard limit. The usual soft limit of 1,024 exists for programs that use
+/// `select`, and is too low for a large store or application.
 pub fn raise_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // Where it is refused the limit is as it was, and `limit` says so.
+    // If the call fails, the old limit remains and `limit` reports it.
     _ = setrlimit(
         Resource::Nofile,
         Rlimit {

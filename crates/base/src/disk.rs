@@ -1,15 +1,15 @@
-//! How full a disk is, and when it works.
+//! Reports free disk space and starts file writeback.
 
 use std::path::Path;
 
-/// Bytes that are free where `path` is.
+/// Returns the free bytes on the file system that contains `path`.
 pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
     let fs = rustix::fs::statvfs(path)?;
     Ok(fs.f_bavail.saturating_mul(fs.f_frsize))
 }
 
-/// Has what was written to the file go to the disk, and does not wait for that: the sync to come is the shorter. It promises nothing,
-/// and leaves errors for that sync to tell.
+/// Starts writing the file's dirty pages to disk without waiting, which shortens a later sync. This gives no
+/// durability guarantee, and the later sync reports any errors.
 #[cfg(target_os = "linux")]
 #[expect(
     unsafe_code,
@@ -20,6 +20,6 @@ pub fn start_writing(file: &std::fs::File) {
     unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
 }
 
-/// Other systems begin when they like.
+/// Does nothing. On systems other than Linux, the OS decides when writeback starts.
 #[cfg(not(target_os = "linux"))]
 pub fn start_writing(_: &std::fs::File) {}

@@ -1,23 +1,24 @@
-//! The classes every error of the project falls into.
+//! Classifies errors by how the caller should handle them.
 
 use serde::{Deserialize, Serialize};
 
-/// What the receiver of an error should do about it. Every error enum of the project has a `class()`.
-/// An error nobody classified is `Permanent`: retrying what may never succeed is how jobs hang.
+/// The way in which a caller should handle an error. Every error enum in the project has a `class()` method.
+/// Unclassified errors are `Permanent`, because retrying an operation that can never succeed makes jobs hang.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorClass {
-    /// May pass by itself: retry with backoff, bounded in count and in time.
+    /// The failure may be temporary. Retry with backoff, with limits on both attempts and time.
     Transient,
-    /// Will fail again the same way: give up and clean up.
+    /// A retry would fail in the same way. Abort and clean up.
     Permanent,
-    /// The user's statement or data is at fault (a duplicate, an unknown column): report it as is.
+    /// The user's statement or data caused the error, such as a duplicate key or an unknown column. Report it
+    /// unchanged.
     User,
-    /// Disk, memory or quota ran out: pause, say why, go on when told to.
+    /// Disk space, memory or a quota ran out. Pause, report the reason, and resume on request.
     Resource,
-    /// Somebody asked for it to end.
+    /// The operation was cancelled.
     Cancelled,
-    /// A broken invariant of ours: stop this piece of work, keep the evidence.
+    /// An internal invariant was violated. Stop the operation and preserve its state for diagnosis.
     Bug,
 }
 

@@ -1,7 +1,7 @@
-//! Tasks that compute for long go on on threads of their own, of a lower priority.
+//! Moves long-running, CPU-bound tasks to a separate runtime with lower-priority threads.
 //!
-//! On threads of a runtime, who wakes up waits until those who run pause. With threads of two priorities the system gives a
-//! processor to whoever has little to do, wherever in its work the long one stands.
+//! Within one runtime, a task that wakes up must wait until the running tasks yield. With threads of two
+//! priorities, the OS can preempt a long task at any point to run a short one.
 
 use std::cell::Cell;
 use std::panic::resume_unwind;
@@ -12,22 +12,23 @@ use tokio::runtime::Handle;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// For tasks that mostly wait. Each begins here.
+    /// The lane for tasks that mostly wait. Every task starts here.
     Short,
     Long,
 }
 
 thread_local! {
-    /// What the task that runs on this thread has asked for since it was last polled.
+    /// The lane that the task running on this thread has requested during its current poll.
     static WANTED: Cell<Option<Lane>> = const { Cell::new(None) };
 }
 
-/// The task that calls this goes on there from its next pause on, if it is one of [`Lanes::run`].
+/// Moves the calling task to `lane` when it next yields. This has no effect unless the task runs under
+/// [`Lanes::run`].
 pub fn change_to(lane: Lane) {
     WANTED.set(Some(lane));
 }
 
-/// Where tasks run: two runtimes, or the same one twice.
+/// The runtimes for short and long tasks. Both handles may refer to the same runtime.
 #[derive(Debug, Clone)]
 pub struct Lanes {
     pub short: Handle,
@@ -35,7 +36,7 @@ pub struct Lanes {
 }
 
 impl Lanes {
-    /// `work`, wherever it asks to be. To be spawned on `short`.
+    /// Runs `work`, and moves it between lanes as it requests. Spawn the returned future on `short`.
     pub async fn run<T: Send + 'static>(self, work: impl Future<Output = T> + Send + 'static) -> T {
         let mut work: Work<T> = Box::pin(work);
         loop {
@@ -47,7 +48,7 @@ impl Lanes {
                 Ok(Step::Done(value)) => return value,
                 Ok(Step::Leaves(work)) => work,
                 Err(e) if e.is_panic() => resume_unwind(e.into_panic()),
-                // The runtime ends, and with it whoever waits here.
+                // The runtime is shutting down, which also drops this waiting task.
                 Err(_) => std::future::pending().await,
             };
         }
@@ -58,11 +59,11 @@ type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 enum Step<T> {
     Done(T),
-    /// It has paused, and goes on in the other lane.
+    /// The future has yielded and must continue in the other lane.
     Leaves(Work<T>),
 }
 
-/// The work while it is in one lane.
+/// A future that polls the work until it completes or asks to leave the given lane.
 struct InLane<T>(Option<Work<T>>, Lane);
 
 impl<T> Future for InLane<T> {
@@ -77,7 +78,8 @@ impl<T> Future for InLane<T> {
         match work.as_mut().poll(cx) {
             Poll::Ready(value) => Poll::Ready(Step::Done(value)),
             Poll::Pending if WANTED.take().is_some_and(|wanted| wanted != lane) => {
-                // Whoever wakes it from now on wakes nobody: the other lane looks at once whether it can go on.
+                // The waker that the future registered becomes stale. That is safe, because the other lane
+                // polls the future immediately.
                 self.0
                     .take()
                     .map_or(Poll::Pending, |work| Poll::Ready(Step::Leaves(work)))
@@ -117,7 +119,7 @@ mod tests {
             places.push(here());
             yield_now().await;
             places.push(here());
-            // A wait, and a wake-up from elsewhere, change nothing.
+            // The task stays in its lane across a wait and a wakeup from another thread.
             said.recv().await.unwrap();
             places.push(here());
             change_to(Lane::Short);

@@ -1,7 +1,14 @@
-//! What every crate needs of the process it runs in, and nothing of a database: the clock and chance ([`clock`], [`rng`]),
-//! waking those who wait for a change ([`Notifier`]), what to do about an error ([`ErrorClass`]) and how often to try
-//! again ([`RetryPolicy`]), threads whose work may wait ([`background`]) and how much they may do ([`pacing`]), work that must not make others wait
-//! ([`off_the_runtime`], [`lanes`]), who holds how much memory ([`memory`]), how busy the machine is ([`processors`]) and how full its disks ([`disk`]), metrics ([`metrics`]), and what no text may show ([`redact`]).
+//! Process-level utilities that every crate shares. Nothing here is specific to a database.
+//!
+//! - [`clock`], [`rng`]: wall-clock time and randomness, which a simulation can replace.
+//! - [`Notifier`]: wakes tasks that wait for a change.
+//! - [`ErrorClass`], [`RetryPolicy`]: error classification, and retries with backoff.
+//! - [`background`], [`pacing`]: low-priority threads, and their throttling to a statement latency target.
+//! - [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other async tasks.
+//! - [`memory`]: memory accounting, per-client quotas and the process limit.
+//! - [`processors`], [`disk`], `descriptors`: CPU utilization, free disk space and the open file limit.
+//! - [`metrics`]: Prometheus metric constructors.
+//! - [`redact`]: removes secrets from object storage URIs.
 
 mod aside;
 pub mod background;

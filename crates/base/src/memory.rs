@@ -1,8 +1,9 @@
-//! Memory, counted once for the whole process: how much there may be at all ([`set_limit`]), how much there is
-//! ([`resident_bytes`]), and who holds it ([`Tracker`], one for each client).
+//! Accounts for memory across the whole process. It provides the process limit ([`set_limit`]), the resident
+//! size ([`resident_bytes`]), and one [`Tracker`] per client.
 //!
-//! Who takes much says so before, by a [`Held`] of its client's tracker, and a large value that goes from hand to
-//! hand is counted by itself ([`Held::with`]) for as long as anyone has it. Small things are counted by those who gather many.
+//! Code that allocates a lot first reserves the amount as a [`Held`] on its client's tracker. A large value
+//! that is passed around carries its own reservation ([`Held::with`]) until its last reference is dropped.
+//! Small values are counted by the code that accumulates many of them.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -12,31 +13,35 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
 
-/// 0: none.
+/// The process's memory limit in bytes, or 0 for no limit.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 static GIVE_BACK: OnceLock<fn()> = OnceLock::new();
 
-/// A value is large, and counted by itself, from this length on.
+/// The length from which a value counts as large and carries its own memory reservation.
 pub const LARGE_VALUE_BYTES: usize = 64 << 10;
-/// Whether the process still has room is looked up once so many bytes of a tracker (a power of two): it is a call of the system.
+/// A tracker checks the process's memory use once per this many reserved bytes, because the check is a system
+/// call. The value must be a power of two.
 const LOOK_BYTES: u64 = 4 << 20;
-/// Who holds less goes on though the process is full: ending it would give others nothing.
+/// A client that holds less than this may continue even when the process is at its memory limit, because
+/// aborting it would free almost nothing.
 pub const SMALL_HOLDER_BYTES: u64 = 16 << 20;
-/// The part of a quota that is left by who can put elsewhere what it holds.
+/// Operators that can spill to disk leave `1 / LEFT_SHARE` of the quota for operators that cannot.
 const LEFT_SHARE: u64 = 4;
-/// Once so much of the limit is resident, who can put elsewhere what it holds does: well before somebody has to end.
+/// The resident size, as a percentage of the limit, at which operators start to spill. This is well before
+/// any statement has to be aborted.
 const CROWDED_PERCENT: u64 = 70;
-/// What one client may hold of the limit at most, as a part of it.
+/// One client may hold at most `1 / CLIENT_SHARE` of the process limit.
 const CLIENT_SHARE: u64 = 2;
-/// What all clients may hold, in quarters of the limit.
+/// The maximum memory that all clients together may hold, in quarters of the process limit.
 const CLIENTS_QUARTERS: u64 = 3;
-/// What all clients hold, in whole [`LOOK_BYTES`] of each.
+/// The memory that all clients hold, in units of [`LOOK_BYTES`], rounded down per client.
 static HELD_LOOKS: AtomicU64 = AtomicU64::new(0);
 
-/// What the whole process may take. `give_back`: has the allocator return to the system what is free, which it keeps for a while.
+/// Sets the process's memory limit. `give_back` must make the allocator return its cached free memory to the
+/// OS.
 pub fn set_limit(bytes: u64, give_back: fn()) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
-    // Another engine of this process has said the same.
+    // Setting fails only if another engine in this process has already registered the same function.
     let _first = GIVE_BACK.set(give_back);
 }
 
@@ -44,8 +49,8 @@ pub fn limit() -> Option<u64> {
     Some(LIMIT_BYTES.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
 }
 
-/// The memory that this process has, without the pages of files, which the system takes back as it needs. `None` where there
-/// is no `/proc`.
+/// Returns the process's resident anonymous memory, or `None` if there is no `/proc`. File-backed pages are
+/// excluded because the OS can reclaim them.
 pub fn resident_bytes() -> Option<u64> {
     static STATUS: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/status").ok());
     let mut text = [0; 4096];
@@ -55,7 +60,7 @@ pub fn resident_bytes() -> Option<u64> {
     Some(kibibytes.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
-/// Memory of this machine, or of the control group where that is less.
+/// Returns the machine's total memory, or the cgroup limit if that is lower.
 pub fn machine_bytes() -> Option<u64> {
     let meminfo = std::fs::read_to_string("/proc/meminfo").ok()?;
     let line = meminfo.lines().find_map(|l| l.strip_prefix("MemTotal:"))?;
@@ -64,8 +69,8 @@ pub fn machine_bytes() -> Option<u64> {
     Some(group_limit(Path::new("/sys/fs/cgroup"), &groups).map_or(total, |limit| limit.min(total)))
 }
 
-/// The least limit of the groups that a process is in and of those around them, of both versions. `groups`: its
-/// `/proc/self/cgroup`, lines of `number:controllers:path`.
+/// Returns the lowest memory limit among a process's cgroups and their ancestors, for both cgroup v1 and v2.
+/// `groups` is the content of `/proc/self/cgroup`, with lines of the form `number:controllers:path`.
 fn group_limit(root: &Path, groups: &str) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
@@ -77,7 +82,7 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
             }
             _ => return None,
         };
-        // In a container the path may be one of the host, of which only the root is seen here.
+        // Inside a container the path may be the host's path, and only the root of the hierarchy is visible.
         let own = root.join(path.trim_start_matches('/'));
         let around = own.ancestors().take_while(|dir| dir.starts_with(&root));
         around
@@ -93,31 +98,31 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
     limits.min()
 }
 
-/// There is not that much left.
+/// The error returned when a memory reservation is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Exhausted {
     pub owner: u64,
     pub what: Room,
 }
 
-/// What ran out.
+/// The memory limit that a reservation exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Room {
     Quota,
     Process,
 }
 
-/// Bytes that one client holds, against its quota and the process's limit.
+/// Counts the bytes that one client holds, and enforces the client's quota and the process limit.
 #[derive(Debug)]
 pub struct Tracker {
-    /// The client's connection.
+    /// The client's connection id.
     owner: u64,
     used: AtomicU64,
     quota: AtomicU64,
 }
 
 impl Default for Tracker {
-    /// Without a quota, and nobody's.
+    /// Returns a tracker with no quota and no owning connection.
     fn default() -> Self {
         Tracker::new(0)
     }
@@ -132,13 +137,14 @@ impl Tracker {
         }
     }
 
-    /// What it may hold from here on; never more than its share of the process's limit.
+    /// Sets the client's quota, capped at the share of the process limit that one client may hold.
     pub fn set_quota(&self, bytes: u64) {
         let share = limit().map_or(u64::MAX, |limit| limit / CLIENT_SHARE);
         self.quota.store(bytes.min(share), Ordering::Relaxed);
     }
 
-    /// It gets no more until it is given a quota again: for a client that has to end what it does.
+    /// Refuses all reservations until `set_quota` is called again. This forces the client to abort its
+    /// current work.
     pub fn stop(&self) {
         self.quota.store(0, Ordering::Relaxed);
     }
@@ -155,7 +161,7 @@ impl Tracker {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// For someone who holds nothing yet.
+    /// Returns an empty reservation that can grow later.
     pub fn holder(self: &Arc<Self>) -> Held {
         Held {
             tracker: self.clone(),
@@ -169,7 +175,8 @@ impl Tracker {
         Ok(held)
     }
 
-    /// The same value, counted for as long as anyone has it or a part of it, if it is a large one.
+    /// Attaches a memory reservation to `value` if it is large. The reservation lasts until every clone and
+    /// slice of the value is dropped.
     pub fn counted(self: &Arc<Self>, value: Bytes) -> Result<Bytes, Exhausted> {
         if value.len() < LARGE_VALUE_BYTES {
             return Ok(value);
@@ -208,7 +215,8 @@ impl Tracker {
     }
 }
 
-/// What is resident, if that is more than `most` also when everything that is free is given back.
+/// Returns the resident size if it still exceeds `most` bytes after the allocator has returned its free
+/// memory to the OS.
 pub fn resident_over(most: u64) -> Option<u64> {
     let over = || resident_bytes().filter(|resident| *resident > most);
     over()?;
@@ -216,7 +224,8 @@ pub fn resident_over(most: u64) -> Option<u64> {
     over()
 }
 
-/// Whether the process has no room for so much more. What was promised counts as well: it is resident only when it is written to.
+/// Returns whether `bytes` more would exceed the process limit. Reservations count too, because reserved
+/// memory becomes resident only when it is written.
 #[cold]
 fn is_full(bytes: u64) -> bool {
     let held = HELD_LOOKS.load(Ordering::Relaxed) * LOOK_BYTES;
@@ -225,13 +234,14 @@ fn is_full(bytes: u64) -> bool {
     })
 }
 
-/// For one who holds so much: its tables grow by doubling, between two looks.
+/// Returns whether a client that holds `held` bytes should spill. The check leaves space for `held` more
+/// bytes, because the client's hash tables may double between two checks.
 #[cold]
 fn is_crowded(held: u64) -> bool {
     limit().is_some_and(|limit| resident_over((limit / 100 * CROWDED_PERCENT).saturating_sub(held)).is_some())
 }
 
-/// Memory taken of a client's quota, given back when dropped.
+/// A memory reservation against a client's quota. Dropping it releases the reservation.
 #[derive(Debug)]
 pub struct Held {
     tracker: Arc<Tracker>,
@@ -239,18 +249,20 @@ pub struct Held {
 }
 
 impl Held {
-    /// Takes so much more, or nothing.
+    /// Reserves `bytes` more. On error, the reservation is unchanged.
     pub fn grow(&mut self, bytes: u64) -> Result<(), Exhausted> {
         self.tracker.take(bytes)?;
         self.bytes += bytes;
         Ok(())
     }
 
-    /// `grow`, or `false`: for who can put elsewhere what it holds. Some of the quota, and of the process's limit, is left to who cannot.
+    /// Reserves `bytes` more for an operator that can spill, or returns `false` if the operator should spill.
+    /// Part of the quota and of the process limit is left for operators that cannot spill.
     pub fn try_grow(&mut self, bytes: u64) -> bool {
         let (quota, before) = (self.tracker.quota_bytes(), self.tracker.used_bytes());
         let used = before.saturating_add(bytes);
-        // It stays a small holder, with all else that its client holds: it is not ended where the store has filled the process.
+        // Start checking at half of `SMALL_HOLDER_BYTES`, so that the client's total stays below that
+        // threshold. The client is then not aborted when the store has used up the process's memory.
         let looks = used > SMALL_HOLDER_BYTES / 2 && used / LOOK_BYTES > before / LOOK_BYTES;
         quota.saturating_sub(used) >= quota / LEFT_SHARE
             && !(looks && is_crowded(used))
@@ -261,7 +273,7 @@ impl Held {
         self.bytes
     }
 
-    /// Gives all back.
+    /// Releases the whole reservation.
     pub fn reset(&mut self) {
         self.shrink_to(0);
     }
@@ -272,7 +284,8 @@ impl Held {
         self.bytes = most;
     }
 
-    /// The same value, by which this is held from here on: until the last part of it is dropped.
+    /// Attaches this reservation to `value`. The reservation is released when the last clone or slice of the
+    /// value is dropped.
     pub fn with(self, value: Bytes) -> Bytes {
         struct Counted(Bytes, #[allow(dead_code)] Held);
         impl AsRef<[u8]> for Counted {

@@ -1,5 +1,7 @@
-//! Making metrics, in the default Prometheus registry. Names and buckets are constants of the code: a bad one fails the
-//! first test that touches it. A name taken twice would only lose the figure from the page, and is logged.
+//! Creates metrics in the default Prometheus registry.
+//!
+//! Names and buckets are constants, so an invalid one panics in the first test that uses it. A duplicate name
+//! is only logged, because it merely leaves that metric off the metrics page.
 
 pub use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 use prometheus::{HistogramOpts, Opts};
@@ -8,7 +10,7 @@ pub fn counter(name: &str, help: &str) -> IntCounter {
     register(name, IntCounter::new(name, help))
 }
 
-/// One counter for each value of the labels.
+/// Registers a family of counters, with one counter per combination of label values.
 pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
     register(name, IntCounterVec::new(Opts::new(name, help), labels))
 }
@@ -17,19 +19,20 @@ pub fn gauge(name: &str, help: &str) -> IntGauge {
     register(name, IntGauge::new(name, help))
 }
 
-/// `buckets`: upper bounds, ascending.
+/// Registers a histogram. `buckets` lists the upper bounds in ascending order.
 pub fn histogram(name: &str, help: &str, buckets: Vec<f64>) -> Histogram {
     let opts = HistogramOpts::new(name, help).buckets(buckets);
     register(name, Histogram::with_opts(opts))
 }
 
-/// One histogram for each value of the labels.
+/// Registers a family of histograms, with one histogram per combination of label values.
 pub fn histograms(name: &str, help: &str, labels: &[&str], buckets: Vec<f64>) -> HistogramVec {
     let opts = HistogramOpts::new(name, help).buckets(buckets);
     register(name, HistogramVec::new(opts, labels))
 }
 
-/// `count` buckets, the first up to `start`, each `factor` times as wide as the one before.
+/// Returns `count` bucket bounds. The first is `start`, and each later bound is `factor` times the previous
+/// one.
 pub fn exponential_buckets(start: f64, factor: f64, count: usize) -> Vec<f64> {
     let bounds = std::iter::successors(Some(start), |bound| Some(bound * factor));
     bounds.take(count).collect()

@@ -1,12 +1,14 @@
-//! Waking whoever looks at rows that have changed.
+//! Wakes tasks that wait for stored rows to change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Says that there may be something new. Subscribers are woken in the order in which they began to wait (those of
-/// a `tokio::sync::watch` in a random one, which no simulation could repeat). Clones are the same notifier.
+/// Signals subscribers that something may have changed. Clones share the same state.
+///
+/// Subscribers are woken in the order in which they began to wait. `tokio::sync::watch` is not used because
+/// it wakes them in random order, which a deterministic simulation cannot reproduce.
 #[derive(Debug, Clone, Default)]
 pub struct Notifier {
     inner: Arc<Inner>,
@@ -28,7 +30,7 @@ impl Notifier {
         self.inner.notify.notify_waiters();
     }
 
-    /// Sees every notification from now on.
+    /// Returns a subscription that receives all future notifications.
     pub fn subscribe(&self) -> Subscription {
         Subscription {
             inner: self.inner.clone(),
@@ -44,15 +46,18 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Notifications so far count as seen: to be called before looking at what they tell of.
+    /// Marks all notifications so far as seen. Call this method before reading the state that the
+    /// notifications refer to.
     pub fn mark_seen(&mut self) {
         self.seen = self.inner.notifications.load(Ordering::SeqCst);
     }
 
-    /// Completes when something was notified that is not seen yet. Dropped before, it has seen nothing.
+    /// Waits until there is an unseen notification. This is cancel-safe: dropping the future marks nothing as
+    /// seen.
     pub async fn notified(&mut self) {
         loop {
-            // Registered at its creation: a notification between the look and the wait is not lost.
+            // The future is registered when it is created, so a notification between the check and the wait
+            // is not lost.
             let notified = self.inner.notify.notified();
             let notifications = self.inner.notifications.load(Ordering::SeqCst);
             if notifications != self.seen {

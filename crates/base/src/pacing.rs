@@ -1,53 +1,60 @@
-//! How much background work may do, so that statements keep to a target: judged by how long they take.
+//! Throttles background work so that the p99 statement latency stays below a target.
 //!
-//! Its share of the time is multiplied by how far they are from the target: so it finds the most that is borne, and stays near it.
-//! A p99 of one while is mostly chance, so the steps get smaller while statements are now above the aim and now below it, and larger
-//! while they stay on one side.
-//! It begins with care, and so it goes on while nobody can tell how they fare; and it always gets on, since load may have other causes.
-//! Where statements miss the target while next to nothing is done beside them, resting does not help them: then the aim is to make them
-//! little slower than they are anyway.
+//! After each measurement interval, the share of time given to background work is multiplied by the ratio of
+//! the desired p99 to the measured p99. The share thus converges on the highest value that statements
+//! tolerate. One interval's p99 is noisy, so the steps shrink while the latency oscillates around the
+//! setpoint, and grow while it stays on one side.
+//!
+//! The share starts low, and stays low while the latency is unknown. It never reaches zero, because high
+//! latency may have other causes. If statements miss the target even with almost no background work,
+//! throttling cannot help them. The goal is then to keep their latency only slightly above that baseline.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// All of the time, in thousandths.
+/// The unthrottled share: all of the time, in thousandths.
 pub const ALL: u32 = 1000;
 const LEAST: f64 = 0.03;
 const CAREFUL: f64 = 0.25;
-/// Of the target: half of the whiles are worse than what is aimed at.
+/// The setpoint, as a fraction of the latency target. It is below 1 because half of the intervals exceed the
+/// setpoint.
 const AIM: f64 = 0.95;
-/// From one while to the next the share is multiplied by so much at least, and at most.
+/// The minimum and maximum factors by which the share changes from one interval to the next.
 const FALL: f64 = 0.5;
 const RISE: f64 = 1.25;
-/// Of a whole step so much is taken at least.
+/// The minimum gain, which is the fraction of a full adjustment step that is applied.
 const LEAST_GAIN: f64 = 0.1;
-/// That is multiplied by so much after a while on the same side of the aim as the last, one that is far above it besides, and one on
-/// the other side.
+/// The factors applied to the gain after an interval. The three cases are: on the same side of the setpoint
+/// as the previous interval, on the same side and far above the setpoint, and on the other side.
 const SAME_SIDE: f64 = 1.2;
 const FAR_ABOVE: f64 = 2.0;
 const OTHER_SIDE: f64 = 0.5;
 
-/// For so many whiles without work it is known what was borne: work waits for a disk, for its next step, or rests long.
+/// The number of intervals without background work for which the learned share is retained. Such gaps occur
+/// while work waits for the disk, for its next step, or in a long sleep.
 const REMEMBERED_WHILES: u32 = 8;
 
-/// With no greater share work is in nobody's way.
+/// The share at or below which background work is assumed not to affect statement latency.
 const HARMLESS: f64 = 2.0 * LEAST;
-/// How statements fare by themselves is told by so many whiles in which nothing was in their way: at least, and the last at most.
+/// The minimum and maximum number of recent intervals without interference from which the baseline latency is
+/// estimated.
 const LEAST_UNHINDERED: usize = 5;
 const MOST_UNHINDERED: usize = 9;
-/// After so many whiles of work it is found out anew: what has slowed them may be gone.
+/// The number of intervals with interference after which the baseline latency is measured again, because its
+/// cause may have gone away.
 const TRUSTED_WHILES: u32 = 120;
-/// Statements that miss the target by themselves may take so many times as long.
+/// The tolerated slowdown factor for statements whose baseline latency already misses the target.
 const TOLERATED: f64 = 1.2;
 
-/// Classes of times for each doubling of microseconds: they are known to a sixteenth.
+/// The number of histogram buckets per doubling of the latency in microseconds, which gives a resolution of
+/// 1/16.
 const STEPS: usize = 16;
 const CLASSES: usize = STEPS * 28;
 
 static TOOK: [AtomicU32; CLASSES] = [const { AtomicU32::new(0) }; CLASSES];
 
-/// A statement took so long.
+/// Records the latency of one statement.
 #[inline]
 pub fn note_took(time: Duration) {
     TOOK[class_of(time)].fetch_add(1, Ordering::Relaxed);
@@ -59,12 +66,12 @@ fn class_of(time: Duration) -> usize {
     doublings * STEPS + (micros >> doublings) % STEPS
 }
 
-/// What all times of the class are shorter than.
+/// Returns the exclusive upper bound of the latencies in histogram bucket `class`.
 fn bound_of(class: usize) -> Duration {
     Duration::from_micros(((STEPS + 1 + class % STEPS) as u64) << (class / STEPS))
 }
 
-/// How long the statements of this process took in a while.
+/// A histogram of this process's statement latencies over an interval.
 #[derive(Debug, Clone)]
 pub struct Latencies([u64; CLASSES]);
 
@@ -75,7 +82,8 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Adds those that ended since the last call, which only one may make.
+    /// Adds the latencies recorded since the previous call. The call drains the global histogram, so there
+    /// must be only one caller.
     pub fn gather(&mut self) {
         for (sum, noted) in self.0.iter_mut().zip(&TOOK) {
             *sum += u64::from(noted.swap(0, Ordering::Relaxed));
@@ -86,7 +94,7 @@ impl Latencies {
         self.0.iter().sum()
     }
 
-    /// Of a hundred statements one takes longer. Zero: there were none.
+    /// Returns the 99th percentile latency, or zero if there were no statements.
     pub fn p99(&self) -> Duration {
         let mut longer = self.statements() / 100;
         for (class, count) in self.0.iter().enumerate().rev() {
@@ -99,35 +107,37 @@ impl Latencies {
     }
 }
 
-/// How statements fare.
+/// The statement load observed in one interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Load {
-    /// Hardly one comes.
+    /// Almost no statements are arriving.
     Idle,
     P99(Duration),
-    /// Nobody can tell.
+    /// The statement latency is unknown.
     Unknown,
 }
 
-/// What was done beside statements in a while.
+/// The background work that ran concurrently with statements during one interval.
 #[derive(Debug, Clone, Copy)]
 pub struct Work {
-    /// Anything here: otherwise the while tells nothing of what is borne.
+    /// Whether this node did any background work. If it did none, the interval does not show which share
+    /// statements tolerate.
     pub is_here: bool,
-    /// Of another node's, enough to be in their way.
+    /// Whether another node did enough background work to affect statement latency.
     pub hinders_elsewhere: bool,
 }
 
-/// How statements fare by themselves.
+/// Estimates the baseline p99 latency, which statements have when no background work interferes.
 #[derive(Debug, Clone, Default)]
 struct Unhindered {
-    /// The newest first.
+    /// The p99 latencies of recent intervals without interference, newest first.
     p99s: VecDeque<Duration>,
     whiles_ago: u32,
 }
 
 impl Unhindered {
-    /// After each while. `None`: something was in their way.
+    /// Records one interval. `p99` is `None` if background work interfered with statements during the
+    /// interval.
     fn note(&mut self, p99: Option<Duration>) {
         match p99 {
             Some(p99) => {
@@ -147,20 +157,20 @@ impl Unhindered {
     }
 }
 
-/// What background work may have of the time.
+/// A feedback controller that computes the share of time that background work may use.
 #[derive(Debug, Clone)]
 pub struct Governor {
     share: f64,
-    /// How much of a whole step it takes.
+    /// The fraction of a full adjustment step that is applied.
     gain: f64,
-    /// Whether statements took less than is aimed at, in the last while of work.
+    /// Whether the latency was below the setpoint in the last interval with background work.
     had_room: Option<bool>,
-    /// For so many more whiles without work the share stays.
+    /// The number of further intervals without background work for which the share is retained.
     remembered: u32,
     unhindered: Unhindered,
-    /// Their p99, where that misses the target.
+    /// The baseline p99 latency, if it exceeds the target.
     anyway: Option<Duration>,
-    /// What they bore while it last did.
+    /// The share that was in effect when the baseline latency last exceeded the target.
     borne_anyway: f64,
 }
 
@@ -179,7 +189,7 @@ impl Default for Governor {
 }
 
 impl Governor {
-    /// After each while.
+    /// Updates the share from one interval's measurements.
     pub fn judge(&mut self, load: Load, target: Duration, work: Work) {
         match load {
             Load::Idle => {
@@ -224,17 +234,18 @@ impl Governor {
         (self.share, self.gain, self.had_room) = (share, 1.0, None);
     }
 
-    /// Whether work with this share may be in the way of statements.
+    /// Returns whether the current share is high enough to affect statement latency.
     pub fn hinders(&self) -> bool {
         self.share > HARMLESS
     }
 
-    /// The p99 of statements without any work beside them, where that misses the target.
+    /// Returns the p99 latency of statements without any background work, if that baseline exceeds the
+    /// target.
     pub fn p99_anyway(&self) -> Option<Duration> {
         self.anyway
     }
 
-    /// `room`: what is aimed at, in times of what statements took.
+    /// Adjusts the share. `room` is the setpoint divided by the measured latency.
     fn steer(&mut self, room: f64) {
         let has_room = room > 1.0;
         let change = match self.had_room.replace(has_room) == Some(!has_room) {
@@ -243,12 +254,13 @@ impl Governor {
             false => SAME_SIDE,
         };
         self.gain = (self.gain * change).clamp(LEAST_GAIN, 1.0);
-        // Until it is sure, it falls no faster than it rises: or chance alone would bring it down.
+        // Until the gain reaches 1, the share falls no faster than it can rise. Otherwise noise alone would
+        // drive it down.
         let fall = if self.gain < 1.0 { 1.0 / RISE } else { FALL };
         self.share = (self.share * room.clamp(fall, RISE).powf(self.gain)).clamp(LEAST, 1.0);
     }
 
-    /// In thousandths.
+    /// Returns the share of time that background work may use, in thousandths.
     pub fn share(&self) -> u32 {
         (self.share * f64::from(ALL)).round() as u32
     }
@@ -313,8 +325,8 @@ mod tests {
         }
     }
 
-    /// An application that takes 2 ms at its best, and the longer the more is done beside it; and one that is slow whatever is done
-    /// (F451).
+    /// Simulates two workloads. The first takes 2 ms and slows down as background work increases. The second
+    /// is slow regardless of background work, which must still make progress.
     #[test]
     fn the_target_is_held_and_the_work_gets_on() {
         let target = Duration::from_millis(5);
@@ -332,7 +344,7 @@ mod tests {
                 missed += u32::from(takes(share) > target);
             }
         }
-        // 150 would hold it exactly.
+        // A share of 150 would meet the target exactly.
         assert!((110..=150).contains(&(shares / 180)), "{}", shares / 180);
         assert_eq!(missed, 0);
 
@@ -350,7 +362,7 @@ mod tests {
         assert!(share >= 30, "it gets on, whatever there is");
     }
 
-    /// An application that is at the aim with a share of 40 %, of which whiles show now more and now less.
+    /// Simulates a workload with noisy latency that reaches the setpoint at a share of 40 %.
     #[test]
     fn chance_and_a_stall_move_the_share_little_and_lasting_harm_much() {
         let target = Duration::from_millis(5);
@@ -369,7 +381,8 @@ mod tests {
         assert!(harmed.contains(&30), "{harmed:?}");
     }
 
-    /// The mean share over so many whiles of work beside statements that take `ms` with a share, for a target of 1 ms.
+    /// Returns the mean share over `whiles` intervals with a target of 1 ms. `ms` maps a share to the
+    /// statement latency in milliseconds.
     fn mean_share(governor: &mut Governor, whiles: u32, work: Work, ms: impl Fn(f64) -> f64) -> u32 {
         let chance = [0.7, 1.4, 0.9, 1.1, 1.0 / 1.1, 3.0, 0.75, 1.2, 0.8];
         let judged = |at: u32| {
@@ -381,16 +394,17 @@ mod tests {
         (0..whiles).map(judged).sum::<u32>() / whiles
     }
 
-    /// F451.
+    /// Background work must not stay throttled to its minimum when something else makes statements slow.
     #[test]
     fn work_does_not_rest_for_a_slowness_that_is_not_its_own() {
         let mut governor = Governor::default();
         let of_others = mean_share(&mut governor, 1000, here(true), |_| 3.0);
         assert!(of_others > 600, "{of_others}");
-        // What it adds to that is bounded all the same: a fifth with a share of 20 %.
+        // The latency that background work adds is still bounded: it reaches the tolerated fifth at a share
+        // of 20 %.
         let of_both = mean_share(&mut governor, 1000, here(true), |share| 3.0 + 3.0 * share);
         assert!((150..400).contains(&of_both), "{of_both}");
-        // The others are done: the target can be held again, with a share of 10 %.
+        // The external load has ended, so the target can be met again at a share of 10 %.
         let own = |share| 0.75 + 2.0 * share;
         mean_share(&mut governor, 2 * TRUSTED_WHILES, here(true), own);
         let of_its_own = mean_share(&mut governor, 500, here(true), own);
@@ -398,7 +412,8 @@ mod tests {
         assert_eq!(governor.p99_anyway(), None);
     }
 
-    /// Or each would take what the other does for given, and they would outbid each other.
+    /// Otherwise each node would treat the other's work as the baseline, and both would keep raising their
+    /// shares.
     #[test]
     fn what_another_node_does_is_no_slowness_of_statements_by_themselves() {
         let mut governor = Governor::default();

@@ -1,19 +1,21 @@
-//! How busy the machine's processors are, whoever keeps them so. Linux tells; elsewhere nothing is known.
+//! Measures CPU utilization across the whole machine, including other processes. Utilization is available
+//! only on Linux.
 
 use std::sync::LazyLock;
 
-/// How many this process may use. As it was when first asked: a background thread may be kept from one.
+/// Returns the number of CPUs that this process may use. The first result is cached, because a background
+/// thread's affinity may later exclude a CPU.
 pub fn count() -> usize {
     static COUNT: LazyLock<usize> =
         LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
     *COUNT
 }
 
-/// Since a moment.
+/// Measures CPU utilization since a starting point.
 #[derive(Debug)]
 pub struct Busy(Option<Ticks>);
 
-/// Of all processors since the machine's start.
+/// Clock ticks summed over all CPUs since the machine booted.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Ticks {
     all: u64,
@@ -26,7 +28,7 @@ impl Busy {
         Busy(stat.ok().and_then(|stat| Ticks::of(&stat)))
     }
 
-    /// From 0 to 1; the next one is from now on.
+    /// Returns the CPU utilization, from 0 to 1, and starts a new measurement period.
     pub fn share(&mut self) -> Option<f64> {
         let before = std::mem::replace(self, Busy::from_now()).0?;
         let now = self.0?;
@@ -36,7 +38,7 @@ impl Busy {
 }
 
 impl Ticks {
-    /// By the first line of proc_stat(5): user, nice, system, idle, iowait, irq, softirq, steal.
+    /// Parses the first line of `proc_stat(5)`: user, nice, system, idle, iowait, irq, softirq, steal.
     fn of(stat: &str) -> Option<Ticks> {
         let fields = stat.strip_prefix("cpu ")?.split_whitespace().take(8);
         let ticks: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;

@@ -1,9 +1,9 @@
-//! Secrets in URIs of object storage: no text that is shown has them.
+//! Redacts secrets in object storage URIs, so that they never appear in displayed text.
 
-/// What stands in place of a secret.
+/// The placeholder that replaces a secret.
 pub const REDACTED: &str = "xxxxxx";
 
-/// Parameters whose values are never shown. An access key's id is no secret, but TiDB hides it, too.
+/// The URI parameters whose values are redacted. An access key id is not a secret, but TiDB redacts it too.
 const SECRET_PARAMETERS: [&str; 6] = [
     "access-key",
     "secret-access-key",
@@ -13,19 +13,22 @@ const SECRET_PARAMETERS: [&str; 6] = [
     "encryption-key",
 ];
 
-/// The name of a parameter of a storage URI as it is known: TiDB takes `access_key` and `Access-Key`, too.
+/// Returns the canonical name of a storage URI parameter. TiDB also accepts spellings such as `access_key`
+/// and `Access-Key`.
 pub fn parameter_name(name: &str) -> String {
     name.to_ascii_lowercase().replace('_', "-")
 }
 
-/// The text with the values of secret parameters, and any password, replaced. Works on anything, well-formed or not.
+/// Returns `uri` with any password and the values of secret parameters redacted. The input does not have to
+/// be a well-formed URI.
 pub fn redact_uri(uri: &str) -> String {
     let (base, query) = match uri.split_once('?') {
         Some((base, query)) => (base, Some(query)),
         None => (uri, None),
     };
     let mut out = without_user(base).unwrap_or_else(|| base.to_string());
-    // Behind a mistyped `?`, where nobody knows what separates them.
+    // A secret parameter outside the query means that the `?` was mistyped. The separators are then unknown,
+    // so redact everything after the first `=`.
     if names_secret(&out) {
         return format!("{}={REDACTED}", out.split('=').next().unwrap_or_default());
     }
@@ -40,7 +43,7 @@ pub fn redact_uri(uri: &str) -> String {
                     out.push('=');
                     out.push_str(REDACTED);
                 }
-                // An endpoint may have a password, too.
+                // A parameter value such as an endpoint URL may also contain a password.
                 Some((name, value)) => {
                     out.push_str(name);
                     out.push('=');
@@ -53,14 +56,14 @@ pub fn redact_uri(uri: &str) -> String {
     out
 }
 
-/// A URL with its user and password replaced, where it has any.
+/// Returns `url` with its user name and password redacted, or `None` if it has neither.
 fn without_user(url: &str) -> Option<String> {
     let scheme_end = url.find("://")?;
     let at = url.rfind('@').filter(|at| *at > scheme_end)?;
     Some(format!("{}://{REDACTED}{}", &url[..scheme_end], &url[at..]))
 }
 
-/// Without its percent signs.
+/// Percent-decodes part of a URI.
 fn decoded(part: &str) -> String {
     let (name, value) = match part.split_once('=') {
         Some((name, value)) => (name, Some(value)),
@@ -76,16 +79,16 @@ fn decoded(part: &str) -> String {
     }
 }
 
-/// Is the value of this parameter never to be shown? A name as it stands in a URI.
+/// Returns whether the value of the parameter `name` must be redacted. `name` is spelled as in the URI.
 pub fn is_secret_name(name: &str) -> bool {
-    // A name written with %2D is the same name.
+    // Decode first, because a name may spell `-` as `%2D`.
     SECRET_PARAMETERS.contains(&parameter_name(&decoded(name)).as_str())
 }
 
-/// Whether the text names such a parameter, as a URI does, or a part of one.
+/// Returns whether `text`, a URI or a fragment of one, assigns a secret parameter.
 pub fn names_secret(text: &str) -> bool {
     let mut parts = text.split('=');
-    // What stands after the last `=` is no name.
+    // The text after the last `=` is a value, not a parameter name.
     parts.next_back();
     parts.any(|part| {
         let name = part

@@ -1,4 +1,4 @@
-//! How often, and for how long, something that may pass by itself is tried again: the one policy, and the one backoff.
+//! Defines the project's single retry policy and backoff algorithm for transient failures.
 
 use std::time::Duration;
 
@@ -6,21 +6,22 @@ use tokio::time::Instant;
 
 use crate::rng;
 
-/// Bounds on retries: both hold, whichever is met first.
+/// Limits on retries. Retrying stops when either the attempt limit or the time limit is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Tries in all, the first included. At least 1.
+    /// The maximum number of attempts, including the first. It must be at least 1.
     pub max_attempts: u32,
-    /// No new try begins later than this after the first began.
+    /// The time after the start of the first attempt beyond which no new attempt starts.
     pub max_elapsed: Duration,
-    /// The pause before the second try; it doubles from try to try…
+    /// The delay before the second attempt. The delay doubles with each further attempt.
     pub base_delay: Duration,
-    /// …up to this.
+    /// The maximum delay between attempts.
     pub max_delay: Duration,
 }
 
 impl RetryPolicy {
-    /// For background work, which goes on for as long as the process does: what bounds it is that nobody waits for it.
+    /// Returns a policy that retries forever. Use it only for background work that lasts as long as the
+    /// process and that no caller waits for.
     pub const fn endless(base_delay: Duration, max_delay: Duration) -> Self {
         RetryPolicy {
             max_attempts: u32::MAX,
@@ -30,18 +31,19 @@ impl RetryPolicy {
         }
     }
 
-    /// May there be another try after `attempts` that failed, to begin `elapsed` after the first did?
+    /// Returns whether another attempt may start after `attempts` failures, at `elapsed` after the first
+    /// attempt started.
     pub fn allows(&self, attempts: u32, elapsed: Duration) -> bool {
         attempts < self.max_attempts && elapsed < self.max_elapsed
     }
 
-    /// The pause after the failed try number `attempt` (from 1): half of it fixed, half random, so that those who failed
-    /// together do not come back together.
+    /// Returns the delay after failed attempt number `attempt`, counted from 1. Half of the delay is random
+    /// jitter, so that callers that failed together do not retry together.
     pub fn delay(&self, attempt: u32) -> Duration {
         jittered(self.base_delay, self.max_delay, attempt)
     }
 
-    /// The tries at one thing begin.
+    /// Starts tracking the attempts of one operation.
     pub fn begin(self) -> Attempts {
         Attempts {
             policy: self,
@@ -51,7 +53,7 @@ impl RetryPolicy {
     }
 }
 
-/// The tries at one thing, within a policy.
+/// The retry state of one operation under a `RetryPolicy`.
 #[derive(Debug)]
 pub struct Attempts {
     policy: RetryPolicy,
@@ -60,17 +62,18 @@ pub struct Attempts {
 }
 
 impl Attempts {
-    /// The number of the try that runs, from 1.
+    /// Returns the number of the current attempt, counted from 1.
     pub fn number(&self) -> u32 {
         self.failed + 1
     }
 
-    /// Since the first of them began.
+    /// Returns the time since the first attempt started.
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// The try that ran has failed. The pause before the next; `None`: there is to be no other.
+    /// Records a failed attempt. Returns the delay before the next attempt, or `None` if the policy allows no
+    /// more.
     pub fn failed(&mut self) -> Option<Duration> {
         self.failed = self.failed.saturating_add(1);
         let delay = self.policy.delay(self.failed);
@@ -78,7 +81,8 @@ impl Attempts {
         self.policy.allows(self.failed, begins).then_some(delay)
     }
 
-    /// The try that ran has failed. Waits until the next is due; false: there is to be no other.
+    /// Records a failed attempt and sleeps until the next one is due. Returns `false` if the policy allows no
+    /// more.
     pub async fn again(&mut self) -> bool {
         match self.failed() {
             Some(delay) => {
@@ -90,7 +94,8 @@ impl Attempts {
     }
 }
 
-/// `base` doubled for each try after the first, `max` at most, of which between half and all is taken.
+/// Computes exponential backoff with jitter. Doubles `base` for each attempt after the first, caps the result
+/// at `max`, and returns a random 50–100 % of it.
 fn jittered(base: Duration, max: Duration, attempt: u32) -> Duration {
     let doublings = attempt.saturating_sub(1).min(20);
     let full = base.saturating_mul(1 << doublings).min(max);

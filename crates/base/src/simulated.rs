@@ -1,14 +1,14 @@
-//! A clock and a source of chance instead of the operating system's, for one thread: a simulation, whose seed has to
-//! determine everything, installs them.
+//! Replaces the OS clock and random number generator for one thread, so that a simulation is fully determined
+//! by its seed.
 
 use std::cell::RefCell;
 
 use rand::rngs::StdRng;
 
-/// A replacement for both.
+/// A simulated clock and random number generator.
 pub struct Simulated {
     pub rng: StdRng,
-    /// Milliseconds since 1970.
+    /// The simulated clock, in milliseconds since the Unix epoch.
     pub wall_ms: Box<dyn Fn() -> u64>,
 }
 
@@ -16,7 +16,8 @@ thread_local! {
     static REPLACED: RefCell<Option<Simulated>> = const { RefCell::new(None) };
 }
 
-/// From now on this thread has these; `None`: the operating system's again.
+/// Installs a simulated clock and random number generator for the calling thread. `None` restores the real
+/// ones.
 pub fn simulate(simulated: Option<Simulated>) {
     REPLACED.with(|replaced| *replaced.borrow_mut() = simulated);
 }

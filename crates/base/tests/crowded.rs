@@ -1,4 +1,5 @@
-//! A process of its own: the limit is one for all of it.
+//! Tests spilling under memory pressure. The test needs its own process because the memory limit is
+//! process-wide.
 
 use std::hint::black_box;
 use std::sync::Arc;

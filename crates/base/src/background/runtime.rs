@@ -1,8 +1,9 @@
-//! Threads that work in the time that statements leave: a runtime of their own, for subtasks and for all they start, or for the
-//! connections that carry their rows.
+//! A separate low-priority async runtime. It runs subtasks and the tasks that they spawn, or the connections
+//! that carry their rows.
 //!
-//! On the runtime of the connections a subtask's reads, its files and what it compresses would be in the way of statements,
-//! however low the priority of its own thread; and threads that a runtime keeps would inherit that priority.
+//! On the runtime that serves client connections, a subtask's reads, file I/O and compression would delay
+//! statements, however low the priority of the subtask's own thread. That runtime's pooled threads would also
+//! inherit the low priority.
 
 use std::future::Future;
 use std::io;
@@ -12,17 +13,19 @@ use tokio::task::JoinHandle;
 
 use super::Priority;
 
-/// Added to the server's own, which then gets about ten times as much of a busy processor.
+/// The niceness added to the server's own. On a busy CPU, normal server threads then get about ten times as
+/// much time as background threads.
 const NICENESS: i32 = 10;
 
-/// A runtime of background threads. What still runs there is cut off when it is dropped.
+/// An async runtime whose threads are low-priority background threads. Dropping it cancels the tasks that are
+/// still running.
 pub struct Background {
-    /// Always there, until it is dropped.
+    /// The runtime. It is `None` only during `drop`.
     runtime: Option<Runtime>,
 }
 
 impl Background {
-    /// With so many threads of that name for its tasks.
+    /// Creates a runtime with `threads` worker threads, all named `name`.
     pub fn new(name: &str, threads: usize) -> io::Result<Self> {
         let priority = Priority::lower(NICENESS);
         let runtime = Builder::new_multi_thread()
@@ -39,7 +42,7 @@ impl Background {
         })
     }
 
-    /// For tasks that are to run there.
+    /// Returns a handle for spawning tasks on this runtime.
     pub fn handle(&self) -> Handle {
         match &self.runtime {
             Some(runtime) => runtime.handle().clone(),
@@ -47,7 +50,8 @@ impl Background {
         }
     }
 
-    /// Runs `body` on a thread of its own: the workers are for what it starts.
+    /// Runs `body` on a dedicated thread, which leaves the worker threads free for the tasks that `body`
+    /// spawns.
     pub fn start<T: Send + 'static>(&self, body: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         let handle = self.handle();
         let of_body = handle.clone();
@@ -61,7 +65,8 @@ impl Background {
 impl Drop for Background {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Not waiting for its threads: this may be one of another runtime.
+            // Do not wait for the runtime's threads, because `drop` may run on another runtime's thread,
+            // which must not block.
             runtime.shutdown_background();
         }
     }
@@ -83,7 +88,7 @@ mod tests {
             let inside = background.start(async {
                 let spawned = tokio::spawn(async { niceness() }).await.unwrap();
                 let blocking = tokio::task::spawn_blocking(niceness).await.unwrap();
-                // The store's ingest has a thread of its own.
+                // The store's ingest spawns a plain OS thread like this one.
                 let thread = std::thread::spawn(niceness).join().unwrap();
                 [niceness(), spawned, blocking, thread]
             });

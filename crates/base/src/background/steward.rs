@@ -1,9 +1,14 @@
-//! Where background threads run while many statements come: on all processors but one, and in the idle class.
+//! Sets the CPU affinity and scheduling class of background threads, and guards them against starvation.
 //!
-//! The processor that is left keeps what statements need in its caches, and nothing stalls it that cannot be interrupted, such as
-//! the first touch of a huge page. The idle class gives up the others at once. But it gets next to nothing of a processor that is
-//! never idle, and a thread of it may hold a lock: so the steward, a thread of the usual class, looks after them, and takes them
-//! back for a while when they starve. Who may not take them back does without that class.
+//! Under heavy statement load, background threads are kept off one CPU and moved to the idle scheduling class
+//! (`SCHED_IDLE`). The reserved CPU keeps the statements' data in its caches, and is not stalled by
+//! uninterruptible work such as the first touch of a huge page. On the other CPUs, statements preempt
+//! idle-class threads immediately.
+//!
+//! An idle-class thread gets almost no time on a CPU that is never idle, and it may hold a lock. A watchdog
+//! thread in the normal class therefore monitors background threads, and moves them back to the normal class
+//! for a while when they starve. A process that lacks the privilege to move threads back does not use the
+//! idle class.
 
 use std::cell::OnceCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,40 +19,46 @@ use std::time::{Duration, Instant};
 use super::statements;
 use super::thread::{Thread, processors};
 
-/// From one look to the next while background threads work; and otherwise, when it only counts statements.
+/// The watchdog's polling intervals: `LOOK` while background threads are working, and `REST` while it only
+/// counts statements.
 const LOOK: Duration = Duration::from_millis(25);
 const REST: Duration = Duration::from_secs(1);
-/// Statements are counted over so long at least. Fewer a second are not worth a processor.
+/// The minimum window for measuring the statement rate, and the lowest rate that justifies reserving a CPU.
 const COUNTED: Duration = Duration::from_millis(200);
 const MANY_PER_SECOND: f64 = 250.0;
-/// Of one processor: if all together get less while one wants more, they starve.
+/// The starvation threshold, as a fraction of one CPU. Background threads are starving if together they get
+/// less than this while one of them is runnable.
 const LEAST_SHARE: f64 = 0.15;
-/// For so many looks they then stay in the usual class; twice as long each time that they starve again within the first number.
+/// The number of polls for which starved threads stay in the normal scheduling class. It doubles, up to
+/// `LONGEST_RESPITE`, each time they starve again within `FIRST_RESPITE` polls.
 const FIRST_RESPITE: u32 = 4;
 const LONGEST_RESPITE: u32 = 256;
 
-/// How the steward is reached. It never waits on the channel: that takes a lock, which a thread that starves may hold.
+/// A handle for registering threads with the watchdog and waking it. The watchdog never blocks on the
+/// channel, because that takes a lock that a starving thread may hold.
 struct Door {
     enrolled: Sender<Weak<Thread>>,
     steward: std::thread::Thread,
 }
 
-/// `None`: it has no thread, and nothing is placed.
+/// The watchdog's handle. It is `None` if the watchdog thread failed to start, in which case thread placement
+/// is left to the OS.
 static DOOR: OnceLock<Option<Door>> = OnceLock::new();
 static HAS_WORKED: AtomicBool = AtomicBool::new(false);
 static IS_RESTING: AtomicBool = AtomicBool::new(true);
 static ARE_OF_IDLE_CLASS: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
-    /// The steward knows a thread for as long as this lives.
+    /// This thread's registration. The watchdog holds a weak reference, so it forgets the thread when the
+    /// thread exits.
     static ENROLLED: OnceCell<Arc<Thread>> = const { OnceCell::new() };
 }
 
-/// Once in a process that serves statements, from a thread of the usual priority. Without it background threads are left where
-/// the system puts them.
+/// Starts the watchdog thread. Call this function once, from a normal-priority thread, in a process that
+/// serves statements. Without the watchdog, the placement of background threads is left to the OS.
 pub fn start_steward() {
     DOOR.get_or_init(|| {
-        // Before any thread is kept from one.
+        // Cache the CPU count before any thread's affinity is restricted.
         crate::processors::count();
         let (enrolled, heard) = mpsc::channel();
         let thread = std::thread::Builder::new().name("steward".into());
@@ -64,23 +75,25 @@ pub fn start_steward() {
     });
 }
 
-/// Of a thread that has become a background thread; `None`: one works again after a rest.
+/// Wakes the watchdog. `Some` registers a new background thread. `None` reports that background work has
+/// resumed after an idle period.
 fn tell(news: Option<Weak<Thread>>) {
     if let Some(Some(door)) = DOOR.get() {
         if let Some(thread) = news {
-            // If nobody listens, nothing is placed.
+            // If the watchdog has exited, the thread's placement is left to the OS.
             let _ = door.enrolled.send(thread);
         }
         door.steward.unpark();
     }
 }
 
-/// Whether background threads keep off one processor, if there are several, beside so many statements a second.
+/// Returns whether background threads leave one CPU free at a rate of `per_second` statements per second.
+/// This has no effect on a single-CPU machine.
 pub fn leaves_a_processor(per_second: f64) -> bool {
     per_second >= MANY_PER_SECOND
 }
 
-/// This thread is to be placed with the others.
+/// Registers the calling thread with the watchdog, which then manages its CPU affinity and scheduling class.
 pub(super) fn enrol() {
     ENROLLED.with(|enrolled| {
         let thread = enrolled.get_or_init(|| Arc::new(Thread::current()));
@@ -90,7 +103,8 @@ pub(super) fn enrol() {
     });
 }
 
-/// After a turn of a thread that is enrolled. Whether it is of the idle class.
+/// Records that a registered thread has completed a time slice. Returns whether background threads are
+/// currently in the idle scheduling class.
 pub(super) fn at_work() -> bool {
     HAS_WORKED.store(true, Ordering::Relaxed);
     if IS_RESTING.swap(false, Ordering::Relaxed) {
@@ -107,10 +121,10 @@ struct Place {
 
 struct Ward {
     thread: Weak<Thread>,
-    /// `None`: wherever the thread that started it was.
+    /// The placement last applied, or `None` if the thread still has the placement inherited from its parent.
     place: Option<Place>,
     processor_time: Duration,
-    /// At the last look it had worked, or wanted to.
+    /// Whether the thread had run, or was runnable, at the last poll.
     is_awake: bool,
 }
 
@@ -124,7 +138,7 @@ impl Ward {
         }
     }
 
-    /// Processor time since the last call.
+    /// Returns the CPU time that the thread has used since the previous call.
     fn gain(&mut self) -> Duration {
         let now = self.thread.upgrade().and_then(|thread| thread.processor_time());
         now.map_or(Duration::ZERO, |now| {
@@ -137,7 +151,7 @@ struct Steward {
     wards: Vec<Ward>,
     may_use_idle_class: bool,
     hunger: Hunger,
-    /// Since when statements are counted, and how many had come then.
+    /// The start of the current measurement window, and the statement count at that time.
     counted: (Instant, u64),
     are_many: bool,
     looked: Instant,
@@ -165,7 +179,8 @@ impl Steward {
     }
 
     fn run(mut self, heard: &Receiver<Weak<Thread>>) {
-        // If that fails, it is in the way of a statement now and then.
+        // Keep the watchdog itself off the reserved CPU. A failure only means that it occasionally delays a
+        // statement.
         let _ = processors(true).and_then(|others| Thread::current().run_on(&others));
         let mut place = Place::default();
         loop {
@@ -180,7 +195,8 @@ impl Steward {
         }
     }
 
-    /// Where they are to be from now on.
+    /// Samples the statement rate and checks for starvation. Returns the new placement for background
+    /// threads.
     fn look(&mut self, so_far: Place) -> Place {
         let now = Instant::now();
         let passed = now - std::mem::replace(&mut self.looked, now);
@@ -197,7 +213,7 @@ impl Steward {
         IS_RESTING.store(self.worked.is_none(), Ordering::Relaxed);
         let is_wanting = so_far.is_of_idle_class && self.is_wanting(passed);
         let are_fed = self.hunger.look(is_wanting);
-        // Nobody is in the idle class while the steward rests.
+        // No thread may stay in the idle class while the watchdog polls at its slow rate.
         let step_aside = self.are_many && self.worked.is_some();
         Place {
             leaves_a_processor: step_aside,
@@ -205,13 +221,15 @@ impl Steward {
         }
     }
 
-    /// One wants a processor and has had none since the last look, or all have had too little.
+    /// Returns whether background threads are starving: a runnable thread got no CPU time since the last
+    /// poll, or all threads together got too little while one is runnable.
     fn is_wanting(&mut self, passed: Duration) -> bool {
         let gains: Vec<Duration> = self.wards.iter_mut().map(Ward::gain).collect();
         let is_little = gains.iter().sum::<Duration>() < passed.mul_f64(LEAST_SHARE);
         let mut is_wanting = false;
         for (ward, gain) in self.wards.iter_mut().zip(gains) {
-            // Asking takes long, and who has slept for a while holds no lock.
+            // Reading a thread's state from `/proc` is slow, so skip threads that have been asleep for a
+            // while. They hold no lock.
             let is_doubted = is_little || (gain.is_zero() && ward.is_awake);
             let wants = is_doubted && ward.thread.upgrade().is_some_and(|thread| thread.is_runnable());
             ward.is_awake = wants || !gain.is_zero();
@@ -238,8 +256,9 @@ impl Steward {
     }
 }
 
-/// Tried on a thread that nobody needs, since it may be left there. A process that was started in another class than the usual one
-/// stays in it.
+/// Returns whether this process can move a thread into the idle scheduling class and back. The check uses a
+/// throwaway thread, because the move back may fail. A process that was started in a class other than the
+/// normal one stays in that class.
 fn may_use_idle_class() -> bool {
     let (tell, told) = mpsc::channel();
     let (_end, ends) = mpsc::channel::<()>();
@@ -256,18 +275,20 @@ fn may_use_idle_class() -> bool {
     started.is_ok() && told.recv().is_ok_and(tried)
 }
 
-/// Whether the idle class gets enough, from look to look.
+/// Tracks starvation across polls, and decides when background threads may use the idle scheduling class.
 #[derive(Debug, Default)]
 struct Hunger {
     was_wanting: bool,
-    /// Looks that are left of a respite, how many it had, and looks since it ended.
+    /// The remaining polls of the current period in the normal scheduling class. `respite` is that period's
+    /// full length, and `fed` counts the polls since it ended.
     respite_left: u32,
     respite: u32,
     fed: u32,
 }
 
 impl Hunger {
-    /// Whether the idle class will do. One look alone may have met a thread that just woke up.
+    /// Records one poll and returns whether threads may use the idle class. Starvation counts only if two
+    /// consecutive polls see it, because a single poll may catch a thread that has just woken up.
     fn look(&mut self, is_wanting: bool) -> bool {
         if std::mem::replace(&mut self.was_wanting, is_wanting) && is_wanting {
             self.respite = match self.fed <= FIRST_RESPITE {
@@ -289,7 +310,8 @@ impl Hunger {
 mod tests {
     use super::*;
 
-    /// Looks in the usual class, each time that they starve on a machine that is never idle.
+    /// Simulates repeated starvation on a machine that is never idle. Returns the number of polls spent in
+    /// the normal class after each starvation.
     fn respites(hunger: &mut Hunger, times: usize) -> Vec<usize> {
         let respite = |_| {
             while hunger.look(true) {}
@@ -333,7 +355,8 @@ mod tests {
         .unwrap();
     }
 
-    /// Where the idle class may not be used it is not, which the test above shows.
+    /// This test passes trivially if the process may not use the idle class. The previous test covers that
+    /// case.
     #[test]
     fn a_thread_that_starves_is_taken_back() {
         let all = processors(false).unwrap();

@@ -1,4 +1,4 @@
-//! One thread of this process, as Linux schedules it: `sched(7)`.
+//! Inspects and controls the Linux scheduling of one thread of this process. See `sched(7)`.
 
 use std::io;
 use std::time::Duration;
@@ -14,9 +14,11 @@ impl Thread {
         Thread(rustix::thread::gettid())
     }
 
-    /// Into the idle class, or back into the usual one. Its niceness stays.
+    /// Moves the thread into the idle scheduling class, or back into the normal class. Its niceness does not
+    /// change.
     ///
-    /// Errors: the way back takes `CAP_SYS_NICE`, or an `RLIMIT_NICE` that allows its niceness.
+    /// Moving back fails unless the process has `CAP_SYS_NICE` or an `RLIMIT_NICE` that permits the thread's
+    /// niceness.
     #[expect(
         unsafe_code,
         reason = "no crate of ours wraps the call; it reads one number that outlives it"
@@ -28,7 +30,7 @@ impl Thread {
             libc::SCHED_OTHER
         };
         let (id, priority): (_, libc::c_int) = (self.0.as_raw_pid(), 0);
-        // Not by the C library's function: musl's does nothing.
+        // Make the system call directly, because musl's `sched_setscheduler` does nothing.
         match unsafe { libc::syscall(libc::SYS_sched_setscheduler, id, policy, &raw const priority) } {
             0 => Ok(()),
             _ => Err(io::Error::last_os_error()),
@@ -39,13 +41,14 @@ impl Thread {
         Ok(sched_setaffinity(Some(self.0), processors)?)
     }
 
-    /// For how long it has had a processor so far. `None`: it has ended.
+    /// Returns the thread's total CPU time, or `None` if the thread has exited.
     #[expect(
         unsafe_code,
         reason = "no crate of ours wraps another thread's clock; the call fills in what outlives it"
     )]
     pub(super) fn processor_time(self) -> Option<Duration> {
-        // How the kernel numbers threads' clocks: pthread_getcpuclockid(3) gives the same.
+        // This is the kernel's encoding of a thread's CPU clock id. `pthread_getcpuclockid(3)` returns the
+        // same value.
         let clock = (!self.0.as_raw_pid() << 3) | 6;
         let mut time = std::mem::MaybeUninit::uninit();
         let time =
@@ -56,7 +59,7 @@ impl Thread {
         ))
     }
 
-    /// It has a processor, or waits for one.
+    /// Returns whether the thread is running or waiting for a CPU.
     pub(super) fn is_runnable(self) -> bool {
         self.field(3).is_some_and(|state| state == "R")
     }
@@ -66,7 +69,8 @@ impl Thread {
             .is_some_and(|policy| policy.parse() == Ok(libc::SCHED_OTHER))
     }
 
-    /// By its number in `proc_pid_stat(5)`. The second, the name, may have any character.
+    /// Returns field `number` of the thread's `stat` file, as numbered in `proc_pid_stat(5)`. Parsing starts
+    /// after field 2, the thread name, because the name may contain any character.
     fn field(self, number: usize) -> Option<String> {
         let stat = std::fs::read_to_string(format!("/proc/self/task/{}/stat", self.0.as_raw_pid())).ok()?;
         stat.rsplit_once(") ")?
@@ -77,7 +81,8 @@ impl Thread {
     }
 }
 
-/// Those that the process may use: as its first thread has them, which `taskset` sets. Without the first of several, if asked so.
+/// Returns the CPUs that the process may use, which is the main thread's affinity as set by `taskset`. With
+/// `but_one`, omits the first CPU unless it is the only one.
 pub(super) fn processors(but_one: bool) -> io::Result<CpuSet> {
     let mut set = sched_getaffinity(Some(rustix::process::getpid()))?;
     if but_one
