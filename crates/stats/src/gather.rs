@@ -1,4 +1,5 @@
-//! Reads a table, on all cores or in pieces on several nodes, and adds up what there is.
+//! Scans a table to collect statistics, on all local cores or in pieces on several nodes, and merges the
+//! results.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,33 +17,35 @@ use tokio_util::sync::CancellationToken;
 use crate::part::{Part, SLACK};
 use crate::{Detail, TableStatistics};
 
-/// The memory that gathering can make use of.
+/// The most memory that collecting one table's statistics can make use of.
 pub const SAMPLE_BYTES: u64 = 64 << 20;
-/// However many pieces there are, each has room for so much: in less, chance would decide how large the sample of all is.
+/// The minimum memory for each piece, however many pieces there are. With less, random variation in one piece
+/// would limit the size of the merged sample.
 const LEAST_PIECE_BYTES: u64 = 2 << 20;
 
-/// A table whose statistics are wanted.
+/// A request to collect statistics for one table.
 pub struct Gathering {
     pub store: StoreRef,
     pub table: TableRef,
-    /// Of these columns alone; of the others, what is stored stays.
+    /// If set, only these columns are analyzed, and the stored statistics of other columns are retained.
     pub only: Option<Vec<ColumnId>>,
     pub detail: Detail,
-    /// What this node may hold for it; whoever asks has taken that. With less than [`SAMPLE_BYTES`] the sample may be smaller.
+    /// The memory that this node may use, which the caller has already reserved. With less than
+    /// [`SAMPLE_BYTES`], the sample may be smaller.
     pub memory_bytes: u64,
     pub cancel: CancellationToken,
 }
 
-/// What the store says of a table before it is read.
+/// The table's region layout and estimated key count, fetched from the store before the scan.
 pub struct Survey {
     version: u64,
     stored_rows: u64,
-    /// The keys of the table, or of each partition, and the regions that they lie in.
+    /// The record key range of the table, or of each partition, with the regions that cover it.
     wholes: Vec<(KeyRange, Vec<Piece>)>,
 }
 
 impl Survey {
-    /// Cuts the table for so many who read at once.
+    /// Splits the table into key ranges for `workers` concurrent readers.
     pub fn cut(&self, workers: u32) -> Vec<Piece> {
         let mut ranges = Vec::new();
         for (whole, pieces) in &self.wholes {
@@ -66,10 +69,10 @@ struct Work<F> {
 }
 
 impl Gathering {
-    /// Reads every row. `seen` is told how many they are by now.
+    /// Scans every row and returns the statistics. `seen` is called with the number of rows read so far.
     ///
-    /// Each range is read as of when it is begun, so that no snapshot is held for long: rows that are written meanwhile may count or
-    /// not, which changes little.
+    /// Each range is read at a fresh snapshot, so that no snapshot is held for long. Concurrent writes may or
+    /// may not be counted, which has little effect on the result.
     pub async fn run(
         self,
         survey: Survey,
@@ -87,16 +90,18 @@ impl Gathering {
             rows: AtomicU64::new(0),
             seen,
         });
-        // Dropped with this future, however it ends.
+        // Dropping this future drops the set, which aborts all workers.
         let mut tasks = JoinSet::new();
         for _ in 0..workers {
-            // Any of them may come to read most of the rows.
+            // Size each worker's sample for the whole table, because any one worker may end up reading most
+            // of the rows.
             let (work, part) = (work.clone(), work.of.part(1, share)?);
             tasks.spawn(async move { work.read_ranges(part).await });
         }
         loop {
             let done = tokio::select! {
-                // F257: whatever the others wait for, and though they are done as well.
+                // Check cancellation first, so that it takes effect even if the workers are blocked or have
+                // also finished.
                 biased;
                 _ = cancel.cancelled() => return Err(ilmenite_store::Error::Cancelled.into()),
                 done = tasks.join_next() => done,
@@ -108,7 +113,8 @@ impl Gathering {
         work.of.conclude(sum, &survey).await
     }
 
-    /// Once, whoever comes to read it: the store is asked for each partition.
+    /// Fetches the regions of the table or of each partition. This is done once per analysis, however many
+    /// nodes read the table.
     pub async fn survey(&self) -> Result<Survey> {
         let version = self.store.timestamp().await?.0;
         let (mut wholes, mut stored_rows) = (Vec::new(), 0);
@@ -126,14 +132,17 @@ impl Gathering {
         })
     }
 
-    /// The memory for one of so many pieces. Its sample takes half of that, and is there twice while it is added, packed and
-    /// unpacked: beside the sum, which has half of all memory.
+    /// Returns the memory budget for one of `pieces` pieces.
+    ///
+    /// A piece's sample takes half of its budget. During a merge, the sample exists twice (serialized and
+    /// deserialized) alongside the merged result, which takes half of `memory_bytes`.
     pub fn piece_memory_bytes(&self, pieces: u32) -> u64 {
         let share = SLACK as u64 * self.memory_bytes / u64::from(pieces.max(1));
         share.max(LEAST_PIECE_BYTES).min(self.memory_bytes / 2)
     }
 
-    /// Reads these ranges, which are one of so many `pieces` of the table, for [`Part::merge_packed`]. It takes about `memory_bytes` at most.
+    /// Scans `ranges`, which form one of the table's `pieces` pieces, and returns the serialized result for
+    /// [`Part::merge_packed`]. Uses at most about `memory_bytes` of memory.
     pub async fn read_piece(
         self,
         ranges: Vec<KeyRange>,
@@ -153,7 +162,7 @@ impl Gathering {
         Ok(part.pack())
     }
 
-    /// What all pieces are added to.
+    /// Returns an empty accumulator into which all pieces are merged.
     pub fn sum(&self) -> Result<Part> {
         self.part(1, self.memory_bytes)
     }
@@ -168,7 +177,7 @@ impl Gathering {
         )
     }
 
-    /// What it comes to, once all ranges are in the sum.
+    /// Builds the final statistics after all ranges have been merged into `sum`.
     pub async fn conclude(&self, sum: Part, survey: &Survey) -> Result<TableStatistics> {
         let mut made = sum.statistics();
         if self.only.is_some() {
@@ -194,7 +203,7 @@ impl<F: Fn(u64)> Work<F> {
                 part.add(&batch)?;
                 let rows = batch.len() as u64;
                 (self.seen)(self.rows.fetch_add(rows, Ordering::Relaxed) + rows);
-                // A scan over memory is always ready: others on this thread get their turn.
+                // An in-memory scan never returns pending, so yield to let other tasks on this thread run.
                 tokio::task::yield_now().await;
             }
         }

@@ -1,16 +1,19 @@
-//! What is known of a table's rows without reading them: how many there are, how many different values its columns have, which
-//! of these are frequent, and how the others are spread.
+//! Collects and stores the table statistics that the planner uses for cardinality estimation: row counts,
+//! distinct value counts, most frequent values (TopN) and histograms.
 //!
-//! - `part` is what is gathered of some rows, whoever reads them, and `sample` the rows that are kept of them;
-//! - `gather` reads a table, each range of it at a snapshot of its own, on all cores or in pieces for other nodes, and never all of its values at once;
-//! - `shape` makes frequent values and buckets of a sample;
-//! - `model`: what comes of it, and how many rows ranges of values have;
-//! - `stored`: where it lies in the store.
+//! - `gather` scans a table, either on all local cores or in pieces on several nodes. Each key range is read
+//!   at its own snapshot, and the table is never held in memory as a whole.
+//! - `part` accumulates mergeable partial statistics for a subset of the rows, and `sample` holds the sampled
+//!   rows.
+//! - `shape` builds the frequent values and histogram buckets from a sample.
+//! - `model` defines the resulting statistics and estimates the selectivity of value ranges.
+//! - `stored` persists statistics in the store.
+//! - `written` counts modified rows, to detect stale statistics.
 //!
-//! Values are bytes as keys hold them, so nothing here but `part` knows a type. Nothing here is ever a reason to fail: what cannot
-//! be read counts as not there, and whoever asks has to guess then.
+//! Values are bytes in key encoding, so only `part` needs to know column types. Unreadable statistics never
+//! cause a failure: they are treated as missing, and the caller falls back to default estimates.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is nondeterministic, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod gather;

@@ -1,4 +1,4 @@
-//! What is known of a table's rows.
+//! Defines table statistics and the cardinality estimates that are derived from them.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, IndexId, TableInfo};
@@ -7,23 +7,24 @@ use prost::Message;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct TableStatistics {
-    /// The store's time when gathering began.
+    /// The store timestamp at which collection started.
     #[prost(uint64, tag = "1")]
     pub version: u64,
     #[prost(uint64, tag = "2")]
     pub rows: u64,
-    /// The rows that frequent values and buckets are made of.
+    /// The number of sampled rows from which the frequent values and histograms were built.
     #[prost(uint64, tag = "3")]
     pub sampled: u64,
-    /// What the store counted for them: old versions are among it.
+    /// The store's estimate of the table's key count at collection time. It includes old MVCC versions.
     #[prost(uint64, tag = "4")]
     pub stored_rows: u64,
-    /// By id.
+    /// The per-column statistics, sorted by column id.
     #[prost(message, repeated, tag = "5")]
     pub columns: Vec<ColumnStatistics>,
     #[prost(message, repeated, tag = "6")]
     pub indexes: Vec<IndexStatistics>,
-    /// Some rows as they are stored, for conditions that no column's values decide.
+    /// A small sample of encoded rows, used to estimate the selectivity of conditions that column statistics
+    /// cannot estimate.
     #[prost(message, repeated, tag = "7")]
     pub kept: Vec<KeptRow>,
 }
@@ -36,24 +37,24 @@ pub struct KeptRow {
     pub row: Bytes,
 }
 
-/// The values of a column. Of strings only the beginnings count.
+/// The value distribution of one column. Only a prefix of each string is considered.
 #[derive(Clone, PartialEq, Message)]
 pub struct ColumnStatistics {
     #[prost(int64, tag = "1")]
     pub id: ColumnId,
-    /// Different values, without NULL.
+    /// The number of distinct values, excluding NULL.
     #[prost(uint64, tag = "2")]
     pub distinct: u64,
-    /// Rows that have NULL.
+    /// The number of rows in which the column is NULL.
     #[prost(uint64, tag = "3")]
     pub nulls: u64,
-    /// Bytes that a row has of it.
+    /// The average size of a value, in bytes.
     #[prost(double, tag = "4")]
     pub width: f64,
-    /// By value.
+    /// The most frequent values (TopN), sorted by value.
     #[prost(message, repeated, tag = "5")]
     pub frequent: Vec<Frequent>,
-    /// All other values, by value.
+    /// The histogram of all values that are not in `frequent`, sorted by value.
     #[prost(message, repeated, tag = "6")]
     pub buckets: Vec<Bucket>,
 }
@@ -66,7 +67,7 @@ pub struct Frequent {
     pub rows: u64,
 }
 
-/// Values from `low` to `high`, both of which there are.
+/// A histogram bucket for the values from `low` to `high`, inclusive. Both bounds occur in the data.
 #[derive(Clone, PartialEq, Message)]
 pub struct Bucket {
     #[prost(bytes = "vec", tag = "1")]
@@ -77,29 +78,31 @@ pub struct Bucket {
     pub rows: u64,
     #[prost(uint64, tag = "4")]
     pub distinct: u64,
-    /// Of the rows, those that have `high`.
+    /// The number of rows in the bucket whose value equals `high`.
     #[prost(uint64, tag = "5")]
     pub at_high: u64,
 }
 
-/// How many different values the first columns of an index have together: they may depend on each other.
+/// The number of distinct values for each prefix of an index's columns. It cannot be derived from per-column
+/// counts, because columns may be correlated.
 #[derive(Clone, PartialEq, Message)]
 pub struct IndexStatistics {
     #[prost(int64, tag = "1")]
     pub id: IndexId,
     #[prost(int64, repeated, tag = "2")]
     pub columns: Vec<ColumnId>,
-    /// Of the first column, of the first two, and so on; NULL is a value here.
+    /// The distinct count of the first column, of the first two columns, and so on. NULL counts as a value.
     #[prost(uint64, repeated, tag = "3")]
     pub distinct: Vec<u64>,
 }
 
-/// Values from `start` to before `end`, as keys hold them; nothing is behind an empty `end`.
+/// A half-open range `start..end` of values in key encoding. An empty `end` means that there is no upper
+/// bound.
 #[derive(Debug, Clone, Copy)]
 pub struct ValueRange<'a> {
     pub start: &'a [u8],
     pub end: &'a [u8],
-    /// `start` is the only one.
+    /// Whether the range contains only the value `start`.
     pub point: bool,
 }
 
@@ -109,7 +112,8 @@ impl TableStatistics {
         Some(&self.columns[at])
     }
 
-    /// Of a column of which nothing is known yet, the index says how many values there are.
+    /// Adds or replaces an index's statistics. If its first column has no statistics yet, that column takes
+    /// its distinct count from the index.
     pub(crate) fn add_index(&mut self, index: IndexStatistics) {
         if let (Some(first), Some(distinct)) = (index.columns.first(), index.distinct.first())
             && let Err(at) = self.columns.binary_search_by_key(first, |column| column.id)
@@ -125,7 +129,8 @@ impl TableStatistics {
         self.indexes.push(index);
     }
 
-    /// Takes over what was known `before` of the columns and indexes that it has nothing of, as the same shares of its own rows.
+    /// Copies from `before` the statistics of the columns and indexes that `self` lacks, scaled to the new
+    /// row count.
     pub(crate) fn keep_others(&mut self, before: TableStatistics, table: &TableInfo) {
         if before.rows == 0 {
             return;
@@ -159,17 +164,18 @@ impl TableStatistics {
         }
     }
 
-    /// How many rows there are by now, when the store counts so many.
+    /// Estimates the current row count from `stored`, the store's current key count.
     pub fn rows_now(&self, stored: f64) -> f64 {
         if self.stored_rows == 0 {
             return stored;
         }
-        // A store that counted fewer than there were may only have been behind: its catching up is no growth.
+        // If the store's count was below the true row count at collection time, it may only have been
+        // lagging. Do not treat its catching up as growth.
         let rows = self.rows as f64;
         (rows * stored / self.stored_rows as f64).min(stored.max(rows))
     }
 
-    /// How much of the table has values within the ranges, now that it has `rows` rows.
+    /// Estimates the selectivity of `ranges` on a column, given that the table currently has `rows` rows.
     pub fn part_within<'r>(
         &self,
         column: &ColumnStatistics,
@@ -189,8 +195,9 @@ impl TableStatistics {
         if beyond == 0.0 || grown <= 0.0 {
             return (like_before / rows).clamp(0.0, 1.0);
         }
-        // Rows that came since may be like those before, or all have greater values than these: times and numbers that are given in
-        // turn. Halfway between the two is off by little either way.
+        // Rows added since collection may follow the old distribution, or may all have larger values, as
+        // timestamps and sequential ids do. The geometric mean of the two estimates limits the error in both
+        // cases.
         let behind = known + (beyond * then).min(grown);
         let now = match known < 1.0 {
             true => behind,
@@ -199,7 +206,8 @@ impl TableStatistics {
         (now / rows).clamp(0.0, 1.0)
     }
 
-    /// How many different combinations of values there are in these columns; `None`: of one of them nothing is known.
+    /// Estimates the number of distinct value combinations in these columns. Returns `None` if a column has
+    /// no statistics.
     pub fn distinct(&self, columns: &[ColumnId]) -> Option<f64> {
         if let Some((of, distinct)) = self.together(columns)
             && of.len() == columns.len()
@@ -213,8 +221,8 @@ impl TableStatistics {
         Some(distinct.min(self.rows.max(1) as f64))
     }
 
-    /// Of the indexes that begin with several of these columns, in whatever order, the one that does with the most: which these are,
-    /// and how many different combinations of values they have.
+    /// Finds the longest index prefix that consists of at least two of these columns, in any order. Returns
+    /// the prefix's columns and its number of distinct value combinations.
     pub fn together(&self, columns: &[ColumnId]) -> Option<(&[ColumnId], f64)> {
         let of_index = |index: &'_ IndexStatistics| {
             let among = index.columns.iter().take_while(|id| columns.contains(id)).count();
@@ -231,19 +239,20 @@ impl TableStatistics {
 }
 
 impl ColumnStatistics {
-    /// Is more known than how many there are?
+    /// Returns whether the column has frequent values or a histogram, and not just a distinct count.
     pub fn has_values(&self) -> bool {
         !self.frequent.is_empty() || !self.buckets.is_empty()
     }
 
-    /// Bytes that buckets and frequent values take where they are stored.
+    /// Returns the encoded sizes, in bytes, of the histogram and of the frequent values.
     pub fn sizes(&self) -> (usize, usize) {
         let buckets = self.buckets.iter().map(Message::encoded_len).sum();
         let frequent = self.frequent.iter().map(Message::encoded_len).sum();
         (buckets, frequent)
     }
 
-    /// Rows that have exactly this value; 0 when there were none.
+    /// Estimates the number of rows with exactly this value. Returns 0 if the value is neither frequent nor
+    /// within a bucket.
     fn rows_of(&self, value: &[u8]) -> f64 {
         if value == [NULL_FLAG] {
             return self.nulls as f64;
@@ -264,9 +273,10 @@ impl ColumnStatistics {
         }
     }
 
-    /// Rows with values from `start` to before `end`; an empty one is behind all.
+    /// Estimates the number of rows with values in `start..end`. An empty bound sorts after all values.
     fn rows_between(&self, start: &[u8], end: &[u8]) -> f64 {
-        // What lies before a value: NULLs, how many frequent values, how many whole buckets, and rows of the next.
+        // For a value, computes how many frequent values and whole buckets precede it, and how many rows
+        // precede it as NULLs or within its own bucket.
         let before = |value: &[u8]| {
             let is_before = |other: &[u8]| value.is_empty() || other < value;
             let nulls = if is_before(&[NULL_FLAG]) { self.nulls } else { 0 };
@@ -283,7 +293,7 @@ impl ColumnStatistics {
         counted.fold(0, u64::saturating_add) as f64 + to.2 - from.2
     }
 
-    /// The least and the greatest value, if there is any.
+    /// Returns the smallest and largest known values, if there are any.
     fn bounds(&self) -> Option<(&[u8], &[u8])> {
         let frequent = self.frequent.first().zip(self.frequent.last());
         let frequent = frequent.map(|(first, last)| (&*first.value, &*last.value));
@@ -295,7 +305,8 @@ impl ColumnStatistics {
         }
     }
 
-    /// How far a range goes beyond the greatest value there was, in widths of what there was.
+    /// Returns how far a range extends beyond the largest known value, as a multiple of the width of the
+    /// known value range.
     fn reach(&self, range: &ValueRange<'_>) -> f64 {
         let Some((low, high)) = self.bounds() else {
             return if range.point { 0.0 } else { f64::INFINITY };
@@ -318,18 +329,20 @@ impl ColumnStatistics {
 }
 
 impl Bucket {
-    /// Rows of a value that is neither `high` nor frequent.
+    /// Estimates the number of rows for one value in the bucket other than `high`.
     fn rows_each(&self) -> f64 {
         (self.rows - self.at_high.min(self.rows)) as f64 / self.distinct.saturating_sub(1).max(1) as f64
     }
 
-    /// Rows with lesser values than this one, which is not beyond `high`: those between lie evenly.
+    /// Estimates the number of rows in the bucket that are less than `value`, assuming a uniform
+    /// distribution. `value` must not exceed `high`.
     fn rows_before(&self, value: &[u8]) -> f64 {
         (self.rows - self.at_high.min(self.rows)) as f64 * place(value, &self.low, &self.high).clamp(0.0, 1.0)
     }
 }
 
-/// Where a value lies on the way from `low` (0) to `high` (1), by the first bytes in which they differ.
+/// Interpolates the position of `value` between `low` (0) and `high` (1), using the first 8 bytes after their
+/// common prefix.
 fn place(value: &[u8], low: &[u8], high: &[u8]) -> f64 {
     let same = |a: &[u8], b: &[u8]| a.iter().zip(b).take_while(|(a, b)| a == b).count();
     let common = same(value, low).min(same(low, high));

@@ -1,4 +1,4 @@
-//! What is gathered of some rows of a table; parts of the same table add up.
+//! Accumulates statistics for a subset of a table's rows. Partial results for the same table can be merged.
 
 use bytes::Bytes;
 use datasketches::hll::{HllSketch, HllType, HllUnion};
@@ -17,25 +17,27 @@ use crate::sample::{PackedSample, Sample};
 use crate::shape::{Detail, Values};
 use crate::{ColumnStatistics, IndexStatistics, KeptRow, TableStatistics};
 
-/// Of strings, so many characters count.
+/// The number of leading characters of a string that statistics consider.
 pub const PREFIX_CHARS: usize = 32;
-/// Base-2 logarithm of a sketch's registers: the numbers of different values are off by 1.6 % as a rule.
+/// The base-2 logarithm of the number of HyperLogLog registers. It gives distinct counts a standard error of
+/// 1.6 %.
 const SKETCH_SIZE: u8 = 12;
-/// Rows that are kept as they are stored.
+/// The maximum number of complete encoded rows that are retained in the statistics.
 const KEPT_ROWS: usize = 512;
 const KEPT_BYTES: usize = 256 << 10;
-/// What all of it may take where it is stored.
+/// The maximum encoded size of one table's statistics.
 const MAX_BYTES: usize = 1 << 20;
-/// A part has room for so many times its share of the sample: parts are alike in bytes at best, not in rows.
+/// The factor by which a piece's sample capacity exceeds its even share. Pieces are at best similar in bytes,
+/// and their row counts can differ.
 pub(crate) const SLACK: usize = 2;
-/// However many parts there are, each has room for so many rows: they may be of very different sizes.
+/// The minimum sample capacity of each piece, in rows, because pieces can differ greatly in size.
 const LEAST_SAMPLES: usize = 10_000;
-/// Comparisons of some ten microseconds.
+/// The number of sort comparisons between yields to other threads. This many take some tens of microseconds.
 const COMPARED_AT_ONCE: u64 = 1 << 10;
-/// Stands for NULL among the hashes of values.
+/// The hash that represents NULL.
 const NULL_HASH: u64 = 1;
 
-/// What is gathered of some rows of a table.
+/// Mergeable statistics for a subset of a table's rows.
 pub struct Part {
     reader: Reader,
     detail: Detail,
@@ -43,7 +45,7 @@ pub struct Part {
     columns: Vec<Column>,
     indexes: Vec<Index>,
     sample: Sample,
-    /// Keys and rows as they are stored.
+    /// A sample of complete keys and encoded rows.
     kept: Sample,
 }
 
@@ -54,23 +56,23 @@ struct Column {
     bytes: u64,
 }
 
-/// An index of several columns.
+/// The distinct-count sketches for the column prefixes of one index.
 struct Index {
     id: IndexId,
-    /// Their places among those that are gathered.
+    /// The positions of the index's columns among the analyzed columns.
     columns: Vec<usize>,
-    /// Of the first two, of the first three, and so on.
+    /// One sketch for the first two columns, one for the first three, and so on.
     distinct: Vec<HllSketch>,
 }
 
-/// A part on its way to another node.
+/// The serialized form of partial statistics, for transfer to another node.
 #[derive(Message)]
 struct PackedPart {
     #[prost(uint64, tag = "1")]
     rows: u64,
     #[prost(message, repeated, tag = "2")]
     columns: Vec<PackedColumn>,
-    /// The sketches of all indexes, one after the other.
+    /// The sketches of all indexes, concatenated in index order.
     #[prost(bytes = "vec", repeated, tag = "3")]
     together: Vec<Vec<u8>>,
     #[prost(message, optional, tag = "4")]
@@ -89,7 +91,7 @@ struct PackedColumn {
     bytes: u64,
 }
 
-/// Takes rows apart, in buffers of its own.
+/// Decodes rows into key-encoded column values, reusing its buffers.
 struct Reader {
     keys: KeyParts,
     extension: Extension,
@@ -117,8 +119,9 @@ fn unite_packed(sketch: &mut HllSketch, other: &[u8]) -> Result<()> {
     unite(sketch, &other)
 }
 
-/// Those that something can be said of: arrays and documents have no order that conditions ask for, and what is computed for
-/// each reader is worth it only where an index has it.
+/// Returns whether statistics are collected for this column. Arrays and JSON are excluded because conditions
+/// do not use their order. A virtual generated column must be computed for each row, which is worthwhile only
+/// if it is indexed.
 pub fn is_gathered(table: &TableInfo, column: &ColumnInfo) -> bool {
     let indexed = || {
         let parts = public_indexes(table).flat_map(|index| &index.columns);
@@ -130,7 +133,7 @@ pub fn is_gathered(table: &TableInfo, column: &ColumnInfo) -> bool {
         && (!column.is_virtual() || indexed())
 }
 
-/// `only`: the columns that are wanted, where not all are.
+/// Returns whether the column was requested. `only` lists the requested columns, and `None` means all.
 fn is_wanted(only: Option<&[ColumnId]>, column: &ColumnInfo) -> bool {
     only.is_none_or(|only| only.contains(&column.id))
 }
@@ -141,8 +144,9 @@ fn public_indexes(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
 }
 
 impl Part {
-    /// Nothing yet, of one of so many `parts` that the table's rows are dealt out to; that which all are added to is one of one.
-    /// It takes about `memory_bytes` at most.
+    /// Creates an empty accumulator for one of the `parts` subsets into which the table's rows are divided.
+    /// Pass 1 for the accumulator that all others are merged into. It uses at most about `memory_bytes` of
+    /// memory.
     pub fn new(
         table: &TableInfo,
         only: Option<&[ColumnId]>,
@@ -173,7 +177,8 @@ impl Part {
             let place = |part: &ilmenite_catalog::IndexColumn| {
                 gathered.iter().position(|column| column.offset == part.offset)
             };
-            // What comes behind an array is in no statistics.
+            // Stop at the first column without statistics, such as an array. Later index columns are not
+            // counted.
             let columns: Vec<usize> = index.columns.iter().map_while(place).collect();
             let together = columns.len().saturating_sub(1);
             indexes.push(Index {
@@ -190,13 +195,13 @@ impl Part {
             rows: 0,
             columns,
             indexes,
-            // The other half is for packing it, or for another that is added.
+            // The other half of the memory is for serializing the sample or merging another one into it.
             sample: Sample::new(samples, memory_bytes as usize / 2).at_rate(detail.sample_rate),
             kept: Sample::new(KEPT_ROWS, KEPT_BYTES),
         })
     }
 
-    /// Rows as they are stored, each under the key of a record.
+    /// Adds a batch of encoded rows with their record keys.
     pub fn add(&mut self, rows: &KvBatch) -> Result<()> {
         for (at, (key, row)) in rows.iter().enumerate() {
             background::at(at);
@@ -248,7 +253,7 @@ impl Part {
         Ok(())
     }
 
-    /// Adds another part of the same table.
+    /// Merges in the partial statistics of other rows of the same table.
     pub(crate) fn merge(&mut self, other: Part) -> Result<()> {
         self.rows += other.rows;
         for (column, other) in self.columns.iter_mut().zip(other.columns) {
@@ -266,7 +271,7 @@ impl Part {
         Ok(())
     }
 
-    /// For [`Part::merge_packed`].
+    /// Serializes the partial statistics, with a checksum, for [`Part::merge_packed`].
     pub fn pack(self) -> Bytes {
         let columns = self.columns.iter().map(|column| PackedColumn {
             distinct: column.distinct.serialize(),
@@ -287,7 +292,7 @@ impl Part {
         packed.into()
     }
 
-    /// Adds another part of the same table, as it has come from another node.
+    /// Merges in serialized partial statistics of the same table, as received from another node.
     pub fn merge_packed(&mut self, packed: &[u8]) -> Result<()> {
         off_the_runtime(|| self.unpack(packed))
     }
@@ -318,7 +323,7 @@ impl Part {
         Ok(())
     }
 
-    /// What it comes to. Without the time when it was gathered, and what the store counted then.
+    /// Builds the table's statistics. The caller must fill in `version` and `stored_rows`.
     pub fn statistics(self) -> TableStatistics {
         off_the_runtime(|| self.summary())
     }
@@ -384,7 +389,8 @@ impl Part {
     }
 }
 
-/// Most are told apart by their first bytes, without a look at where they lie.
+/// Sorts values by their bytes. The first 16 bytes are held inline, so most comparisons avoid following a
+/// pointer.
 fn sorted<'v>(values: impl Iterator<Item = &'v [u8]>) -> Vec<&'v [u8]> {
     let with_head = |value: &'v [u8]| {
         let mut head = [0u8; 16];

@@ -1,11 +1,11 @@
-//! Rows drawn evenly from a table, in bounded memory.
+//! Draws a uniform sample of a table's rows in bounded memory.
 
 use prost::Message;
 
-/// Whether a row is in it hangs on a hash of the row's key alone: so the same table gives the same sample, in however many parts
-/// it is read and in whatever order.
+/// A sample of rows. Membership depends only on a hash of the row's key, so a table yields the same sample
+/// however the scan is split or ordered.
 pub(crate) struct Sample {
-    /// Rows with a greater hash are left out.
+    /// The hash threshold. Rows with a greater hash are excluded.
     most: u64,
     rows: Vec<SampledRow>,
     bytes: usize,
@@ -13,15 +13,15 @@ pub(crate) struct Sample {
     max_bytes: usize,
 }
 
-/// Values of some columns.
+/// The column values of one sampled row.
 pub(crate) struct SampledRow {
     hash: u64,
     values: Box<[u8]>,
-    /// Where each ends.
+    /// The end offset of each value in `values`.
     ends: Box<[u32]>,
 }
 
-/// A sample on its way to another node.
+/// The serialized form of a sample, for transfer to another node.
 #[derive(Message)]
 pub(crate) struct PackedSample {
     #[prost(uint64, tag = "1")]
@@ -64,7 +64,7 @@ impl Sample {
         }
     }
 
-    /// Of no more than about this share of the rows.
+    /// Limits the sample to about the fraction `rate` of all rows.
     pub(crate) fn at_rate(self, rate: f64) -> Self {
         Sample {
             most: (u64::MAX as f64 * rate) as u64,
@@ -72,13 +72,13 @@ impl Sample {
         }
     }
 
-    /// Is a row with this hash in it?
+    /// Returns whether a row with this hash belongs in the sample.
     #[inline]
     pub(crate) fn takes(&self, hash: u64) -> bool {
         hash <= self.most
     }
 
-    /// A row whose values end there in `values`.
+    /// Adds a row if its hash qualifies. `ends` holds the end offset of each column value in `values`.
     pub(crate) fn add(&mut self, hash: u64, values: &[u8], ends: &[u32]) {
         if !self.takes(hash) {
             return;
@@ -96,7 +96,7 @@ impl Sample {
         self.shrink();
     }
 
-    /// The rows of both.
+    /// Merges another sample into this one, using the lower of the two hash thresholds.
     pub(crate) fn merge(&mut self, other: Sample) {
         self.most = self.most.min(other.most);
         self.rows.extend(other.rows);
@@ -132,7 +132,8 @@ impl Sample {
         }
     }
 
-    /// Leaves out every other row as long as there are too many.
+    /// Halves the hash threshold, which drops about half of the rows, until the sample is within its row and
+    /// byte limits.
     fn shrink(&mut self) {
         while self.rows.len() > self.max_rows || (self.bytes > self.max_bytes && self.rows.len() > 1) {
             self.most /= 2;
@@ -183,7 +184,7 @@ mod tests {
         let mut packed = drawn(7_000..10_000, 1000, usize::MAX);
         packed.merge_packed(drawn(0..7_000, 1000, usize::MAX).pack());
         assert_eq!(values(&whole), values(&packed));
-        // As many of the lower half as of the upper, but for chance.
+        // About half of the sampled rows must come from the lower half of the key range.
         let low = values(&whole)
             .iter()
             .filter(|value| value[2..] < [19, 136][..])
@@ -194,7 +195,7 @@ mod tests {
         );
     }
 
-    /// F259: however wide the rows are.
+    /// The byte limit must hold however wide the rows are.
     #[test]
     fn a_sample_is_bounded_in_bytes_as_well() {
         let sample = drawn(0..10_000, usize::MAX, 20_000);

@@ -1,4 +1,4 @@
-//! Frequent values and buckets, made of a sample of a column's values.
+//! Builds a column's most frequent values (TopN) and equi-depth histogram from a sample.
 
 use std::cmp::Reverse;
 
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Bucket, Frequent};
 
-/// How much is kept of each column at most.
+/// The limits on how much detail is collected for each column.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Detail {
     pub frequent: usize,
     pub buckets: usize,
-    /// Rows that both are made of.
+    /// The maximum number of sampled rows from which frequent values and buckets are built.
     pub samples: usize,
-    /// Their share of all rows.
+    /// The maximum fraction of the table's rows that is sampled.
     pub sample_rate: f64,
 }
 
@@ -29,7 +29,7 @@ impl Default for Detail {
 }
 
 impl Detail {
-    /// Half as fine; `None`: there is nothing left to be coarser in.
+    /// Halves the number of frequent values and buckets. Returns `None` if they cannot be reduced further.
     pub(crate) fn coarser(self) -> Option<Detail> {
         (self.frequent + self.buckets > 1).then_some(Detail {
             frequent: self.frequent / 2,
@@ -39,22 +39,23 @@ impl Detail {
     }
 }
 
-/// So often a value has to be in a part of the rows for its share of it to say how many rows have it.
+/// The minimum number of occurrences in a sample from which a value's frequency can be extrapolated to the
+/// table.
 const ENOUGH: usize = 8;
 
-/// A value of the sample, and how often it is there.
+/// A distinct value in the sample and its number of occurrences.
 struct Run<'s> {
     value: &'s [u8],
     count: usize,
 }
 
-/// What is known of the values that a column has besides NULL.
+/// A sample of a column's non-NULL values, with the totals for the whole table.
 pub(crate) struct Values<'s> {
-    /// Of the sample, in order.
+    /// The sampled values, sorted.
     pub sample: &'s [&'s [u8]],
-    /// Rows that have any.
+    /// The number of rows in the table with a non-NULL value.
     pub rows: u64,
-    /// Different ones in all rows.
+    /// The number of distinct non-NULL values in the table.
     pub distinct: u64,
 }
 
@@ -84,12 +85,14 @@ impl Values<'_> {
         self.sample.len() as u64 == self.rows
     }
 
-    /// So many rows have what `count` of the sample have.
+    /// Scales a count in the sample to an estimated row count for the table.
     fn in_all(&self, count: usize) -> u64 {
         (count as f64 * self.rows as f64 / self.sample.len().max(1) as f64).round() as u64
     }
 
-    /// From this count on values are kept by themselves: all, if they are few; else those that stand out.
+    /// Returns the minimum count at which a value becomes a frequent value, or `None` if no value qualifies.
+    /// If there are at most `most` distinct values, all qualify. Otherwise only those well above the average
+    /// count do.
     fn least_frequent(&self, runs: &[Run<'_>], most: usize) -> Option<usize> {
         if runs.len() <= most {
             return Some(1);
@@ -100,14 +103,15 @@ impl Values<'_> {
         counts.retain(|count| *count >= enough.max(usual * 2));
         counts.sort_unstable_by_key(|count| Reverse(*count));
         match counts.get(most) {
-            // Of several that are as frequent as the last there would be too many.
+            // Exclude all values that tie at the cutoff, because including them would exceed the limit.
             Some(next) => counts[..most].iter().rfind(|count| *count > next).copied(),
             None => counts.last().copied(),
         }
     }
 
-    /// Buckets of about the same number of rows. Of the values that the sample does not have, each gets its part by those that it has
-    /// once: where many are rare, there are more.
+    /// Builds equi-depth histogram buckets. The `unseen` distinct values that the sample missed are divided
+    /// among the buckets in proportion to the values that each bucket saw exactly once, because many rare
+    /// values suggest more unseen ones.
     fn buckets(&self, runs: &[Run<'_>], unseen: u64, most: usize) -> Vec<Bucket> {
         let total: usize = runs.iter().map(|run| run.count).sum();
         let once = |runs: &[Run<'_>]| runs.iter().filter(|run| run.count == 1).count() as f64;
@@ -146,7 +150,7 @@ impl Values<'_> {
 mod tests {
     use super::*;
 
-    /// Least and greatest value, rows, different values.
+    /// A bucket as (lowest value, highest value, rows, distinct values).
     type Spread = (u8, u8, u64, u64);
 
     fn shaped(sample: &[u8], rows: u64, distinct: u64, detail: Detail) -> (Vec<(u8, u64)>, Vec<Spread>) {
@@ -187,14 +191,14 @@ mod tests {
             buckets,
             [(b'a', b'b', 2, 2), (b'd', b'e', 2, 2), (b'f', b'g', 2, 2)]
         );
-        // As frequent as each other, and more than may be kept: none of them stands out.
+        // The most common values tie and exceed the limit, so none becomes a frequent value.
         let (frequent, _) = shaped(b"aaabbbcccdefghijklmnopqrst", 26, 20, detail(2, 3));
         assert!(frequent.is_empty(), "{frequent:?}");
     }
 
     #[test]
     fn values_that_a_sample_has_once_stand_for_those_that_it_has_not() {
-        // A tenth of the rows: nothing is there often enough to stand out.
+        // The sample is a tenth of the rows, and no value occurs often enough to be frequent.
         let (frequent, buckets) = shaped(b"aabbcdef", 80, 36, detail(2, 2));
         assert!(frequent.is_empty(), "{frequent:?}");
         assert_eq!(buckets, [(b'a', b'b', 40, 2), (b'c', b'f', 40, 34)]);

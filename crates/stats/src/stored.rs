@@ -1,5 +1,5 @@
-//! Where statistics lie: `i/stats/<table id>` (big-endian), a byte that says how to read the rest, and that. Who cannot read it has
-//! none.
+//! Persists statistics under the key `i/stats/<table id>`, with the id in big-endian order. The value is a
+//! format version byte followed by a protobuf message. A value that cannot be decoded is treated as missing.
 
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
@@ -12,7 +12,7 @@ use prost::Message;
 use crate::{IndexStatistics, TableStatistics};
 
 const PREFIX: &[u8] = b"i/stats/";
-/// Another one means another form.
+/// The format version. An incompatible encoding must use a different number.
 const FORM: u8 = 1;
 
 fn key(table: TableId) -> Bytes {
@@ -30,7 +30,8 @@ fn decode(value: &[u8]) -> Option<TableStatistics> {
     (*form == FORM).then(|| TableStatistics::decode(rest).ok())?
 }
 
-/// Those of a few tables, in their order. `None`: there are none that can be read.
+/// Reads the statistics of several tables, in the order given. An entry is `None` if the statistics are
+/// missing or unreadable.
 pub async fn read(store: &StoreRef, tables: &[TableId]) -> Result<Vec<Option<TableStatistics>>> {
     let ts = store.timestamp().await?;
     let keys: Vec<Bytes> = tables.iter().map(|table| key(*table)).collect();
@@ -58,7 +59,8 @@ pub async fn write(
     put(store, table, Some(encode(statistics)), options).await
 }
 
-/// Adds what is known of an index to what is known of its table, which has so many rows.
+/// Adds an index's statistics to those stored for its table. `rows` is the table's row count, used if the
+/// table has no statistics yet.
 pub async fn add_index(
     store: &StoreRef,
     table: TableId,
@@ -86,7 +88,7 @@ pub(crate) async fn read_in(txn: &mut Transaction, table: TableId) -> Result<Opt
     Ok(txn.get(&key(table)).await?.and_then(|value| decode(&value)))
 }
 
-/// `to` has those of `from`, or none as that has none.
+/// Copies the statistics of table `from` to table `to`. If `from` has none, deletes those of `to`.
 pub(crate) async fn hand_on(txn: &mut Transaction, from: TableId, to: TableId) -> Result<()> {
     let value = txn.get(&key(from)).await?;
     match value {
@@ -105,12 +107,12 @@ async fn put(store: &StoreRef, table: TableId, value: Option<Bytes>, options: Co
         Some(value) => change.put(key(table), value),
         None => change.delete(key(table)),
     }
-    // It expects nothing of what is there.
+    // This is a blind write with no preconditions, so the result needs no check.
     let _written = change.commit(store, options).await?;
     Ok(())
 }
 
-/// Removes those of tables that are no more.
+/// Removes the statistics of tables that no longer exist.
 pub async fn remove_orphans(store: &StoreRef, is_there: impl Fn(TableId) -> bool) -> Result<()> {
     let options = ScanOptions {
         key_only: true,

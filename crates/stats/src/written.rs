@@ -1,5 +1,5 @@
-//! How many rows were written since statistics were gathered: by that it is told when they are out of date. Of each table under
-//! `i/rows/<table id>` (big-endian).
+//! Counts the rows written to each table, to detect when its statistics are stale. The counters are stored
+//! under the key `i/rows/<table id>`, with the id in big-endian order.
 
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
@@ -11,27 +11,27 @@ use crate::stored;
 
 const PREFIX: &[u8] = b"i/rows/";
 
-/// Of one table, by all nodes.
+/// One table's write counters, summed over all nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// Since the first that was counted; a row that is written twice counts twice.
+    /// The total number of rows written since counting began. A row that is written twice counts twice.
     pub rows: u64,
     #[serde(default)]
     pub analyzed: Option<Analyzed>,
-    /// What was written when they could not be gathered.
+    /// The value of `rows` when statistics collection last failed.
     #[serde(default)]
     pub failed_at: u64,
-    /// LOCK STATS: they are to stay as they are.
+    /// Whether LOCK STATS has frozen the table's statistics.
     #[serde(default)]
     pub locked: bool,
 }
 
-/// When its statistics were gathered last.
+/// A table's counters at the time when it was last analyzed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Analyzed {
-    /// What was written by then.
+    /// The total number of rows written up to that time.
     pub written: u64,
-    /// What the table had.
+    /// The table's row count at that time.
     pub rows: u64,
 }
 
@@ -41,8 +41,8 @@ impl Written {
             .saturating_sub(self.analyzed.map_or(0, |analyzed| analyzed.written))
     }
 
-    /// How much of the table was written since they were gathered, or could not be: a table that cannot be read is not read again
-    /// and again.
+    /// Returns the fraction of the table written since the last analysis or failed attempt. Counting failures
+    /// prevents an unreadable table from being retried continuously.
     pub fn part_since_tried(&self) -> f64 {
         let since = self
             .since_analyzed()
@@ -54,7 +54,8 @@ impl Written {
         }
     }
 
-    /// How much of the table was written since; 1 and more: as much as there is.
+    /// Returns the number of rows written since the last analysis as a fraction of the table's size at that
+    /// time. The result can exceed 1.
     pub fn part_since_analyzed(&self) -> f64 {
         match self.analyzed {
             Some(Analyzed { rows, .. }) => self.since_analyzed() as f64 / rows.max(1) as f64,
@@ -67,8 +68,10 @@ fn key(table: TableId) -> Bytes {
     [PREFIX, &table.to_be_bytes()].concat().into()
 }
 
-/// Of a table that appears with `txn`, and has so many rows from the start. Statistics that lie ready for it are of these; but where
-/// it comes `instead_of` one whose statistics are locked, it has those.
+/// Initializes the counters of a table that `txn` creates with `rows` rows.
+///
+/// Statistics that are already stored for the new table are assumed to describe those rows. If the table
+/// replaces the table `instead_of` and that table's statistics are locked, the new table inherits them.
 pub async fn begin_with(
     txn: &mut Transaction,
     table: TableId,
@@ -95,14 +98,14 @@ pub async fn begin_with(
     txn.put(key(table), encode(&written)?, Check::None)
 }
 
-/// So many rows are written with `txn`.
+/// Records in `txn` that `rows` rows are written to the table.
 pub async fn add(txn: &mut Transaction, table: TableId, rows: u64) -> Result<()> {
     change_in(txn, table, |written| written.rows += rows).await
 }
 
 async fn change_in(txn: &mut Transaction, table: TableId, change: impl Fn(&mut Written)) -> Result<()> {
     let mut written = match txn.get(&key(table)).await? {
-        // What is damaged is counted anew.
+        // A corrupt counter restarts from zero.
         Some(raw) => decode(&key(table), &raw).unwrap_or_default(),
         None => Written::default(),
     };
@@ -110,7 +113,7 @@ async fn change_in(txn: &mut Transaction, table: TableId, change: impl Fn(&mut W
     txn.put(key(table), encode(&written)?, Check::Unchanged)
 }
 
-/// Changes what the store has of a table.
+/// Applies `change` to a table's stored counters in a separate transaction.
 pub async fn update(
     store: &StoreRef,
     table: TableId,
@@ -131,7 +134,7 @@ pub async fn of_table(store: &StoreRef, table: TableId) -> Result<Written> {
         .unwrap_or_default())
 }
 
-/// Of all tables that were written to.
+/// Returns the counters of all tables that have been written to.
 pub async fn of_all(store: &StoreRef) -> Result<Vec<(TableId, Written)>> {
     let ts = store.timestamp().await?;
     let found = rows::pairs_at(store, KeyRange::prefix(PREFIX), ts, ScanOptions::default()).await?;
@@ -142,7 +145,7 @@ pub async fn of_all(store: &StoreRef) -> Result<Vec<(TableId, Written)>> {
     Ok(found.collect())
 }
 
-/// The table is no more.
+/// Deletes the counters of a dropped table.
 pub async fn forget(store: &StoreRef, table: TableId, options: CommitOptions) -> Result<()> {
     let mut change = rows::Change::default();
     change.delete(key(table));
@@ -165,7 +168,7 @@ mod tests {
         assert_eq!(written.part_since_tried(), 0.0);
         written.rows = 9_000;
         assert_eq!(written.part_since_tried(), 0.8);
-        // What is shown does not count the attempt.
+        // The staleness shown to users ignores the failed attempt.
         assert_eq!(written.part_since_analyzed(), f64::INFINITY);
     }
 }

@@ -1,4 +1,5 @@
-//! ADMIN statements, and the maintenance statements of MySQL (ANALYZE, CHECK, … TABLE).
+//! Executes ADMIN statements and MySQL's table maintenance statements (ANALYZE TABLE, CHECK TABLE and
+//! others).
 
 #[cfg(test)]
 mod tests;
@@ -20,9 +21,9 @@ use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
 use ilmenite_planner::Privilege;
 
-/// Jobs of the history that ADMIN SHOW DDL JOBS shows when it is not told how many.
+/// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
 const HISTORY_JOBS: u64 = 10;
-/// More are not read at once, whatever is asked for.
+/// The maximum number of finished jobs that one statement reads, even if it requests more.
 const MAX_HISTORY_JOBS: u64 = 10_000;
 
 pub(crate) async fn run(
@@ -112,12 +113,15 @@ pub(crate) async fn run(
     }
 }
 
-/// A check that was told to stop says why in the statement's words.
+/// Converts the error of a table check. If the statement was killed or timed out, returns that reason
+/// instead.
 fn stopped(ctx: &SessionContext, error: ilmenite_table::Error) -> Error {
     ctx.statement.check().err().unwrap_or_else(|| error.into())
 }
 
-/// The table of that name and its database's name as it is written; 1146, 1046, 8200.
+/// Looks up a table and returns it with its database's name in the original letter case. Fails with error
+/// 1146 if the table does not exist, 1046 if no database is selected, or 8200 if this server cannot use the
+/// table.
 pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<(String, TableRef)> {
     let database = ctx.database_of(name)?;
     let view = ctx.engine.catalog.view();
@@ -130,7 +134,8 @@ pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<(Stri
     }
 }
 
-/// One option of ADMIN ALTER DDL JOBS: checked as the variable that gives its default is.
+/// Validates one option of ADMIN ALTER DDL JOBS by the rules of the system variable that supplies its
+/// default. An out-of-range value is an error and is not clamped.
 pub(crate) fn setting(variable: &str, value: &Option<sqlparser::ast::Expr>) -> Result<Option<u64>> {
     let Some(expr) = value else {
         return Ok(None);
@@ -194,7 +199,7 @@ async fn show_ddl(ctx: &SessionContext) -> Result<RowSet> {
     Ok(rows)
 }
 
-/// The rows of ADMIN SHOW DDL JOBS.
+/// Builds the result set of ADMIN SHOW DDL JOBS.
 pub(crate) fn job_rows(ctx: &SessionContext, jobs: &[JobRow]) -> Result<RowSet> {
     let mut rows = RowSet::new(vec![
         int_column("JOB_ID"),
@@ -232,7 +237,7 @@ pub(crate) fn job_rows(ctx: &SessionContext, jobs: &[JobRow]) -> Result<RowSet> 
     Ok(rows)
 }
 
-/// How each job ended, once all have.
+/// Waits for all the given jobs to finish and returns the outcome of each.
 async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     let mut results = Vec::with_capacity(ids.len());
     for id in ids {
@@ -240,14 +245,15 @@ async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
         ctx.statement.check()?;
         results.push((*id, waited.map(|_| ())));
     }
-    // What this session does next sees the changes.
+    // Reload the schema so that this session's next statement sees the changes.
     ctx.engine.catalog.refresh().await?;
     Ok(job_results(results))
 }
 
-/// Has jobs go on to their ends, and says how these were.
+/// Tells the given jobs to run to completion, waits for them, and returns the outcome of each.
 async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
-    // The job would wait for the session, which waits for it.
+    // With table locks held this would deadlock: the job would wait for the session's locks while the session
+    // waits for the job.
     ctx.table_locks.check_none()?;
     let mut results = ctx.engine.ddl.complete(ids).await;
     for (id, result) in &mut results {
@@ -260,7 +266,7 @@ async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     Ok(job_results(results))
 }
 
-/// Takes back one job after the other, as schema changes of their own.
+/// Undoes the given jobs in order. Each undo runs as a separate schema change.
 async fn undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<RowSet> {
     ctx.check_writable()?;
     ctx.txn.commit().await?;
@@ -329,8 +335,9 @@ async fn checksum(ctx: &SessionContext, tables: &[TableName]) -> Result<RowSet> 
     Ok(rows)
 }
 
-/// ANALYZE, OPTIMIZE, CHECK, REPAIR, CHECKSUM TABLE: a row or two for each table, and no error for one that is missing. Where
-/// `partitions` are named, the whole table is seen to, and they with it.
+/// Executes ANALYZE, OPTIMIZE, CHECK, REPAIR or CHECKSUM TABLE. Returns one or two rows per table. A missing
+/// table does not fail the statement. If `partitions` are named, they are validated and the whole table is
+/// processed.
 pub(crate) async fn maintain(
     ctx: &mut SessionContext,
     kind: &Maintenance,
@@ -419,7 +426,7 @@ pub(crate) async fn maintain(
     rows.send(sink).await
 }
 
-/// Table against indexes, as of now.
+/// Checks that the table's rows and indexes are consistent at the current timestamp.
 async fn check_now(ctx: &SessionContext, table: &TableInfo) -> Result<(), ilmenite_table::Error> {
     let store = &ctx.engine.store;
     let ts = store.timestamp().await?;
@@ -449,7 +456,7 @@ async fn checksum_like_mysql(ctx: &mut SessionContext, tables: &[TableName]) -> 
         let shown = shown_name(ctx, name)?;
         let database = ctx.database_of(name)?;
         let own = ctx.own_tables.find(database, &name.name).cloned();
-        // Before it is looked for: who may not read it is not told whether it is there.
+        // Check the privilege first, so that a user without access cannot learn whether the table exists.
         if own.is_none() {
             ctx.check(Privilege::Select, database, &name.name)?;
         }

@@ -1,5 +1,7 @@
-//! BACKUP, RESTORE, and what is shown of them. The work is a task of `ilmenite_backup`; here are names, rights, and, once all
-//! that was restored is there, the schema change that makes it visible.
+//! Executes BACKUP, RESTORE and the related SHOW statements.
+//!
+//! The data is copied by a task of `ilmenite_backup`. This module resolves names, checks privileges and,
+//! after all data is restored, submits the schema change that makes the tables visible.
 
 mod rename;
 
@@ -50,7 +52,8 @@ pub(crate) fn failed(ctx: &SessionContext, what: Transfer, error: BackupError) -
     said.with_class(class)
 }
 
-/// `None`: none is named, or the latest. 1292 for a text that is no time.
+/// Converts a point in time to a timestamp. Returns `None` if no time is given or the latest one is
+/// requested. Fails with error 1292 if the string is not a valid time.
 pub(crate) async fn timestamp_of(ctx: &SessionContext, moment: &Option<Moment>) -> Result<Option<Timestamp>> {
     let millis = match moment {
         None | Some(Moment::Newest) => return Ok(None),
@@ -74,11 +77,12 @@ pub(crate) async fn timestamp_of(ctx: &SessionContext, moment: &Option<Moment>) 
             millis.ok_or_else(|| Error::truncated_wrong_value("DATETIME", text))?
         }
     };
-    // With all of that millisecond.
+    // Use the last timestamp of that millisecond, so that all its commits are included.
     Ok(Some(Timestamp::from_millis(millis + 1).prev()))
 }
 
-/// The same of a time that has been, or of now.
+/// Returns the snapshot timestamp for `moment`, or the current timestamp if no time is given. Fails if the
+/// time is in the future.
 pub(crate) async fn snapshot_of(
     ctx: &SessionContext,
     moment: &Option<Moment>,
@@ -98,7 +102,8 @@ pub(crate) async fn snapshot_of(
     }
 }
 
-/// Hashes of passwords, and secrets in variables, are among them.
+/// Requires SUPER and CREATE USER if the backup includes settings, because settings contain password hashes
+/// and secret variable values.
 fn check_may_have_settings(ctx: &SessionContext, backup: &Backup) -> Result<()> {
     let needed = [Privilege::Super, Privilege::CreateUser].into_iter();
     needed
@@ -106,7 +111,8 @@ fn check_may_have_settings(ctx: &SessionContext, backup: &Backup) -> Result<()> 
         .try_for_each(|privilege| ctx.check(privilege, "", ""))
 }
 
-/// Names as they are looked up, those of tables with their databases.
+/// Converts the statement's object list to a `Scope`. Names are lowercased, and table names are qualified
+/// with their database.
 pub(crate) fn scope(ctx: &SessionContext, of: &BackupOf) -> Result<Scope> {
     Ok(match of {
         BackupOf::Everything => Scope::Everything,
@@ -130,7 +136,8 @@ fn database_of(ctx: &SessionContext, table: &TableName) -> Result<String> {
     }
 }
 
-/// 1049 and 1146 for what is not there.
+/// Checks that all objects in the scope exist. Fails with error 1049 for a missing database and 1146 for a
+/// missing table.
 pub(crate) fn check_there(view: &SchemaView, scope: &Scope) -> Result<()> {
     match scope {
         Scope::Everything => Ok(()),
@@ -155,7 +162,7 @@ fn request(ctx: &SessionContext, backup: &Backup, uri: &str, work: Work) -> Requ
     }
 }
 
-/// Has the work done by all nodes, and waits for it.
+/// Submits the request as a task that runs on all nodes, and waits for the task to finish.
 pub(crate) async fn wait_for(
     ctx: &SessionContext,
     request: Request,
@@ -211,7 +218,9 @@ async fn back_up(
         .await
 }
 
-/// The snapshot of the backup in the place that one of `snapshot` shares runs with: that `named`, else the newest, if there is any.
+/// Chooses the earlier backup with which an incremental backup at `snapshot` shares data files, and returns
+/// its snapshot timestamp. That is the backup at `named` if given, otherwise the newest backup in the
+/// destination, if there is one.
 async fn follows(
     storage: &ilmenite_sort::ObjectStorage,
     named: Option<Timestamp>,
@@ -311,7 +320,7 @@ async fn restore(
     if task.is_ok()
         && let Err(error) = count_rows(ctx, &manifest, &ids).await
     {
-        // They are restored all the same.
+        // Only a warning: the tables have been restored regardless.
         tracing::warn!(%error, "restored tables are analysed once they are written to");
     }
     match task {
@@ -328,7 +337,7 @@ async fn restore(
     }
 }
 
-/// Those of the backup take the places of those of their names. Others stay.
+/// Restores the backup's settings. They replace settings of the same name and leave all others unchanged.
 async fn put_settings(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     for (of, values) in &manifest.settings {
         let values = values
@@ -339,7 +348,8 @@ async fn put_settings(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     ctx.engine.load_settings().await
 }
 
-/// Statistics of the tables are gathered soon: as if all their rows had been written just now.
+/// Counts all rows of the restored tables as newly written, so that auto-analyze gathers their statistics
+/// soon.
 async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &Ids) -> Result<()> {
     let (engine, view) = (&ctx.engine, ctx.engine.catalog.view());
     for id in manifest.tables().filter_map(|table| ids.of(table.info.id)) {
@@ -351,7 +361,7 @@ async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &Ids) -> Res
     Ok(())
 }
 
-/// Leaves of the backup what is to be restored.
+/// Removes from the manifest all databases, tables and settings that are not to be restored.
 fn choose(
     mut manifest: Manifest,
     scope: &Scope,
@@ -377,11 +387,13 @@ fn choose(
     Ok(manifest)
 }
 
-/// Whoever can write a backup can make it say anything: a view gets another's rights only as CREATE VIEW would give them.
+/// Checks that the user may create the objects in the backup. The manifest is untrusted, because anyone who
+/// can write to the storage can forge it. A view with another definer therefore requires SUPER, as in CREATE
+/// VIEW.
 fn check_restorable(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     let own = &ctx.privileges;
     for database in &manifest.databases {
-        // As for CREATE TABLE, `mysql` is a database like others.
+        // `mysql` is treated as an ordinary database, as in CREATE TABLE.
         if virtual_schema(&database.info.name.lower).is_some_and(|name| name != "mysql") {
             return Err(Error::db_access_denied(&ctx.user, &ctx.host, &database.info.name));
         }
@@ -410,7 +422,7 @@ fn check_absent(view: &SchemaView, manifest: &Manifest) -> Result<()> {
     Ok(())
 }
 
-/// The tables as they are to be, under their new ids.
+/// Builds the schema change that adds the restored tables to the catalog under their new ids.
 fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTables {
     let databases = manifest.databases.iter();
     let names: Vec<(TableId, Name, Name)> = databases
@@ -425,7 +437,8 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTable
     for database in databases.clone() {
         for table in &database.tables {
             let (mut table, mut left_out) = renumbered(table, ids, &names, &database.info.name);
-            // One that was waiting for its parent would wait for ever where that has come since.
+            // Drop a foreign key whose parent table was missing at backup time but exists here. Such a key is
+            // only resolved when its parent is created, so it would stay unresolved forever.
             let late = table.table.foreign_keys.own.extract_if(.., |key| {
                 key.parent.is_none() && view.table(&key.ref_schema.lower, &key.ref_table.lower).is_some()
             });
@@ -440,7 +453,8 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTable
             tables.push(table);
         }
     }
-    // A key that was still being added is not in the backup, though its parent had been told of it.
+    // A foreign key that was still being added is absent from the backup, but its parent table may already
+    // list it. Remove those dangling references.
     let own = tables
         .iter()
         .flat_map(|AdoptTable { table, .. }| table.foreign_keys.own.iter().map(|key| (table.id, key.id)));
@@ -489,7 +503,7 @@ fn renumbered(
     (adopt, left_out)
 }
 
-/// SHOW BACKUP LOGS STATUS: no row where this process ships no log.
+/// Executes SHOW BACKUP LOGS STATUS. Returns no row if this process does not archive its log.
 pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
     ctx.check(Privilege::BackupAdmin, "", "")?;
     let mut shown = RowSet::new(vec![
@@ -508,7 +522,7 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         return Ok(shown);
     };
     let at = |ts: Timestamp| maybe_datetime(Some(ts).filter(|ts| *ts > Timestamp::ZERO), &ctx.vars.time_zone);
-    // Not the store's time: without its lease it has none.
+    // Use the wall clock, because the store cannot issue timestamps after it loses its lease.
     let lag_ms = log.lag_ms(Timestamp::from_millis(ilmenite_base::clock::wall_ms()));
     shown.rows.push(vec![
         Datum::text(&log.place),
@@ -529,7 +543,7 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
     Ok(shown)
 }
 
-/// SHOW BACKUPS, RESTORES and EXPORTS.
+/// Executes SHOW BACKUPS, SHOW RESTORES and SHOW EXPORTS.
 pub(crate) async fn show(ctx: &SessionContext, what: Transfer) -> Result<RowSet> {
     let (privilege, kind) = match what {
         Transfer::Backup => (Privilege::BackupAdmin, "backup"),

@@ -1,4 +1,5 @@
-//! EXPORT: tables by a task of all nodes (`ilmenite_backup`), with their definitions; the rows of a query by its session.
+//! Executes EXPORT. Tables are exported with their definitions by a task of `ilmenite_backup` that runs on
+//! all nodes. A query's rows are exported by the session itself.
 
 use std::sync::Arc;
 
@@ -32,13 +33,14 @@ use crate::show::{create_database_text, create_text};
 use crate::statement::run_query_or_dml;
 use crate::storage::{Purpose, open_storage};
 
-/// What the files of a query are called, and the table in its INSERTs.
+/// The file name prefix of a query export, and the table name in its INSERT statements.
 const RESULT: &str = "result";
-/// The object by which an export has its place for itself.
+/// The name of the lock file that gives one export exclusive use of a destination.
 const CLAIM: &str = "EXPORTING";
-/// No claim is longer.
+/// The maximum size of the lock file.
 const CLAIM_BYTES: u64 = 4 << 10;
-/// Of the server's memory, a file takes at most one part in so many.
+/// The divisor of the server's memory limit that bounds file size: one export file may be at most 1/16 of the
+/// limit.
 const FILE_SHARE: u64 = 16;
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
@@ -47,7 +49,7 @@ pub(crate) async fn run(
     export: &Export,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    // Wherever it is: the server writes there with keys of its own.
+    // FILE is required for every destination, because the server may write there with its own credentials.
     ctx.check(Privilege::File, "", "")?;
     let layout = layout(export)?;
     let storage = open_storage(ctx, &export.uri, Purpose::ReadAndWrite, Error::export_failed).await?;
@@ -55,7 +57,8 @@ pub(crate) async fn run(
     let (snapshot, exported) = match &export.of {
         ExportOf::Tables(of) => {
             let spec = write_definitions(ctx, export, of, layout, &storage).await;
-            // These keep others out from now on: the task may outlive the session.
+            // The lock can be released, because the definition files make the destination non-empty and so
+            // exclude other exports. The task may outlive the session.
             release(&storage).await;
             let spec = spec?;
             (Some(spec.snapshot), tables(ctx, export, spec).await?)
@@ -83,24 +86,27 @@ pub(crate) async fn run(
     answer.send(sink).await
 }
 
-/// What the object `CLAIM` has in it.
+/// The contents of the export lock file, `CLAIM`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Claim {
-    /// Of the server: what stays when it starts again, what does not, and what people know it by.
+    /// Identifies the server that holds the lock: `directory` survives restarts, `node` changes with every
+    /// start, and `address` is shown in error messages.
     directory: String,
     node: String,
     address: String,
     connection: u64,
-    /// No two claims are alike.
+    /// A random id that makes each lock file unique.
     token: String,
 }
 
-/// Only a server itself takes over what it has claimed before its last start: so this is all that keeps two from doing it at once.
+/// Serializes takeovers of stale export locks. A process-local mutex is sufficient, because a server takes
+/// over only the locks that it left before its own restart.
 static TAKING_OVER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Puts `own` in the place of the claim that is there, if that is of this server before its last start. Of another server the end of
-/// its lease proves nothing: it may wake up, and write on.
+/// Replaces the existing lock file with `own` if this server left it before its last restart, and fails
+/// otherwise. Another server's lock is never taken over, even if its lease has expired, because that server
+/// may resume and keep writing.
 async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) -> Result<()> {
     let (catalog, cancel) = (&ctx.engine.catalog, &ctx.statement.cancel);
     let turn = cancel.run_until_cancelled(TAKING_OVER.lock()).await;
@@ -116,7 +122,7 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
     };
     let text = match read {
         Ok(text) => text,
-        // Its export has ended meanwhile.
+        // The export that held the lock has finished in the meantime.
         Err(SortError::Storage {
             kind: StorageErrorKind::NotFound,
             ..
@@ -150,7 +156,8 @@ async fn is_live(ctx: &SessionContext, node: &str) -> Result<bool> {
     Ok(nodes.iter().any(|live| live.id == node))
 }
 
-/// An error unless the place is empty. To look is not enough: another export may have found it so, and written nothing yet.
+/// Locks the destination and fails unless it is empty. Checking for emptiness alone would race with another
+/// export that has not written anything yet.
 async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
     let (catalog, cancel) = (&ctx.engine.catalog, &ctx.statement.cancel);
     let own = Claim {
@@ -165,7 +172,7 @@ async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
     if !is_own.map_err(|error| export_failed(ctx, error))? {
         take_over(ctx, storage, own).await?;
     }
-    // Files are never deleted here: that a claim was left beside them does not say that they are of its export.
+    // Never delete existing files, because a stale lock does not prove that they belong to its export.
     let taken = |name: &str| {
         Error::export_failed(format!(
             "the place is not empty: there is '{name}'; empty it, or name another"
@@ -193,7 +200,7 @@ fn export_failed(ctx: &SessionContext, error: impl Into<BackupError>) -> Error {
     failed(ctx, Transfer::Export, error.into())
 }
 
-/// So long a file may be.
+/// Returns the maximum size of an export file.
 pub(crate) fn max_file_bytes() -> u64 {
     memory::limit().map_or(MAX_FILE_BYTES, |limit| (limit / FILE_SHARE).min(MAX_FILE_BYTES))
 }
@@ -231,7 +238,7 @@ fn layout(export: &Export) -> Result<Layout> {
     })
 }
 
-/// And says what is left for the task to write.
+/// Writes the schema definition files and returns the specification of the task that writes the data.
 async fn write_definitions(
     ctx: &SessionContext,
     export: &Export,
@@ -250,7 +257,8 @@ async fn write_definitions(
     let spec = ExportSpec {
         scope,
         snapshot,
-        // Text is for people, and says nothing of its zone; the others lose no hour that is there twice.
+        // CSV is meant for people and cannot record a time zone, so it uses the session's zone. Other formats
+        // use UTC, which is unambiguous when daylight saving time repeats an hour.
         time_zone: match export.format {
             DataFormat::Csv => job_settings(ctx)?.time_zone,
             _ => "+00:00".into(),
@@ -282,7 +290,8 @@ async fn tables(ctx: &SessionContext, export: &Export, spec: ExportSpec) -> Resu
     done.await.map_err(|error| export_failed(ctx, error))
 }
 
-/// The names and texts of the files that make them all again, if the user may read them all.
+/// Returns the names and contents of the SQL files that recreate the exported objects. Fails unless the user
+/// may read every object.
 async fn definitions(
     ctx: &SessionContext,
     found: &[(SchemaInfo, Vec<TableInfo>)],
@@ -296,7 +305,8 @@ async fn definitions(
         files.push((format!("{stem}-schema-create.sql"), format!("{create};\n")));
         for table in tables {
             ctx.check(Privilege::Select, name, &table.name.original)?;
-            // Rights go by names, and this one was another table's then.
+            // Privileges are granted by name, and at the snapshot this name belonged to a different table, so
+            // SELECT is not sufficient.
             if view
                 .table(name, &table.name.lower)
                 .is_none_or(|now| now.id != table.id)
@@ -354,7 +364,8 @@ async fn query(
     written
 }
 
-/// The rows of a query as files, one at least, whatever `sql_select_limit` is.
+/// Writes a query's rows to one or more files, ignoring `sql_select_limit`. An empty result still produces
+/// one file.
 pub(crate) async fn write_query(
     ctx: &mut SessionContext,
     text: &str,
@@ -405,7 +416,7 @@ struct FileSink<'a> {
     cancel: &'a CancellationToken,
     names_columns: bool,
     zone: (TimeZone, String),
-    /// Where the files are temporary ones.
+    /// The spill directory whose free space is checked, if the files are temporary.
     spill_dir: Option<Arc<SpillDir>>,
     files: Option<Files<'a>>,
 }

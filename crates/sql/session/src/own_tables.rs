@@ -1,7 +1,10 @@
-//! Tables of the session's own: temporary ones, and that which CREATE TABLE … SELECT fills before anybody sees it. Their rows
-//! are in the store and in transactions like all others; their definitions are here and nowhere else.
+//! Manages session-private tables: temporary tables, and the table that CREATE TABLE … SELECT fills before
+//! publishing it. Their rows are stored and transactional like those of any table, but their definitions
+//! exist only in the session.
 //!
-//! `change` is what DDL does to them, `select` CREATE TABLE … SELECT, `preview` EXPLAIN of both.
+//! - `change` runs DDL on temporary tables.
+//! - `select` implements CREATE TABLE … SELECT.
+//! - `preview` implements EXPLAIN for both.
 
 mod change;
 mod preview;
@@ -22,7 +25,8 @@ pub(crate) use change::run_own;
 pub(crate) use preview::preview_own;
 pub(crate) use select::{NewTable, as_insert};
 
-/// Whether a session can have such a table: its partitions would be those of the table that it was made like, rows and all.
+/// Rejects a partitioned temporary table. With CREATE TEMPORARY TABLE … LIKE, it would share the source
+/// table's partition ids and therefore its rows.
 fn check_own(info: &TableInfo) -> Result<()> {
     match info.partition {
         Some(_) => Err(Error::partitioned_temporary()),
@@ -33,7 +37,7 @@ fn check_own(info: &TableInfo) -> Result<()> {
 #[derive(Debug, Default)]
 pub(crate) struct OwnTables {
     tables: Vec<OwnTable>,
-    /// Gone, but for rows that an open transaction may still write.
+    /// Dropped tables whose rows cannot be deleted yet, because the open transaction may still write to them.
     dropped: Vec<TableId>,
 }
 
@@ -42,19 +46,20 @@ struct OwnTable {
     database: String,
     name: String,
     info: TableRef,
-    /// The node's, when the rows were last known to be there.
+    /// The node's incarnation number when the table's rows were last known to exist.
     incarnation: Mutex<Option<u64>>,
     _in_use: InUse,
 }
 
-/// Which tables sessions of this node have, and which nobody had at the last look.
+/// Tracks the private tables that this node's sessions hold (`used`), and those that had no session at the
+/// last cleanup pass (`abandoned`).
 #[derive(Debug, Default)]
 pub(crate) struct TablesInUse {
     used: BTreeSet<TableId>,
     abandoned: BTreeSet<TableId>,
 }
 
-/// As long as it is there, a session has the table.
+/// A guard that marks a private table as held by a session until it is dropped.
 #[derive(Debug)]
 struct InUse {
     all: Arc<Mutex<TablesInUse>>,
@@ -77,14 +82,14 @@ impl Drop for InUse {
     }
 }
 
-/// As long as it is there, nobody clears these tables away.
+/// A guard that protects reserved table ids from the cleanup of abandoned tables until it is dropped.
 pub(crate) struct ClaimedTables {
     pub ids: Range<TableId>,
     _in_use: Vec<InUse>,
 }
 
 impl ClaimedTables {
-    /// They do not become the schema's.
+    /// Deletes the reserved tables and their data without publishing them.
     pub(crate) async fn give_up(self, catalog: &Catalog) {
         for table in self.ids {
             if let Err(e) = catalog.delete_private_table(table).await {
@@ -108,18 +113,19 @@ impl OwnTables {
         self.tables.iter().any(|table| table.info.id == id)
     }
 
-    /// The table, if its rows may have been cleared away while the node was taken for dead.
+    /// Returns the table if its rows may have been deleted while the cluster considered this node dead.
     fn doubtful(&self, id: TableId, incarnation: Option<u64>) -> Option<&OwnTable> {
         let table = self.tables.iter().find(|table| table.info.id == id)?;
         (incarnation.is_none() || *table.incarnation.lock() != incarnation).then_some(table)
     }
 
-    /// Is there no doubt that it has its rows?
+    /// Returns whether the table's rows are known to be intact, without querying the store.
     pub(crate) fn is_whole(&self, id: TableId, catalog: &Catalog) -> bool {
         self.doubtful(id, catalog.incarnation()).is_none()
     }
 
-    /// A table that has lost its rows is not an empty one.
+    /// Fails if the table's rows were deleted while this node was considered dead. Such a table must not
+    /// appear to be merely empty.
     pub(crate) async fn check_whole(&self, id: TableId, catalog: &Catalog) -> Result<()> {
         let incarnation = catalog.incarnation();
         let Some(table) = self.doubtful(id, incarnation) else {
@@ -134,7 +140,8 @@ impl OwnTables {
 }
 
 impl SessionContext {
-    /// Gives the session a table without rows. `name`: as statements find it.
+    /// Creates an empty private table for this session. `name` is the name under which statements find the
+    /// table.
     async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
         check_own(&info)?;
         let catalog = &self.engine.catalog;
@@ -155,7 +162,8 @@ impl SessionContext {
         Ok(info)
     }
 
-    /// Ids in a row for tables that are to come with their rows: the session's own until then.
+    /// Reserves consecutive ids for tables that will be published together with their rows. The tables are
+    /// private to this session until then.
     pub(crate) async fn claim_tables(&self, count: usize) -> Result<ClaimedTables> {
         let catalog = &self.engine.catalog;
         let first = catalog.new_private_tables(&self.txn.session_id(), count).await?;
@@ -167,7 +175,7 @@ impl SessionContext {
         })
     }
 
-    /// Whether there was such a table.
+    /// Drops a private table and returns whether it existed.
     async fn drop_own(&mut self, database: &str, name: &str) -> bool {
         let Some(at) = self.own_tables.position(database, name) else {
             return false;
@@ -178,7 +186,8 @@ impl SessionContext {
         true
     }
 
-    /// Removes the rows of tables that are gone, once no transaction may write any more of them.
+    /// Deletes the rows of dropped private tables. Does nothing while a transaction is open, because the
+    /// transaction may still write to them.
     pub(crate) async fn purge_own(&mut self) {
         if self.own_tables.dropped.is_empty() || self.txn.in_transaction() {
             return;
@@ -190,7 +199,8 @@ impl SessionContext {
         }
     }
 
-    /// The session ends, or begins anew; its transaction is over.
+    /// Drops all private tables when the session is closed or reset. The session's transaction must already
+    /// have ended.
     pub(crate) async fn drop_all_own(&mut self) {
         let all = std::mem::take(&mut self.own_tables.tables);
         self.own_tables
@@ -200,8 +210,11 @@ impl SessionContext {
     }
 }
 
-/// Removes tables of sessions that are no more: each node its own, the owner those of nodes that are gone. What nobody has is
-/// removed at the second look: it may just be being made.
+/// Removes private tables whose session has ended. Each node removes its own, and the DDL owner removes those
+/// of dead nodes.
+///
+/// A table is removed only when two consecutive passes find it abandoned, because on the first pass it may
+/// still be in the process of being created.
 pub(crate) async fn remove_abandoned(engine: &Engine) -> Result<()> {
     let catalog = &engine.catalog;
     let tables = catalog.private_tables().await?;

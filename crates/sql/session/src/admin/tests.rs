@@ -1,4 +1,5 @@
-//! ADMIN and schema changes over a real node: parsing, rights, jobs, checks, KILL.
+//! Tests ADMIN statements and schema changes on a real node: parsing, privileges, jobs, table checks and
+//! KILL.
 
 use std::time::Duration;
 
@@ -210,7 +211,7 @@ async fn rights_are_asked_for() {
     node.stop().await;
 }
 
-/// Against F463 of docs/faults.md.
+/// KILL must cancel the schema change job. A client disconnect ends only the wait, and the job continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_cancels_the_job_and_a_client_that_left_does_not() {
     let node = Node::open().await;
@@ -219,7 +220,8 @@ async fn kill_cancels_the_job_and_a_client_that_left_does_not() {
     let view = node.engine.catalog.view();
     let id = view.table("test", "t").unwrap().id;
     for (reason, expected) in [(StopReason::Killed, 8214), (StopReason::ClientGone, 1317)] {
-        // Another connection's transaction uses the table: the job has to wait for it.
+        // Simulate another connection's transaction on the table, so that the job blocks on the metadata
+        // lock.
         let mut pins = node.engine.catalog.pins(77, "other");
         assert!(matches!(
             pins.pin(&node.engine.catalog.view(), id, true),
@@ -241,7 +243,7 @@ async fn kill_cancels_the_job_and_a_client_that_left_does_not() {
             if reason == StopReason::ClientGone {
                 return alter.await.unwrap();
             }
-            // A cancelled job still waits for whoever uses what it rolls back.
+            // The rollback of a cancelled job also waits for transactions that use the table.
             tokio::time::sleep(Duration::from_millis(50)).await;
             pins.clear();
             alter.await.unwrap()

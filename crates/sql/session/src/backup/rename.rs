@@ -1,4 +1,5 @@
-//! What is restored beside what it is a copy of: its names are its own, and it does not lean on the original.
+//! Renames restored objects so that a copy can coexist with the original. The copy gets distinct constraint
+//! names, and its references are redirected away from the original.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use super::database_of;
 use crate::context::SessionContext;
 use crate::ddl_translate::with_sequences_of;
 
-/// `TO`: another name for the only database, or the only table.
+/// Applies the `TO` clause of RESTORE, which renames the single restored database or table.
 pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut Manifest) -> Result<()> {
     let (Some(to), Some(only)) = (&backup.to, manifest.databases.first_mut()) else {
         return Ok(());
@@ -44,7 +45,8 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
         }
     }
     if let Some(view) = &mut table.view {
-        // The old names stay for where its text has them.
+        // Keep the entries under the old database name too, because the view's SQL text may still use that
+        // name.
         let known = view.known_columns.clone().into_iter();
         view.known_columns.extend(known.filter_map(|(name, columns)| {
             let table = name.strip_prefix(&from.lower)?.strip_prefix('.')?;
@@ -65,7 +67,8 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
     Ok(())
 }
 
-/// Names of foreign keys are unique within a database: one that another table has gives way to one that is made.
+/// Gives a generated name to each restored foreign key whose name an existing table already uses. Foreign key
+/// names must be unique within a database.
 pub(super) fn free_constraint_names(ctx: &mut SessionContext, manifest: &mut Manifest) {
     let view = ctx.engine.catalog.view();
     for database in &mut manifest.databases {

@@ -1,4 +1,4 @@
-//! ALTER TABLE: its clauses as actions, in the order they stand.
+//! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_ddl::schema::{SubJob, begin_alter, goes_through_rows};
@@ -96,7 +96,7 @@ pub(super) fn alter_table(
     if online.algorithm.as_deref() == Some("INSTANT")
         && let Some(table) = ctx.table(&target)
     {
-        // What is wrong with it is the job's to say.
+        // Do a dry run on a copy of the table. Errors are ignored here because the job reports them.
         let mut table = TableInfo::clone(table);
         let begun = begin_alter(&mut table, 0, &actions, "UTC").map(|(subjobs, _)| subjobs);
         let checks_rows = |s: &SubJob| s.added_index().is_some() || s.added_foreign_key().is_some();
@@ -114,8 +114,8 @@ pub(super) fn alter_table(
     })
 }
 
-/// A foreign key may refer to its own table by the name that the statement gives it. The job knows the table by its old
-/// name until the end, and then renames the reference too.
+/// Rewrites self-referencing foreign keys that use the table's new name from a RENAME clause in the same
+/// statement. The job uses the old name until its last step, which renames both the table and the reference.
 fn refer_to_renamed_table(target: &Target, actions: &mut [Action]) {
     let renamed = actions.iter().rev().find_map(|action| match action {
         Action::RenameTable(to) => Some(to.clone()),
@@ -130,7 +130,8 @@ fn refer_to_renamed_table(target: &Target, actions: &mut [Action]) {
     }
 }
 
-/// The table's default as the statement leaves it: columns that it defines get that, wherever they stand in it.
+/// Returns the table's default collation after the statement. All columns that the statement defines inherit
+/// this collation, regardless of clause order.
 fn new_collation(
     clauses: &[AlterAction],
     target: &Target,
@@ -152,13 +153,13 @@ fn beside_others() -> Error {
     Error::not_supported_yet("other partitions beside other changes of a table")
 }
 
-/// One ALTER TABLE while its clauses are read.
+/// The state of translating one ALTER TABLE statement, clause by clause.
 struct Altering<'a> {
     target: Target,
     column_ctx: ColumnContext,
     ctx: &'a TranslateContext<'a>,
     warnings: &'a mut Warnings,
-    /// What is asked for so far.
+    /// The actions of the clauses translated so far.
     actions: Vec<Action>,
     drops_primary_key: bool,
 }
@@ -229,7 +230,7 @@ impl Altering<'_> {
             AlterAction::Nothing => return Ok(()),
             AlterAction::Partitions(_) => return Err(beside_others()),
             AlterAction::RebuildPartitions(names) => {
-                // They are as if they were new anyway.
+                // Partitions never need rebuilding, so only validate the names.
                 let table = self.ctx.table(&self.target);
                 return table.map_or(Ok(()), |table| check_partitions_named(table, names, "REBUILD"));
             }
@@ -337,7 +338,8 @@ impl Altering<'_> {
         Ok(())
     }
 
-    /// `CONVERT TO CHARACTER SET`: the table's default, and all its texts. DEFAULT is that of the database.
+    /// Translates `CONVERT TO CHARACTER SET`, which changes the table's default and all its string columns.
+    /// DEFAULT means the database's character set.
     fn convert_charset(&mut self, options: &CharsetOptions) -> Result<()> {
         let database = self.ctx.collation_of(&self.target.schema.original);
         let collation = collation_said(options, self.ctx.collations(database))?;
@@ -362,7 +364,7 @@ impl Altering<'_> {
     }
 }
 
-/// The primary key goes by the name PRIMARY.
+/// Returns the action for DROP INDEX. The name PRIMARY refers to the primary key.
 pub(super) fn drop_index(name: &str, if_exists: bool) -> Action {
     if name.eq_ignore_ascii_case("PRIMARY") {
         return Action::DropPrimaryKey;
@@ -373,7 +375,7 @@ pub(super) fn drop_index(name: &str, if_exists: bool) -> Action {
     }
 }
 
-/// The public column of an existing table.
+/// Looks up a public column of an existing table by name.
 fn existing_column(ctx: &TranslateContext<'_>, target: &Target, name: &str) -> Option<ColumnInfo> {
     let lower = Name::new(name).lower;
     let mut columns = ctx.table(target)?.public_columns();

@@ -1,4 +1,4 @@
-//! Column definitions: from what is written to `ColumnInfo`, with MySQL's limits.
+//! Translates column definitions into `ColumnInfo` and enforces MySQL's limits.
 
 use std::ops::ControlFlow;
 
@@ -12,17 +12,18 @@ use ilmenite_parser::{CheckDef, ColumnDef, expression_text};
 
 use super::field_type::{CollationDefaults, field_type};
 
-/// What a definition may refer to.
+/// The session and table settings that a column definition depends on.
 pub(super) struct ColumnContext {
-    /// For string columns that do not say.
+    /// The defaults for string columns that specify no collation.
     pub collations: CollationDefaults,
     pub dates: DateFlags,
     pub zone: jiff::tz::TimeZone,
-    /// The current one, for the names of sequences.
+    /// The current database, used to qualify sequence names.
     pub database: Option<String>,
 }
 
-/// The column as the catalog keeps it. Key flags are not set: they follow from the table's keys.
+/// Builds the catalog's representation of a column. Key flags are not set here, because they are derived from
+/// the table's indexes.
 pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<ColumnInfo> {
     let mut field_type = field_type(&def.name, &def.data_type, ctx.collations)?;
     let numeric = field_type.is_integer() || matches!(field_type.tp, TypeCode::Float | TypeCode::Double);
@@ -82,7 +83,8 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
     })
 }
 
-/// What the column is computed from, and that nothing else gives it values.
+/// Translates the generation expression of a column, and rejects DEFAULT, AUTO_INCREMENT and ON UPDATE on a
+/// generated column.
 fn generated(def: &ColumnDef) -> Result<Generated> {
     let Some(generated) = &def.generated else {
         return Ok(Generated::default());
@@ -106,7 +108,8 @@ fn generated(def: &ColumnDef) -> Result<Generated> {
     })
 }
 
-/// The constraint as the job takes it: a column's own may read that column alone.
+/// Converts a CHECK definition to the form that the DDL job expects. A column-level constraint may refer only
+/// to its own column.
 pub(super) fn check_info(def: &CheckDef) -> CheckInfo {
     CheckInfo {
         id: 0,
@@ -120,18 +123,18 @@ pub(super) fn check_info(def: &CheckDef) -> CheckInfo {
     }
 }
 
-/// A default as given.
+/// The DEFAULT clause of a column definition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ColumnDefault {
     None,
     Null,
-    /// The value as text, as the column's type prints it; a TIMESTAMP in UTC.
+    /// A constant, formatted as the column's type prints it. A TIMESTAMP is in UTC.
     Literal(String),
-    /// Evaluated for every row.
+    /// An expression that is evaluated for each inserted row.
     Expression(String),
 }
 
-/// The fractional digits asked for when the expression is CURRENT_TIMESTAMP or another name of it.
+/// Returns the fractional seconds precision if the expression is CURRENT_TIMESTAMP or one of its synonyms.
 fn current_timestamp(expr: &sql::Expr) -> Option<u64> {
     let sql::Expr::Function(function) = expr else {
         return match expr {
@@ -164,7 +167,7 @@ fn is_now(name: &str) -> bool {
         .any(|known| name.eq_ignore_ascii_case(known))
 }
 
-/// Checks a default against the column's type; 1067 when it does not fit.
+/// Validates a default value against the column's type. Fails with error 1067 if the value does not fit.
 pub(super) fn default_of(
     column: &str,
     expr: &sql::Expr,
@@ -207,12 +210,12 @@ pub(super) fn default_of(
     let has_characters = matches!(field_type.tp, TypeCode::Enum | TypeCode::Set)
         || field_type.is_string() && !field_type.is_binary_string();
     let bytes = match (&bytes, field_type.tp) {
-        // A number for a BIT is its value; a string, its bytes.
+        // A BIT column takes a number by its value and a string by its bytes.
         (Literal::Number(digits), TypeCode::Bit) => {
             let number: u64 = digits.parse().map_err(|_| invalid())?;
             number.to_be_bytes().to_vec()
         }
-        // The text '0' is the year 2000.
+        // The number 0 means the year 0000, but would parse as the string '0', which means 2000.
         (Literal::Number(digits), TypeCode::Year) if digits.bytes().all(|digit| digit == b'0') => {
             b"0000".to_vec()
         }
@@ -229,7 +232,7 @@ pub(super) fn default_of(
         {
             charset.decode(bytes).into_owned()
         }
-        // Bytes are taken for the column's own.
+        // Raw bytes are interpreted in the column's character set.
         (Literal::Introduced(bytes, _) | Literal::Binary(bytes), _) if has_characters => {
             field_type.charset().decode(bytes).into_owned()
         }
@@ -241,7 +244,7 @@ pub(super) fn default_of(
                 .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
                 .map_err(|_| invalid())?,
         ),
-        // FLOAT(M,D) has a range and digits of its own.
+        // Apply the range and rounding of FLOAT(M,D) and DOUBLE(M,D).
         number @ (Datum::Float(_) | Datum::Double(_)) => {
             let strict = EvalContext::new(StatementFacts {
                 writes: true,
@@ -259,7 +262,8 @@ fn is_next_value(expr: &sql::Expr) -> bool {
     matches!(expr, sql::Expr::Function(function) if function.name.to_string().eq_ignore_ascii_case("nextval"))
 }
 
-/// Names the sequence in full: the text is read in other databases.
+/// Qualifies the sequence name in a NEXTVAL call, because the default may be evaluated while another database
+/// is current.
 fn name_sequence(function: &mut sql::Function, ctx: &ColumnContext) {
     function.name = sql::ObjectName::from(vec![sql::Ident::new("nextval")]);
     if let sql::FunctionArguments::List(list) = &mut function.args
@@ -279,7 +283,7 @@ fn name_sequence(function: &mut sql::Function, ctx: &ColumnContext) {
     }
 }
 
-/// The expression as text, in which sequences have their databases.
+/// Returns the SQL text of a default expression, with every sequence name qualified by its database.
 fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
     let mut expr = expr.clone();
     let _ = sql::visit_expressions_mut(&mut expr, |expr| {
@@ -293,13 +297,13 @@ fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
     expression_text(&expr)
 }
 
-/// A default's text, with the sequences of database `to` in the place of those of `from`.
+/// Rewrites a default expression so that references to sequences in database `from` refer to database `to`.
 pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<String> {
     if !default.contains("nextval(") {
         return Ok(default.to_owned());
     }
     let mut expr = ilmenite_parser::parse_expression(default)?;
-    // Defaults read no columns: nothing else has a name of two parts.
+    // Defaults cannot refer to columns, so every two-part name is a sequence.
     let _ = sql::visit_expressions_mut(&mut expr, |expr| {
         if let sql::Expr::CompoundIdentifier(parts) = expr
             && let [database, _] = &mut parts[..]
@@ -315,13 +319,13 @@ pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<
 enum Literal {
     Number(String),
     Text(Vec<u8>),
-    /// Bytes, and the character set that they are said to be of.
+    /// A string with a character set introducer, such as `_latin1'a'`.
     Introduced(Vec<u8>, &'static Charset),
-    /// Hexadecimal digits or bits: a number to a column of numbers.
+    /// A hexadecimal or bit literal. A numeric column interprets it as a number.
     Binary(Vec<u8>),
 }
 
-/// A literal's text; `Some(None)` for NULL, `None` for what is no literal.
+/// Extracts a literal's value. Returns `Some(None)` for NULL and `None` if the expression is not a literal.
 fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
     use sql::Value;
     let found = match expr {
@@ -351,7 +355,8 @@ fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
             }
         }
         sql::Expr::TypedString(typed) => return literal(&sql::Expr::Value(typed.value.clone())),
-        // Behind an introducer digits spell a string; one whose bytes are no text comes so, too.
+        // After an introducer, a hexadecimal or bit literal is a string. A string that is not valid UTF-8
+        // also reaches this point in that form.
         sql::Expr::Prefixed { prefix, value } => match literal(value)? {
             Some(Literal::Text(bytes) | Literal::Binary(bytes)) => {
                 Literal::Introduced(bytes, Charset::by_name(prefix.value.trim_start_matches('_'))?)

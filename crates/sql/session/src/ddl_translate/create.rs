@@ -1,4 +1,4 @@
-//! CREATE TABLE.
+//! Translates CREATE TABLE.
 
 use ilmenite_catalog::{Checks, ColumnInfo, TableInfo};
 use ilmenite_ddl::{CreateTable as NewTable, DdlStatement, IndexPart, IndexSpec};
@@ -13,7 +13,7 @@ use crate::context::Warnings;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CreateTable, TableOptions};
 
-/// `selected`: the columns of a query whose rows the table gets.
+/// Translates CREATE TABLE. For CREATE TABLE … SELECT, `selected` holds the query's output columns.
 pub(super) fn create_table(
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
@@ -104,7 +104,9 @@ pub(super) fn create_table(
     })))
 }
 
-/// Columns that are only defined come first; one that is selected too stands where it is selected, as it is defined.
+/// Merges the defined and selected columns of CREATE TABLE … SELECT. Columns that are only defined come
+/// first. A column that is both defined and selected keeps its definition and takes its position in the
+/// select list.
 fn with_selected(mut defined: Vec<ColumnInfo>, selected: Vec<ColumnInfo>) -> Vec<ColumnInfo> {
     let mut behind = Vec::with_capacity(selected.len());
     for column in selected {
@@ -141,7 +143,8 @@ fn refuse_unsupported(create: &CreateTable) -> Result<()> {
     Ok(())
 }
 
-/// What `tidb_enable_clustered_index` says of a primary key that does not say itself.
+/// Returns whether `tidb_enable_clustered_index` makes a primary key clustered when the key has no CLUSTERED
+/// or NONCLUSTERED clause. `None` leaves the default.
 fn clustered_by_default(
     ctx: &TranslateContext<'_>,
     primary: &IndexSpec,

@@ -1,24 +1,26 @@
-//! The type of a column: from its name, lengths and character set to what the catalog keeps, with MySQL's limits.
+//! Translates a column's type name, length and character set into the catalog's `FieldType`, and enforces
+//! MySQL's limits.
 
 use ilmenite_types::{Charset, Collation, FieldFlags, FieldType, TypeCode};
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, DataType, TypeName};
 
-/// Bytes a VARCHAR's or VARBINARY's values may have.
+/// The maximum length of a VARCHAR or VARBINARY value, in bytes.
 const MAX_VARCHAR_BYTES: u64 = 65535;
 const MAX_FSP: u64 = 6;
 
-/// What is meant where no collation is said.
+/// The collations to use when a definition specifies none.
 #[derive(Clone, Copy)]
 pub(super) struct CollationDefaults {
-    /// Where no character set is said either: that of the table, the database or the server.
+    /// The default collation of the enclosing table, database or server. It applies when no character set is
+    /// specified either.
     pub inherited: Collation,
-    /// `default_collation_for_utf8mb4`
+    /// The value of `default_collation_for_utf8mb4`.
     pub utf8mb4: Collation,
 }
 
-/// The collation meant by a character set and a collation, each allowed to be missing.
+/// Resolves optional CHARACTER SET and COLLATE clauses to a collation.
 pub(super) fn collation_said(said: &CharsetOptions, defaults: CollationDefaults) -> Result<Collation> {
     collation_of(said.charset.as_deref(), said.collate.as_deref(), defaults)
 }
@@ -35,7 +37,7 @@ fn collation_of(
         .map(|name| Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name)))
         .transpose()?;
     match (charset, collation) {
-        // An older schema may name what no longer is.
+        // A schema written by an older version may name a collation that is no longer supported.
         (None, None) if !defaults.inherited.is_known() => {
             Err(Error::unknown_collation(defaults.inherited.name()))
         }
@@ -48,7 +50,7 @@ fn collation_of(
     }
 }
 
-/// The type of a column as the catalog keeps it. `defaults`: for string columns that do not say a collation.
+/// Builds the catalog's type for a column. `defaults` applies to string columns that specify no collation.
 pub(super) fn field_type(
     column: &str,
     data_type: &DataType,
@@ -123,7 +125,8 @@ pub(super) fn field_type(
     Ok(ft)
 }
 
-/// What the type is by its character set too: a text that is binary is a BLOB.
+/// Returns the effective type name. CHARACTER SET binary turns a character type into its binary counterpart,
+/// such as TEXT into BLOB.
 fn name_of(data_type: &DataType) -> TypeName {
     use TypeName as T;
     let charset = data_type.charset.as_deref();
@@ -141,7 +144,7 @@ fn name_of(data_type: &DataType) -> TypeName {
     }
 }
 
-/// The display width of an integer that does not say.
+/// Returns the default display width of an integer type.
 fn digits(tp: TypeCode, unsigned: bool) -> i32 {
     match (tp, unsigned) {
         (TypeCode::Tiny, false) => 4,
@@ -170,7 +173,8 @@ fn float(column: &str, data_type: &DataType, ft: &mut FieldType) -> Result<()> {
     Ok(())
 }
 
-/// A TEXT or BLOB with a length is the smallest that holds it.
+/// Returns the type code for a type name. A TEXT or BLOB with a length becomes the smallest type that can
+/// hold that length.
 fn type_code(
     column: &str,
     name: TypeName,
@@ -238,7 +242,7 @@ fn precision_and_scale(column: &str, data_type: &DataType, max_m: u64, max_d: u6
     Ok(())
 }
 
-/// Characters that a VARCHAR of that collation may have.
+/// Returns the maximum length, in characters, of a VARCHAR with this collation.
 pub(super) fn max_varchar(collation: Collation) -> u64 {
     MAX_VARCHAR_BYTES / u64::from(collation.charset().max_len)
 }
@@ -309,7 +313,8 @@ fn string_type(
     Ok(())
 }
 
-/// The members of an ENUM or SET: trailing spaces dropped, none twice, none of a SET with a comma.
+/// Returns the members of an ENUM or SET without trailing spaces. Rejects duplicates, and SET members that
+/// contain a comma.
 fn members(column: &str, kind: &str, data_type: &DataType, collation: Collation) -> Result<Vec<String>> {
     let members: Vec<String> = data_type
         .members

@@ -1,4 +1,4 @@
-//! Definitions of foreign keys.
+//! Translates foreign key definitions.
 
 use ilmenite_catalog::{Name, ReferentialAction};
 use ilmenite_ddl::{ForeignKeySpec, TableName as Target};
@@ -7,7 +7,8 @@ use ilmenite_parser::{ForeignKeyDef, ReferenceAction, TableName};
 
 use super::TranslateContext;
 
-/// `earlier`: keys of the table that stand before all that the definition counts. `of`: the table that has it.
+/// Translates a foreign key of the table `of`. `earlier` is the number of column-level indexes, which precede
+/// the table-level indexes that `def.keys_before` counts.
 pub(super) fn foreign_key(
     def: &ForeignKeyDef,
     earlier: usize,

@@ -1,4 +1,4 @@
-//! Definitions of indexes.
+//! Translates index definitions.
 
 use ilmenite_catalog::Name;
 use ilmenite_ddl::{IndexPart, IndexSpec};
@@ -8,7 +8,8 @@ use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef, parse_expres
 use ilmenite_types::Collation;
 use sqlparser::ast::{DataType, Expr as Ast};
 
-/// The key a column's own definition asks for, and CLUSTERED or NONCLUSTERED when said.
+/// Returns the index implied by PRIMARY KEY or UNIQUE in a column definition, and its CLUSTERED or
+/// NONCLUSTERED setting if one is given.
 pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
     if !def.primary && !def.unique {
         return None;
@@ -34,7 +35,8 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
     Some((index, def.clustered.filter(|_| def.primary)))
 }
 
-/// A part of the primary key that is not said to be NOT NULL becomes it; one that is said to be NULL is refused.
+/// Rejects primary key columns that are explicitly declared NULL. Columns without a declaration implicitly
+/// become NOT NULL.
 pub(super) fn check_primary_parts<'d>(
     primary: &IndexSpec,
     mut columns: impl Iterator<Item = &'d ColumnDef>,
@@ -49,10 +51,11 @@ pub(super) fn check_primary_parts<'d>(
     }
 }
 
-/// `CAST(… AS CHAR)` is of the connection's collation, in an index as in the queries that are to use it: so that is said.
+/// Adds an explicit COLLATE to an index expression of the form `CAST(… AS CHAR)`. The cast takes the
+/// connection's collation, and the index must record it to match the same expression in queries.
 fn with_collation(text: &str, collation: Collation) -> Result<String> {
     let is_cast = match parse_expression(text)? {
-        // As the text is kept, it names a character set.
+        // In the normalized expression text, the cast always names a character set.
         Ast::Convert {
             data_type: Some(DataType::Char(_) | DataType::Character(_)),
             charset: Some(charset),
@@ -66,7 +69,7 @@ fn with_collation(text: &str, collation: Collation) -> Result<String> {
     })
 }
 
-/// `collation`: the connection's.
+/// Translates an index definition. `collation` is the connection's collation.
 pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSpec> {
     match def.kind {
         IndexKind::Fulltext => return Err(Error::not_supported_yet("FULLTEXT indexes")),

@@ -1,5 +1,8 @@
-//! Partitions of one width: `INTERVAL (…)` of PARTITION BY, and `FIRST` and `LAST PARTITION` of ALTER TABLE, as TiDB has them.
-//! Nothing remembers the width: it is seen from where partitions end. So the latter two serve every table that looks like it.
+//! Implements TiDB's interval partitioning: `INTERVAL (…)` in PARTITION BY, and `FIRST PARTITION` and
+//! `LAST PARTITION` in ALTER TABLE.
+//!
+//! The interval is not stored but inferred from the partition bounds. `FIRST PARTITION` and `LAST PARTITION`
+//! therefore work on any RANGE-partitioned table with suitable bounds.
 
 use ilmenite_catalog::{Name, PartitionDefinition, PartitionInfo};
 use ilmenite_error::{Error, Result};
@@ -8,7 +11,7 @@ use ilmenite_types::{DateFlags, Datum, FieldType, Time};
 
 pub(super) const MAX_PARTITIONS: u64 = 8192;
 
-/// Where a partition ends.
+/// The exclusive upper bound of a RANGE partition.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 enum End {
     Number(i128),
@@ -39,14 +42,14 @@ impl Width {
         }
     }
 
-    /// `None`: the second is not behind the first.
+    /// Returns the interval between two bounds, or `None` if `second` is not greater than `first`.
     fn between(first: End, second: End) -> Option<Width> {
         Some(match (first, second) {
             _ if second <= first => return None,
             (End::Number(first), End::Number(second)) => Width::Number(second - first),
             (End::Moment(first), End::Moment(second)) => {
                 let month = |time: &Time| i64::from(time.year()) * 12 + i64::from(time.month());
-                // The last days of months are whole months apart, too.
+                // The last days of two months also count as a whole number of months apart.
                 let months = month(&second) - month(&first);
                 match first.add_months(months) {
                     Ok(reached) if reached == second => Width::Months(months),
@@ -59,7 +62,7 @@ impl Width {
 }
 
 impl End {
-    /// So many widths behind this one. `None`: there is no such value.
+    /// Returns this bound advanced by `times` intervals, or `None` if the result is out of range.
     fn after(self, width: Width, times: i64) -> Option<End> {
         Some(match (self, width) {
             (End::Number(first), Width::Number(width)) => End::Number(first + width * i128::from(times)),
@@ -75,20 +78,21 @@ impl End {
     }
 }
 
-/// What says the value of a constant expression, as the catalog keeps it. Behind the expression: whose it is.
+/// A callback that evaluates a constant expression and returns the value in the catalog's text form. The
+/// second argument names the clause or partition, for error messages.
 pub(super) type ValueOf<'v> = &'v dyn Fn(&str, &str) -> Result<String>;
 
-/// Of a table that is, or is to be, divided by RANGE.
+/// Computes interval partitions for a table that is, or will be, partitioned by RANGE.
 pub(super) struct Intervals<'v> {
     pub value_of: ValueOf<'v>,
-    /// Of what is compared.
+    /// The type of the partitioning column or expression.
     pub ty: FieldType,
-    /// It is the only column of RANGE COLUMNS.
+    /// Whether the table uses RANGE COLUMNS with a single column, as opposed to an expression.
     pub is_column: bool,
 }
 
 impl Intervals<'_> {
-    /// `width`: positive.
+    /// Generates the partitions of an INTERVAL clause. `width` must be positive.
     pub(super) fn definitions(&self, by: &PartitionInterval, width: i64) -> Result<Vec<PartitionDefinition>> {
         let width = Width::given(width, by.unit);
         let first = self.given(&by.first, "FIRST PARTITION")?;
@@ -109,7 +113,8 @@ impl Intervals<'_> {
         Ok(made)
     }
 
-    /// FIRST PARTITION: the names of those before the one that ends there. That of NULL alone stays.
+    /// Returns the partitions that FIRST PARTITION drops: all before the partition whose bound is `end`,
+    /// except the NULL partition.
     pub(super) fn before(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<Name>> {
         let end = self.text(self.given(end, "FIRST PARTITION")?);
         let has_null = ends_at(&partition.definitions[0], &self.least());
@@ -129,7 +134,7 @@ impl Intervals<'_> {
         }
     }
 
-    /// LAST PARTITION: those that are missing up to there.
+    /// Returns the partitions that LAST PARTITION adds to extend the table up to the bound `end`.
     pub(super) fn up_to(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<PartitionDefinition>> {
         let last = self.given(end, "LAST PARTITION")?;
         let mut known = &partition.definitions[..];
@@ -161,7 +166,7 @@ impl Intervals<'_> {
         }
     }
 
-    /// From the first to the last, both included.
+    /// Returns all bounds from `first` to `last`, inclusive, spaced by `width`.
     fn ends(&self, first: End, width: Width, last: End) -> Result<Vec<End>> {
         let mut ends = vec![first];
         let mut reached = first;
@@ -187,7 +192,8 @@ impl Intervals<'_> {
         definition(&format!("P_LT_{}", text.trim_matches('\'')), text)
     }
 
-    /// Where the partition ends that has NULL alone.
+    /// Returns the bound of the NULL partition. It is the type's minimum value, so the partition holds only
+    /// NULL.
     fn least(&self) -> String {
         match self.is_column {
             _ if self.ty.is_time() => {
@@ -204,7 +210,7 @@ impl Intervals<'_> {
         self.end(&(self.value_of)(expression, of)?)
     }
 
-    /// From what the catalog has.
+    /// Parses a bound from the catalog's text form.
     fn end(&self, text: &str) -> Result<End> {
         if let Ok(number) = text.parse() {
             return Ok(End::Number(number));
@@ -215,7 +221,7 @@ impl Intervals<'_> {
         }
     }
 
-    /// As the catalog has it.
+    /// Formats a bound in the catalog's text form.
     fn text(&self, end: End) -> String {
         match end {
             End::Number(number) => number.to_string(),

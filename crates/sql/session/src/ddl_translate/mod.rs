@@ -1,4 +1,5 @@
-//! Schema changes: from the statement as parsed to what `ddl` is asked for, with the checks that need no table.
+//! Translates parsed DDL statements into requests for the `ddl` crate, and performs the checks that do not
+//! depend on the table's state.
 
 mod alter;
 mod column;
@@ -38,23 +39,24 @@ use create::create_table;
 use field_type::{CollationDefaults, collation_said};
 use index::index_spec;
 
-/// What translation needs to know of the session and the schema.
+/// The session settings and schema that DDL translation depends on.
 pub(crate) struct TranslateContext<'a> {
     pub database: Option<&'a str>,
     pub view: &'a SchemaView,
     pub own_tables: &'a OwnTables,
-    /// `collation_server`.
+    /// The value of `collation_server`.
     pub server_collation: Collation,
-    /// `default_collation_for_utf8mb4`.
+    /// The value of `default_collation_for_utf8mb4`.
     pub utf8mb4_collation: Collation,
     pub connection_collation: Collation,
     pub dates: DateFlags,
     pub now: jiff::Timestamp,
     pub time_zone: &'a TimeZone,
-    /// `tidb_enable_clustered_index` OFF, or INT_ONLY.
+    /// The value of `tidb_enable_clustered_index`: ON, OFF or INT_ONLY.
     pub clustered_index: &'a str,
     pub require_primary_key: bool,
-    /// Without `NO_ENGINE_SUBSTITUTION`: a table of an engine that nobody knows is made as others are.
+    /// Whether an unknown storage engine is replaced by the default engine. True unless `sql_mode` has
+    /// `NO_ENGINE_SUBSTITUTION`.
     pub engine_substitution: bool,
 }
 
@@ -74,7 +76,7 @@ impl TranslateContext<'_> {
         }
     }
 
-    /// Of a table with this collation.
+    /// Returns the context for translating the columns of a table whose default collation is `collation`.
     fn columns(&self, collation: Collation) -> ColumnContext {
         ColumnContext {
             collations: self.collations(collation),
@@ -84,7 +86,7 @@ impl TranslateContext<'_> {
         }
     }
 
-    /// The default of a database; the server's where there is no such database.
+    /// Returns the database's default collation, or the server's default if the database does not exist.
     fn collation_of(&self, database: &str) -> Collation {
         self.view
             .schema(database)
@@ -98,7 +100,8 @@ impl TranslateContext<'_> {
             .find(&target.schema.original, &target.table.original)
     }
 
-    /// That which ALTER TABLE means by the name: a temporary one hides another.
+    /// Resolves a table name as ALTER TABLE does: a temporary table shadows a permanent table of the same
+    /// name.
     fn table(&self, target: &Target) -> Option<&TableRef> {
         let of_schema = || self.view.table(&target.schema.original, &target.table.original);
         self.own_table(target).or_else(of_schema)
@@ -129,7 +132,8 @@ fn recover(what: &Recover, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
     })
 }
 
-/// What `ddl` is to do. Clauses that are understood and change nothing leave a warning.
+/// Translates a parsed DDL statement into a request for the `ddl` crate. Clauses that are accepted but
+/// ignored add a warning.
 pub(crate) fn translate(
     ddl: &Ddl,
     ctx: &TranslateContext<'_>,
@@ -165,7 +169,7 @@ pub(crate) fn translate(
             tables: tables.iter().map(|t| ctx.target(t)).collect::<Result<_>>()?,
             if_exists: *if_exists,
         },
-        // It is planned first: `view`.
+        // CREATE VIEW must plan its query first, so the `view` module handles it.
         Ddl::CreateView(_) => return Err(Error::bug("CREATE VIEW needs a session")),
         Ddl::DropViews { views, if_exists } => DdlStatement::DropViews {
             views: views.iter().map(|view| ctx.target(view)).collect::<Result<_>>()?,
@@ -233,8 +237,8 @@ fn alter_database(
     })
 }
 
-/// ALGORITHM and LOCK promise things: what cannot be kept is refused, what can is accepted. Who allows a copy of the table gets
-/// the change without one, and is told so.
+/// Validates the ALGORITHM and LOCK clauses, and rejects those whose guarantee cannot be met. ALGORITHM=COPY
+/// is accepted with a warning, and the change runs in place.
 fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warnings) -> Result<()> {
     match online.algorithm.as_deref() {
         Some("COPY") if online.lock.as_deref() == Some("NONE") => {
@@ -266,7 +270,8 @@ fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warn
     }
 }
 
-/// What other servers have: their tables are made like ours, with a warning.
+/// Storage engines of other MySQL-compatible servers. A table that names one is created as an ordinary table,
+/// with a warning.
 const OTHER_ENGINES: &[&str] = &[
     "MyISAM",
     "Aria",

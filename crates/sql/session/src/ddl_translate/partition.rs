@@ -1,5 +1,5 @@
-//! PARTITION BY: from what is written to `PartitionInfo`. Values are computed now, as the session sees them; whether the table can be
-//! divided so is the job's to say.
+//! Translates PARTITION BY into `PartitionInfo`. Partition values are evaluated here, with the session's
+//! settings. The DDL job checks whether the table can be partitioned that way.
 
 use ilmenite_catalog::{
     ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind, TableInfo, TableRef,
@@ -16,7 +16,7 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use super::TranslateContext;
 use super::interval::{Intervals, MAX_PARTITIONS, ValueOf};
 
-/// `columns`: of the table.
+/// Translates a PARTITION BY clause for a table with the given `columns`.
 pub(super) fn partition_info(
     by: &PartitionBy,
     columns: &[ColumnInfo],
@@ -80,7 +80,7 @@ pub(super) fn partition_change(
         PartitionChange::Spread(count) => return Ok(NewPartitions::Spread(*count, Vec::new())),
         PartitionChange::Coalesce(count) => return Ok(NewPartitions::Coalesce(*count)),
         PartitionChange::Divide(by, _) => {
-            // Of a table that is not there the job says so.
+            // Return a placeholder change. The job reports that the table does not exist.
             let Some(table) = table else {
                 return Ok(NewPartitions::Unite);
             };
@@ -94,7 +94,8 @@ pub(super) fn partition_change(
             validates,
         } => {
             let with = ctx.target(with)?;
-            // The job would take the table that it hides.
+            // The job cannot see temporary tables, and would exchange with the permanent table of the same
+            // name.
             if ctx.own_table(&with).is_some() {
                 return Err(Error::exchange_with_temporary(&with.table));
             }
@@ -108,7 +109,7 @@ pub(super) fn partition_change(
         PartitionChange::First(_) | PartitionChange::Last(_) => &[],
     };
     let Some((table, partition)) = table.and_then(|table| Some((table, table.partition.as_ref()?))) else {
-        // The job says what is wrong.
+        // Return a placeholder change. The job reports that the table is missing or not partitioned.
         return Ok(NewPartitions::Add(Vec::new()));
     };
     let by_columns = partition.expression.is_empty() && partition.kind != PartitionKind::Key;
@@ -137,7 +138,8 @@ pub(super) fn partition_change(
             NewPartitions::Spread(0, new)
         }
         _ => match partition.definitions.iter().find(|one| one.takes_others()) {
-            // It may have rows that belong to the new ones.
+            // The catch-all partition may hold rows that belong in the new partitions, so it must be
+            // reorganized.
             Some(rest) => {
                 let anew = PartitionDefinition {
                     id: 0,
@@ -150,7 +152,8 @@ pub(super) fn partition_change(
     })
 }
 
-/// Those that maintenance is asked of: the table has them, each is named once. `what`: is being done, or to which table.
+/// Checks that every partition named in a maintenance statement exists and is named only once. `what` is the
+/// operation or table name to show in the error.
 pub(crate) fn check_partitions_named(table: &TableInfo, names: &[String], what: &str) -> Result<()> {
     let partition = table.partition.as_ref().ok_or_else(Error::not_partitioned)?;
     let mut found: Vec<_> = names.iter().map(|name| partition.find(name)).collect();
@@ -175,7 +178,7 @@ fn types_of(names: &[Name], columns: &[ColumnInfo]) -> Result<Vec<FieldType>> {
 
 struct Values<'c> {
     kind: PartitionKind,
-    /// Of COLUMNS forms.
+    /// The column types for RANGE COLUMNS and LIST COLUMNS. `None` for other partitioning methods.
     types: Option<Vec<FieldType>>,
     ctx: &'c TranslateContext<'c>,
 }
@@ -224,7 +227,7 @@ impl Values<'_> {
                 for tuple in tuples {
                     definition.in_values.push(self.tuple(tuple, &def.name)?);
                 }
-                // As MySQL has it: NULL first.
+                // Put NULL first, as MySQL does.
                 let is_null = |tuple: &Vec<String>| matches!(&tuple[..], [only] if only == "NULL");
                 definition.in_values.sort_by_key(|tuple| !is_null(tuple));
             }
@@ -261,7 +264,7 @@ impl Values<'_> {
         values.iter().enumerate().map(text).collect()
     }
 
-    /// The value that a constant expression has now, as the catalog keeps it.
+    /// Evaluates a constant partition value and returns it in the catalog's text form.
     fn value(&self, text: &str, at: usize, partition: &str) -> Result<String> {
         let (value, ty) = self.evaluate(text)?;
         let is_integer = matches!(value, Datum::Int(_) | Datum::UInt(_));
@@ -288,7 +291,8 @@ impl Values<'_> {
         })
     }
 
-    /// Partitions of one width. `expression`: what decides, where no column does; `columns`: of the table.
+    /// Prepares interval partitioning. `expression` is the partitioning expression, which is unused for RANGE
+    /// COLUMNS. `columns` are the table's columns.
     fn intervals<'v>(
         &self,
         expression: &str,

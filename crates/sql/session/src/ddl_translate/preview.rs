@@ -1,4 +1,5 @@
-//! EXPLAIN of a schema change: what it would do, how much that is, and who is in its way now.
+//! Implements EXPLAIN for schema changes. The output describes the work of a change, its estimated cost, and
+//! the jobs and transactions that would currently block it.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::own_tables::preview_own;
 use crate::statement::changed_plans;
 use crate::steering::Question;
 
-/// One thing that would happen, that it would take, or that it would wait for.
+/// One row of EXPLAIN output for a schema change: an effect, a resource estimate or a blocker.
 #[derive(Serialize, Default)]
 pub(crate) struct PreviewRow {
     pub change: String,
@@ -70,7 +71,8 @@ impl PreviewRow {
     }
 }
 
-/// Errors: whatever the change itself would be refused for.
+/// Returns the EXPLAIN rows for a schema change. Fails with the same error as the change itself if the change
+/// would be rejected.
 pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
     check_rights(ctx, ddl)?;
     let (mut rows, of_others) = Box::pin(preview_own(ctx, ddl)).await?;
@@ -91,7 +93,7 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
         settings: job_settings(ctx)?,
         statement,
     };
-    // It asks the store, which may be slow or away.
+    // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
     let preview = tokio::select! {
         biased;
         preview = ctx.engine.ddl.preview(&request) => preview?,
@@ -219,7 +221,8 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
     rows
 }
 
-/// Of a statement that changes nothing but indexes: which of them are superfluous, and which statements would run otherwise.
+/// Returns EXPLAIN rows for redundant indexes and for recorded statements whose plans would change. Returns
+/// no rows unless the statement changes only secondary indexes.
 async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Result<Vec<PreviewRow>> {
     let DdlStatement::AlterTable { table, actions } = statement else {
         return Ok(Vec::new());
@@ -259,12 +262,13 @@ async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Resul
     Ok(rows)
 }
 
-/// Indexes that another one begins with, where one of the two is new.
+/// Finds redundant indexes: non-unique indexes whose columns are a prefix of another index, where at least
+/// one of the two is new.
 fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
     let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
     let stands_for = |wider: &IndexInfo, index: &IndexInfo| {
         let serves = wider.state == SchemaState::Public && !wider.invisible && wider.condition.is_empty();
-        // Of two that are the same, the later one is too many.
+        // If two indexes are identical, the newer one is reported as redundant.
         let is_more = wider.columns.len() > index.columns.len() || wider.unique || wider.id < index.id;
         serves && is_more && wider.begins_with(index)
     };
@@ -288,7 +292,7 @@ fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
     found.collect()
 }
 
-/// For people: as exact as it is known.
+/// Formats a duration for display, with no more precision than an estimate has.
 fn span(seconds: f64) -> String {
     match seconds {
         ..0.95 => format!("{:.0} ms", (seconds * 100.0).ceil() * 10.0),
@@ -299,7 +303,8 @@ fn span(seconds: f64) -> String {
     }
 }
 
-/// Jobs of the same tables that come first, and transactions that use them on any node: each step waits until they are over.
+/// Lists the blockers of a schema change on `tables`: earlier jobs on the same tables, and open transactions
+/// on any node that use them. Each step of the change waits for those to finish.
 pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Result<Vec<PreviewRow>> {
     let waits = |change: String, info: String| PreviewRow::new(change, "waits for", info);
     let jobs = ctx.engine.ddl.jobs(0).await?.into_iter();
@@ -323,7 +328,7 @@ pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Re
             None => rows.push(waits(format!("node {node}"), "it does not answer".into())),
         }
     }
-    // This connection's own ends with the change.
+    // Skip this connection's own transaction, because DDL commits it implicitly.
     let open = open
         .into_iter()
         .filter(|open| open.connection_id != ctx.connection_id);

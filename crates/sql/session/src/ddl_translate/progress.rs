@@ -1,4 +1,5 @@
-//! How far a schema change is while its statement waits for it: for SHOW PROCESSLIST, and for clients that show it.
+//! Reports the progress of a schema change while its statement waits, for SHOW PROCESSLIST and for clients
+//! that display progress.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use ilmenite_executor::{ResultSink, StatementContext};
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// `work`, with something that has no end of its own done meanwhile.
+/// Runs `work` to completion while also polling `meanwhile`, a future that never finishes.
 pub(super) async fn beside<T>(
     work: impl Future<Output = T>,
     meanwhile: impl Future<Output = Infallible>,
@@ -20,18 +21,18 @@ pub(super) async fn beside<T>(
     }
 }
 
-/// From the job to the statement.
+/// Periodically copies the job's progress into the statement's context.
 pub(super) async fn follow(ddl: &Ddl, id: JobId, statement: &StatementContext) -> Infallible {
     loop {
         tokio::time::sleep(EVERY).await;
-        // A store that fails is for the wait itself to report.
+        // Ignore store errors here. The wait for the job reports them.
         if let Ok(Some(job)) = ddl.job(id).await {
             *statement.progress.build.lock() = job.progress.map(|build| (build.phase, build.percent));
         }
     }
 }
 
-/// From the statement to its client.
+/// Periodically sends the statement's progress to the client.
 pub(super) async fn report(statement: &StatementContext, sink: &mut dyn ResultSink) -> Infallible {
     loop {
         tokio::time::sleep(EVERY).await;

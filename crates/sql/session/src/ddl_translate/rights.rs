@@ -1,4 +1,4 @@
-//! Who may make which schema change.
+//! Privilege checks for schema changes.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AlterAction, CreateTable, Ddl, ForeignKeyDef, PartitionChange, Recover, TableName};
@@ -6,7 +6,7 @@ use ilmenite_planner::{Privilege, same_name, virtual_schema};
 
 use crate::context::SessionContext;
 
-/// Of both tables that EXCHANGE PARTITION names.
+/// The privileges that EXCHANGE PARTITION requires on both tables.
 const TO_EXCHANGE: [Privilege; 4] = [
     Privilege::Alter,
     Privilege::Insert,
@@ -14,8 +14,10 @@ const TO_EXCHANGE: [Privilege; 4] = [
     Privilege::Drop,
 ];
 
-/// A temporary table needs no rights. That holds only where `run_own` takes the name for it: everywhere else the name is that of
-/// the table behind it.
+/// Checks that the session has the privileges for a DDL statement.
+///
+/// Changing a temporary table requires no privileges. That exemption applies only where `run_own` resolves
+/// the name to the temporary table. Everywhere else the name refers to the permanent table that it shadows.
 pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
     let unless_own = |privilege: Privilege, table: &TableName| match is_own(ctx, table)? {
         true => Ok(()),
@@ -55,7 +57,8 @@ pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
         Ddl::Sequence(def) => on_table(ctx, Privilege::Create, &def.name),
         Ddl::Truncate(table) => unless_own(Privilege::Drop, table),
         Ddl::Recover(Recover::OfJob(_)) => ctx.check(Privilege::Super, "", ""),
-        // It comes back with its rows, perhaps under a name that gives others a right to them.
+        // Require the privileges of a rename, because the table returns with its rows, possibly under a name
+        // that grants other users access.
         Ddl::Recover(Recover::Table { table, to, .. }) => {
             let mut target = table.clone();
             target.name = to.clone().unwrap_or(target.name);
@@ -73,7 +76,7 @@ pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
             .try_for_each(|(from, to)| check_rename(ctx, from, to)),
         Ddl::AlterTable { table, actions, .. } if is_own(ctx, table)? => {
             actions.iter().try_for_each(|action| match action {
-                // Where it goes, it could as well have been made.
+                // Require the privilege to create a temporary table in the target database.
                 AlterAction::RenameTable(to) => {
                     let to = beside(table, to);
                     on_database(ctx, Privilege::CreateTemporaryTables, ctx.database_of(&to)?)
@@ -113,10 +116,10 @@ fn check_create(ctx: &SessionContext, create: &CreateTable) -> Result<()> {
     }
 }
 
-/// What it needs besides ALTER.
+/// Checks the privileges that an ALTER TABLE clause requires in addition to ALTER.
 fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -> Result<()> {
     match action {
-        // Its size tells how many rows meet the condition.
+        // A partial index requires SELECT, because its size reveals how many rows match the condition.
         AlterAction::AddIndex(index) if index.condition.is_some() => on_table(ctx, Privilege::Select, table),
         AlterAction::AddForeignKey(key) => check_references(ctx, table, key),
         AlterAction::Partitions(PartitionChange::Exchange { with, .. }) => {
@@ -131,7 +134,8 @@ fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -
     }
 }
 
-/// A foreign key tells which values its parent has, and keeps them from being deleted.
+/// Requires REFERENCES on the parent table, because a foreign key reveals the parent's key values and can
+/// block their deletion.
 fn check_references(ctx: &SessionContext, table: &TableName, key: &ForeignKeyDef) -> Result<()> {
     let parent = beside(table, &key.ref_table);
     let is_itself =
@@ -142,7 +146,7 @@ fn check_references(ctx: &SessionContext, table: &TableName, key: &ForeignKeyDef
     }
 }
 
-/// The old name needs ALTER and DROP, the new one CREATE and INSERT.
+/// Requires ALTER and DROP on the old name, and CREATE and INSERT on the new name.
 fn check_rename(ctx: &SessionContext, from: &TableName, to: &TableName) -> Result<()> {
     on_table(ctx, Privilege::Alter, from)?;
     on_table(ctx, Privilege::Drop, from)?;
@@ -150,7 +154,7 @@ fn check_rename(ctx: &SessionContext, from: &TableName, to: &TableName) -> Resul
     on_table(ctx, Privilege::Insert, to)
 }
 
-/// `name`, in the database of `table` unless it says another.
+/// Qualifies `name` with the database of `table`, unless `name` is already qualified.
 fn beside(table: &TableName, name: &TableName) -> TableName {
     TableName {
         database: name.database.clone().or_else(|| table.database.clone()),
@@ -174,7 +178,7 @@ fn on_table(ctx: &SessionContext, privilege: Privilege, table: &TableName) -> Re
     ctx.check(privilege, database, &table.name)
 }
 
-/// information_schema and its like belong to the server: 1044, whoever asks.
+/// Rejects changes to virtual schemas such as `information_schema` with error 1044, regardless of privileges.
 fn refuse_virtual(ctx: &SessionContext, database: &str) -> Result<()> {
     if virtual_schema(database).is_some() && !database.eq_ignore_ascii_case("mysql") {
         return Err(Error::db_access_denied(&ctx.user, &ctx.host, database));

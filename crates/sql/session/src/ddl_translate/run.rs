@@ -1,4 +1,4 @@
-//! Running a schema change: submission, the wait, and what the client is told.
+//! Executes a DDL statement: submits the job, waits for it and reports the result to the client.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{AlterAction, CreateTable, Ddl};
 
-/// Which irregular dates defaults may have.
+/// Returns which zero and invalid dates `sql_mode` allows in column defaults.
 pub(super) fn date_flags(mode: SqlMode) -> DateFlags {
     DateFlags {
         zero_date: !(mode.is_strict() && mode.has(SqlMode::NO_ZERO_DATE)),
@@ -34,8 +34,8 @@ pub(super) fn date_flags(mode: SqlMode) -> DateFlags {
     }
 }
 
-/// Translates, submits and waits; with `ilmenite_ddl_async`, changes of tables answer with their job's id at once. The transaction
-/// before it has been committed.
+/// Translates a DDL statement, submits its job and waits for it. With `ilmenite_ddl_async`, ALTER TABLE
+/// returns the job id immediately. The caller has already committed the open transaction.
 pub(crate) async fn run(
     ctx: &mut SessionContext,
     ddl: &Ddl,
@@ -56,7 +56,7 @@ pub(crate) async fn run(
     if let DdlStatement::AlterTable { table, actions } = &statement
         && actions.is_empty()
     {
-        // Nothing that changes anything, but the table has to be there.
+        // No clause changes anything, so no job is needed, but the table must still exist.
         let (schema, name) = (&table.schema.original, &table.table.original);
         return match view.table(schema, name) {
             Some(_) => Ok(done(ctx, ddl)),
@@ -65,7 +65,8 @@ pub(crate) async fn run(
     }
     ctx.table_locks.check_ddl(&statement)?;
     if goes_on_alone(&statement)
-        // A job takes its session's locks for its own: that session must not write meanwhile.
+        // A job runs under its session's table locks, so a session that holds locks must wait and not write
+        // concurrently.
         && !ctx.table_locks.hold()
         && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON"
     {
@@ -90,12 +91,12 @@ pub(crate) async fn run(
     Ok(done(ctx, ddl))
 }
 
-/// What `ddl` is to do, by the session's variables.
+/// Translates a DDL statement into a request for the `ddl` crate, using the session's variables.
 pub(crate) fn translated(ctx: &mut SessionContext, ddl: &Ddl) -> Result<DdlStatement> {
     with_warnings(ctx, |ctx, warnings| translate(ddl, ctx, warnings))
 }
 
-/// The table that CREATE TABLE … SELECT makes, with the columns that are selected.
+/// Builds the table definition for CREATE TABLE … SELECT, including the `selected` columns.
 pub(crate) fn table_with(
     ctx: &mut SessionContext,
     create: &CreateTable,
@@ -119,7 +120,8 @@ fn with_warnings<T>(
     result
 }
 
-/// What the client is told: of a changed table, how many rows were copied, and that is none.
+/// Builds the OK response. For a table change it includes MySQL's count of copied rows, which is always
+/// reported as zero.
 fn done(ctx: &SessionContext, ddl: &Ddl) -> StatementOutcome {
     let changes_table = match ddl {
         Ddl::AlterTable { actions, .. } => !matches!(&actions[..], [AlterAction::RenameTable(_)]),
@@ -180,7 +182,7 @@ fn in_context<T>(
     })
 }
 
-/// What variables say about how a job is to run.
+/// Builds a job's settings from the session and global variables.
 pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
     let number = |name: &str| -> Result<u64> {
         let text = ctx.variable(name, Scope::Any)?;
@@ -188,7 +190,8 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
             .map_err(|_| Error::bug(format!("{name} is '{text}'")))
     };
     let globals = &ctx.engine.globals;
-    // Object storage is used by distributed tasks, over sorted ingest: with either off, sorting is local.
+    // Global sort through object storage requires both distributed tasks and fast reorg (sorted ingest). If
+    // either is off, the sort is local.
     let through_storage = globals.flag("tidb_enable_dist_task") && globals.flag("tidb_ddl_enable_fast_reorg");
     let cloud_storage_uri = if through_storage {
         globals.get("tidb_cloud_storage_uri").to_string()
@@ -223,8 +226,11 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
     })
 }
 
-/// A name that means `zone` on every node. There is none if it changes its clocks, and `TZ` is a rule or /etc/localtime no link:
-/// then each node goes by its own, `SYSTEM`.
+/// Returns a name for the system time zone that means the same on every node: its IANA name or a fixed
+/// offset.
+///
+/// A zone with daylight saving time has no such name if `TZ` is a POSIX rule or `/etc/localtime` is not a
+/// symlink. The result is then `SYSTEM`, and each node uses its own zone.
 fn name_of_system_zone(zone: &TimeZone) -> String {
     if let Some(name) = zone.iana_name() {
         return name.to_owned();
@@ -241,8 +247,11 @@ fn name_of_system_zone(zone: &TimeZone) -> String {
     }
 }
 
-/// KILL ends the job and waits for its rollback; a client that is gone, or a server that stops, ends only the wait, unless
-/// it is for a lock: that is of no use without the session.
+/// Submits a schema change job and waits for it to finish.
+///
+/// KILL cancels the job and waits for its rollback. A client disconnect or server shutdown ends only the
+/// wait. A table lock job is the exception and is cancelled too, because a lock is useless without its
+/// session.
 pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStatement) -> Result<()> {
     ctx.statement.check()?;
     let locks = statement.is_about_locks();
@@ -250,7 +259,8 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
     wait_for_end(ctx, id, locks).await
 }
 
-/// Of a job of this session; `locks`: it is for nothing but its locks.
+/// Waits for a job that this session submitted. `locks` is true if the job only acquires or releases table
+/// locks.
 pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> Result<()> {
     let ddl = ctx.engine.ddl.clone();
     let following = Box::pin(follow(&ddl, id, &ctx.statement));
@@ -261,7 +271,7 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         {
             for (_, result) in ddl.cancel(&[id]).await {
                 match result {
-                    // Too late to cancel: it ends by itself, and soon.
+                    // If it is too late to cancel, the job will finish shortly anyway.
                     Ok(()) | Err(DdlError::CannotCancel { .. } | DdlError::CancelFinished { .. }) => {}
                     Err(error) => return Err(error.into()),
                 }
@@ -271,8 +281,8 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         }
         other => other,
     };
-    // What this session does next sees the change, or that it was undone.
-    // A failure here must not replace the job's outcome. The node refuses statements until it has caught up.
+    // Reload the schema so that this session's next statement sees the change or its rollback. A reload
+    // failure must not replace the job's outcome. The node rejects statements until it has caught up.
     if let Err(error) = ctx.engine.catalog.refresh().await {
         ctx.warnings.warn(&error.into());
     }

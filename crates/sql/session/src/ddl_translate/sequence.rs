@@ -1,4 +1,4 @@
-//! CREATE SEQUENCE and ALTER SEQUENCE.
+//! Translates CREATE SEQUENCE and ALTER SEQUENCE.
 
 use ilmenite_ddl::{DdlStatement, SequenceOptions};
 use ilmenite_error::Result;

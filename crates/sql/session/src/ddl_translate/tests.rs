@@ -34,7 +34,7 @@ fn code(text: &str) -> u16 {
     }
 }
 
-/// Against F04, F33 of docs/faults.md.
+/// Invalid column, index and ALTER TABLE definitions must be rejected with MySQL's error codes.
 #[test]
 fn what_a_definition_may_not_say() {
     for (text, expected) in [

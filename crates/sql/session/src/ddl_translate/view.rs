@@ -1,5 +1,7 @@
-//! CREATE VIEW and ALTER VIEW: the query is planned to know its columns, and kept as it is written, but for what would mean
-//! something else later: `*`, and tables of the current database.
+//! Translates CREATE VIEW and ALTER VIEW.
+//!
+//! The query is planned to determine the view's columns. Its text is stored as written, except for parts
+//! whose meaning could change later: `*` is expanded, and tables of the current database are qualified.
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
@@ -101,7 +103,8 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
     })))
 }
 
-/// As they are named, or as the query's are; one whose text is no name is numbered.
+/// Returns the view's column names, from the explicit column list or else from the query. A query column
+/// whose text is not a valid name becomes `Name_exp_N`.
 fn column_names(create: &CreateView, columns: &[ResultColumn]) -> Result<Vec<Name>> {
     let names: Vec<Name> = match &create.columns[..] {
         [] => {
@@ -126,7 +129,8 @@ fn column_names(create: &CreateView, columns: &[ResultColumn]) -> Result<Vec<Nam
     }
 }
 
-/// Whose rights the view has: ALTER VIEW leaves them. Only administrators have others'; one that does not exist is noted.
+/// Determines the view's definer. ALTER VIEW keeps the existing definer by default. A definer other than the
+/// current user requires SUPER, and a nonexistent account adds a note.
 fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Result<Definer> {
     let (own, schema) = (&ctx.privileges, ctx.engine.catalog.view());
     let altered = schema.table(database, &create.view.name).filter(|_| create.alter);
@@ -148,7 +152,8 @@ fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Res
     })
 }
 
-/// The query's text with the columns that `*` stands for, and where tables are that are not in the view's database.
+/// Returns the query text to store. `*` is expanded to a column list, and unqualified table names are
+/// qualified if the current database is not the view's database.
 fn lasting_text(
     text: &str,
     query: &Query,
@@ -163,7 +168,7 @@ fn lasting_text(
             .map(|(table, column)| format!("{}.{}", identifier(table), identifier(column)))
             .collect();
         let columns = columns.join(",");
-        // `TABLE t` is `SELECT * FROM t`, written shorter.
+        // `TABLE t` is shorthand for `SELECT * FROM t`.
         let short = text
             .get(star.place.clone())
             .is_some_and(|word| word.eq_ignore_ascii_case("table"));
@@ -195,10 +200,11 @@ fn lasting_text(
     Ok(out)
 }
 
-/// Finds the tables that are named without a database.
+/// Finds the positions of table names that have no database qualifier.
 #[derive(Default)]
 struct Unqualified {
-    /// Of each query around: the names that its WITH gives, and from where in the text on.
+    /// For each enclosing query, the names of its CTEs and the text position from which each name is in
+    /// scope.
     ctes: Vec<Vec<(String, Location)>>,
     starts: Vec<usize>,
 }

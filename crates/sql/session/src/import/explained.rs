@@ -1,4 +1,4 @@
-//! What EXPLAIN shows of an import, in the rows that it has for schema changes.
+//! Builds the output of EXPLAIN for an import, in the row format of EXPLAIN for schema changes.
 
 use ilmenite_ddl::{ImportInto, ImportPreview, OnDuplicate};
 use ilmenite_error::Error;
@@ -6,7 +6,8 @@ use ilmenite_error::Error;
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, what_it_takes};
 
-/// The first row names the statement, and says why it would be an import.
+/// Returns the EXPLAIN rows of an import. The first row shows `statement` and `why`, which describes how or
+/// why the statement runs as an import.
 pub(crate) fn explained(
     ctx: &SessionContext,
     (statement, why): (&str, &str),

@@ -1,5 +1,8 @@
-//! IMPORT INTO: what the statement asks for, and its job. `source` makes files of what a query or the client has; `shown` is what is
-//! shown of jobs, in TiDB's columns and words; `explained` what EXPLAIN shows.
+//! Executes IMPORT INTO: validates the statement and submits its job.
+//!
+//! - `source` stages a query's rows or a client's upload as files.
+//! - `shown` lists import jobs, with TiDB's columns and terms.
+//! - `explained` implements EXPLAIN IMPORT INTO.
 
 mod explained;
 mod shown;
@@ -30,7 +33,7 @@ pub(crate) use explained::explained;
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
 pub(crate) use source::receive;
 
-/// On the table.
+/// The privileges that IMPORT INTO requires on the target table.
 const NEEDED: [Privilege; 5] = [
     Privilege::Select,
     Privilege::Insert,
@@ -38,13 +41,15 @@ const NEEDED: [Privilege; 5] = [
     Privilege::Delete,
     Privilege::Alter,
 ];
-/// Files are divided so that there are about so many parts in all, each of these many bytes.
+/// The target number of parts into which the source files are split. The size of a part is clamped to
+/// `PART_BYTES`.
 const PARTS: u64 = 64;
 const PART_BYTES: std::ops::Range<u64> = 32 << 20..1 << 30;
-/// Each is a row of the task: with so many, parts are longer than all that.
+/// The maximum number of parts, because each part is a stored subtask row. Parts grow beyond `PART_BYTES` to
+/// stay within this limit.
 const MAX_PARTS: u64 = 10_000;
 
-/// The transaction before it is committed, as by any schema change.
+/// Executes IMPORT INTO. Like any DDL statement, it first commits the open transaction.
 pub(crate) async fn import_into(
     ctx: &mut SessionContext,
     import: &ImportInto,
@@ -57,7 +62,7 @@ pub(crate) async fn import_into(
     if matches!(import.source, ImportSource::Uri) {
         check_uri(ctx, &load.file)?;
     }
-    // Until the job has ended.
+    // `scratch` holds the staged files and must live until the job has finished.
     let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
     let name = match import.source {
         ImportSource::Uri => redact_uri(&uri),
@@ -73,7 +78,7 @@ pub(crate) async fn import_into(
         wait_for_end(ctx, id, scratch.is_some()).await?;
     }
     if matches!(import.source, ImportSource::Client) {
-        // Drivers take nothing but one OK after a file.
+        // After uploading a local file, drivers accept only a single OK packet and no result set.
         let (row, _) = shown::find(ctx, id).await?;
         return Ok(StatementOutcome {
             affected: row.row_count,
@@ -83,14 +88,16 @@ pub(crate) async fn import_into(
     jobs(ctx, Some(id)).await?.send(sink).await
 }
 
-/// It takes the rights that the statement takes: what it tells of files and rows, the errors of that would, too. Errors: what
-/// the statement is refused for whatever its files have in them.
+/// Executes EXPLAIN IMPORT INTO. It requires the same privileges as the import, because it reveals the same
+/// facts about files and rows as the import's errors would.
+///
+/// Fails only for problems that do not depend on the files' contents. Other problems are reported as rows.
 pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) -> Result<Vec<PreviewRow>> {
     ctx.check_writable()?;
     let mut load = import.load.clone();
     let table = check_target(ctx, &mut load)?;
     if import.source != ImportSource::Uri {
-        // All of them would have to be fetched.
+        // An estimate would require running the whole query or receiving the whole upload.
         return Err(Error::not_supported_yet(
             "EXPLAIN of an import of rows of a query or of the client",
         ));
@@ -117,7 +124,8 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     Ok(rows)
 }
 
-/// What is wrong with the first rows is among its refusals.
+/// Samples the first rows and previews the import. An error in the sampled rows is added to the preview's
+/// `refusals` and does not fail the call.
 pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
     let (first, wrong) = match first_rows(ctx, request.statement.as_import()?, false).await {
         Ok(first) => (first, None),
@@ -130,7 +138,8 @@ pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<I
     Ok(preview)
 }
 
-/// Of the files at `uri`. `source`: what people are told that they are.
+/// Lists the files at `uri` and builds the import job for them. `source` is the description of the source
+/// that users see.
 pub(crate) async fn job_of(
     ctx: &SessionContext,
     import: &ImportInto,
@@ -162,7 +171,7 @@ pub(crate) async fn job_of(
         found: Default::default(),
     };
     if let Some(name) = job.conflicts_name() {
-        // As CREATE TABLE … SELECT would ask for them.
+        // Creating the conflict table requires the same privileges as CREATE TABLE … SELECT.
         for privilege in [Privilege::Create, Privilege::Insert] {
             ctx.check(privilege, &name.schema.original, &name.table.original)?;
         }
@@ -170,7 +179,8 @@ pub(crate) async fn job_of(
     Ok(job)
 }
 
-/// Looks at the files, and queues the job. `load`: with its database.
+/// Inspects the files, runs the precheck and queues the job. The table name in `load` must be qualified with
+/// its database.
 pub(crate) async fn submit(
     ctx: &mut SessionContext,
     import: &ImportInto,
@@ -189,11 +199,12 @@ pub(crate) async fn submit(
     Ok(ctx.engine.ddl.submit(request).await?)
 }
 
-/// What the first rows show to be wrong needs no job to be found.
+/// Checks the first rows before submission, so that obvious errors are reported without starting a job.
 async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     let job = request.statement.as_import()?;
     let first = first_rows(ctx, job, true).await?;
-    // What stands for a LOAD DATA is refused to nobody: it is given up.
+    // Skip the preview for an import that runs on behalf of LOAD DATA. If that import is not possible, it is
+    // abandoned without an error to the user.
     if job.load_into.is_some() {
         return Ok(());
     }
@@ -204,14 +215,16 @@ async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     }
 }
 
-/// It asks the store, which may be slow or away.
+/// Previews the import. The call is cancellable, because it reads from the store, which may be slow or
+/// unavailable.
 async fn foresee(ctx: &SessionContext, request: &JobRequest, first: &FirstRows) -> Result<ImportPreview> {
     let preview = ctx.engine.ddl.preview_import(request, first).boxed();
     let preview = ctx.statement.cancel.run_until_cancelled(preview).await;
     Ok(preview.ok_or_else(|| ctx.statement.stop_error())??)
 }
 
-/// The job with its files divided. `load`: with its database.
+/// Builds the job request and splits the files into parts. The table name in `load` must be qualified with
+/// its database.
 pub(crate) async fn request_of(
     ctx: &SessionContext,
     import: &ImportInto,
@@ -240,16 +253,18 @@ pub(crate) async fn request_of(
     })
 }
 
-/// May the user have the server read it?
+/// Checks that the user may make the server read from `uri`.
 fn check_uri(ctx: &SessionContext, uri: &str) -> Result<()> {
-    // Of object stores too: the server would ask any address, and with its own credentials.
+    // FILE is required for object storage too, because the server would contact any given address with its
+    // own credentials.
     ctx.check(Privilege::File, "", "")?;
     local_path(uri)?.map_or(Ok(()), |path| check_file(ctx, &path))
 }
 
-/// In a directory that may be read, a file may still be one of the server's own, or a link that leads out.
+/// Checks each matched local file. Even in an allowed directory, a file may belong to the server or be a
+/// symlink that points outside.
 fn check_found(ctx: &SessionContext, job: &Import) -> Result<()> {
-    // Of an object store it is the file with the credentials.
+    // For object storage, the local path names the credentials file and not a source directory.
     let Some(directory) = local_path(&job.uri)?.filter(|path| path.is_dir()) else {
         return Ok(());
     };
@@ -257,7 +272,8 @@ fn check_found(ctx: &SessionContext, job: &Import) -> Result<()> {
     job.files.iter().try_for_each(check)
 }
 
-/// May the user import into the table? `load` names its database afterwards.
+/// Checks that the user may import into the target table, and qualifies the table name in `load` with its
+/// database.
 fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> {
     let database = match &load.table.database {
         Some(database) => database.clone(),
@@ -270,7 +286,7 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> 
         return Err(Error::unsupported_ddl("IMPORT INTO a temporary table"));
     }
     if ctx.table_locks.hold() {
-        // The rows are made by others, who would wait for this session.
+        // The job's workers write the rows, and they would block on this session's table locks.
         return Err(Error::lock_or_active_transaction());
     }
     if ctx
@@ -287,7 +303,7 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> 
     Ok(TableName::new(database, &load.table.name))
 }
 
-/// As it is said, else as the names of the files end, else CSV.
+/// Determines the source format: from the FORMAT clause, else from the file extensions, else CSV.
 fn format_of(import: &ImportInto, files: &[SourceFile]) -> Result<DataFormat> {
     let named = |file: &SourceFile| {
         let ending = file.packing().0.rsplit_once('.').map(|(_, ending)| ending);
@@ -315,14 +331,15 @@ fn format_of(import: &ImportInto, files: &[SourceFile]) -> Result<DataFormat> {
     }
 }
 
-/// `None`: files are not divided.
+/// Returns the size of the parts into which files are split, or `None` if files are not split.
 fn part_bytes(import: &ImportInto, all_bytes: u64) -> Option<u64> {
     let own = (all_bytes / PARTS).clamp(PART_BYTES.start, PART_BYTES.end);
     let wanted = import.part_bytes.or((import.threads != Some(1)).then_some(own))?;
     Some(wanted.max(all_bytes / MAX_PARTS))
 }
 
-/// SET may read what the fields of a record give: other variables are the session's, which the job outlives.
+/// Checks that the SET clause reads only user variables that are assigned from the input fields. Other
+/// variables belong to the session, which the job may outlive.
 fn check_variables(load: &LoadData) -> Result<()> {
     let is_field = |name: &str| {
         let mut fields = load.columns.iter();

@@ -1,4 +1,4 @@
-//! What is shown of imports, and cancelling one.
+//! Implements SHOW IMPORT JOBS, SHOW IMPORT GROUPS, CANCEL IMPORT JOB and `mysql.tidb_import_jobs`.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,12 @@ use ilmenite_types::Datum;
 use crate::context::SessionContext;
 use crate::rowset::{RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column};
 
-/// Of the history, that are looked at for imports.
+/// The number of finished DDL jobs that are searched for imports.
 const HISTORY_JOBS: usize = 10_000;
 const JOB_TYPE: &str = "import into";
 
-/// The import of that id, if it is there for this user: 8170.
+/// Returns the import job with this id. Fails with error 8170 if the job does not exist or the user may not
+/// see it.
 pub(super) async fn find(ctx: &SessionContext, id: JobId) -> Result<(JobRow, Job)> {
     let job = ctx.engine.ddl.job(id).await?;
     let details = ctx.engine.ddl.job_details(id).await?;
@@ -25,14 +26,14 @@ pub(super) async fn find(ctx: &SessionContext, id: JobId) -> Result<(JobRow, Job
     found.ok_or_else(|| Error::import_job_not_found(id))
 }
 
-/// Others' imports are for administrators.
+/// Returns the job's import if the user may see it. Seeing another user's import requires SUPER.
 fn is_seen<'j>(ctx: &SessionContext, job: &'j Job) -> Option<&'j Import> {
     let import = job.statement.import()?;
     let seen = import.user == ctx.users.account || ctx.check(Privilege::Super, "", "").is_ok();
     seen.then_some(import)
 }
 
-/// CANCEL IMPORT JOB. Waits for its end, which comes soon.
+/// Executes CANCEL IMPORT JOB and waits for the job to stop, which is quick.
 pub(crate) async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<StatementOutcome> {
     find(ctx, id).await?;
     for (_, cancelled) in ctx.engine.ddl.cancel(&[id]).await {
@@ -44,7 +45,7 @@ pub(crate) async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<Statem
     }
 }
 
-/// An import that the user may see.
+/// An import job that is visible to the current user.
 struct Seen {
     row: JobRow,
     import: Import,
@@ -99,7 +100,7 @@ impl Seen {
             .unwrap_or(self.row.create_time)
     }
 
-    /// How many rows it has captured, and the table that it has made of them.
+    /// Returns the number of conflicting rows that a finished import captured, and the table that holds them.
     fn captured(&self) -> Option<(u64, TableName)> {
         let rows = self.import.found.captured;
         let name = self.import.conflicts_name()?;
@@ -130,7 +131,8 @@ impl Seen {
     }
 }
 
-/// SHOW IMPORT JOBS, and what the statement itself answers. How far it is and how long it will take is said of all of a job.
+/// Builds the result of SHOW IMPORT JOBS, which is also the result of IMPORT INTO. Progress and ETA refer to
+/// the whole job and not to the current step.
 pub(crate) async fn jobs(ctx: &SessionContext, id: Option<JobId>) -> Result<RowSet> {
     let mut rows = RowSet::new(vec![
         int_column("Job_ID"),
@@ -191,7 +193,7 @@ pub(crate) async fn jobs(ctx: &SessionContext, id: Option<JobId>) -> Result<RowS
     Ok(rows)
 }
 
-/// SHOW IMPORT GROUPS, or the one of that key.
+/// Executes SHOW IMPORT GROUPS, restricted to one group if `key` is given.
 pub(crate) async fn groups(ctx: &SessionContext, key: Option<&str>) -> Result<RowSet> {
     const COUNTED: [(&str, &[&str]); 5] = [
         ("Pending", &["pending"]),
@@ -225,7 +227,7 @@ pub(crate) async fn groups(ctx: &SessionContext, key: Option<&str>) -> Result<Ro
     Ok(rows)
 }
 
-/// Of `mysql.tidb_import_jobs`.
+/// Returns the rows of `mysql.tidb_import_jobs`.
 pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
     let zone = &ctx.vars.time_zone;
     let row = |seen: &Seen| {
@@ -253,7 +255,7 @@ pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
     Seen::all(ctx).await?.iter().map(row).collect()
 }
 
-/// `1.5MiB`
+/// Formats a byte count in binary units, such as `1.5MiB`.
 fn size(bytes: u64) -> String {
     let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let at = (bytes.max(1).ilog2() / 10) as usize;

@@ -1,4 +1,5 @@
-//! A job reads files, and reads them again after a failure. So what comes once, from a query or from the client, becomes files first.
+//! Stages the rows of a query or a client's upload as temporary files. These sources can be read only once,
+//! but an import job must be able to reread its input after a failure.
 
 use std::io::Write;
 
@@ -14,11 +15,12 @@ use crate::context::SessionContext;
 use crate::export::{max_file_bytes, write_query};
 use crate::scratch::{Scratch, no_room};
 
-/// Each is read by one core.
+/// The target size of a staged file. Each file is read by one thread.
 const FILE_BYTES: u64 = 32 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// The URI of the files, and the directory that has them if they were made here.
+/// Returns the URI of the source files. If the source had to be staged, also returns the scratch directory
+/// that holds the files.
 pub(super) async fn fetch(
     ctx: &mut SessionContext,
     import: &ImportInto,
@@ -32,14 +34,14 @@ pub(super) async fn fetch(
             let scratch = Scratch::new(&ctx.engine.spill_dir)?;
             let storage = ObjectStorage::local(scratch.path()).map_err(Error::import_cannot_read)?;
             let layout = Layout {
-                // The one that has every value as it is.
+                // SQL is the format that preserves every value exactly.
                 format: FileFormat::Sql,
                 compression: None,
                 file_bytes: FILE_BYTES.min(max_file_bytes()),
             };
             let spill_dir = Some(ctx.engine.spill_dir.clone());
             write_query(ctx, text, &layout, &storage, false, spill_dir).await?;
-            // Without autocommit the query has begun a transaction, which the job would wait for.
+            // With autocommit off, the query has started a transaction that would block the job.
             ctx.txn.commit().await?;
             scratch
         }
@@ -48,7 +50,8 @@ pub(super) async fn fetch(
     Ok((Some(scratch), uri))
 }
 
-/// A name for the client's file that ends as its own does, which says what it is.
+/// Returns a safe local name for the client's file. The name keeps the original extensions, because they
+/// determine format and compression.
 fn ending_of(name: &str) -> String {
     let letters = name.chars().rev().take_while(|letter| *letter != '/').take(100);
     let letters = letters.filter(|letter| letter.is_ascii_alphanumeric() || "._-".contains(*letter));
@@ -60,7 +63,7 @@ fn ending_of(name: &str) -> String {
     }
 }
 
-/// A directory in which the client's file `name` is called `own`.
+/// Receives the client's file `name` and stores it under the name `own` in a new scratch directory.
 pub(crate) async fn receive(
     ctx: &SessionContext,
     name: &str,

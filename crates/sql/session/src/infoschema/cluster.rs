@@ -1,4 +1,4 @@
-//! The nodes of the cluster: CLUSTER_INFO, CLUSTER_CONFIG.
+//! Defines CLUSTER_INFO and CLUSTER_CONFIG, which describe the nodes of the cluster.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ pub(super) const TABLES: &[Definition] = &[
     Definition {
         schema: "information_schema",
         name: "CLUSTER_INFO",
-        // The first eight are TiDB's.
+        // The first eight columns match TiDB's table.
         columns: "
             TYPE varchar(64)
             INSTANCE varchar(64)
@@ -48,7 +48,7 @@ pub(super) const TABLES: &[Definition] = &[
     Definition {
         schema: "information_schema",
         name: "CLUSTER_CONFIG",
-        // The first four are TiDB's.
+        // The first four columns match TiDB's table.
         columns: "
             TYPE varchar(64)
             INSTANCE varchar(64)
@@ -61,7 +61,7 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// What is set for each node. One that does not answer has a row that says so.
+/// Returns the configuration of every node. A node that does not respond gets a single row that reports this.
 fn config<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
         ctx.check(Privilege::Process, "", "")?;
@@ -108,7 +108,8 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
         nodes.sort_by(|a, b| a.address.cmp(&b.address));
         let rows = nodes.into_iter().map(|node| {
             let is_owner = owner.as_ref() == Some(&node.id);
-            // Of others all is known as of their last renewal.
+            // This node's information is current. Other nodes' information dates from their last lease
+            // renewal.
             let node = match node.id == catalog.node_id() {
                 true => catalog.node_info(),
                 false => node,
@@ -117,7 +118,7 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
             let seconds = |micros: Option<u64>| micros.map_or(Datum::Null, |n| Datum::Double(n as f64 / 1e6));
             let uptime_seconds = now_ms.saturating_sub(node.start_ms) / 1000;
             vec![
-                // What TiDB calls a SQL node.
+                // `tidb` is TiDB's type name for a SQL node.
                 Datum::text("tidb"),
                 Datum::text(node.address),
                 Datum::text(node.status_address),
@@ -136,7 +137,7 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
                 Datum::UInt(node.slots.into()),
                 Datum::Int(node.schema_version),
                 match node.lease_end {
-                    // A node that has its store to itself needs no lease.
+                    // A node with exclusive use of its store has no lease.
                     Timestamp::MAX => Datum::Null,
                     end => timestamp(ctx, end.millis()),
                 },

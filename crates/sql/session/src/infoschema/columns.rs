@@ -1,4 +1,4 @@
-//! COLUMNS: every column of every table, virtual ones too.
+//! Defines `information_schema.COLUMNS`, which lists the columns of all tables, including virtual tables.
 
 use ilmenite_catalog::ColumnInfo;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
@@ -43,7 +43,7 @@ pub(super) const TABLES: &[Definition] = &[Definition {
     source: Source::Memory(columns),
 }];
 
-/// A column's length in characters and in bytes, of those that have one.
+/// Returns the maximum length of a string type in characters and in bytes, or `None` for other types.
 fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
     let bytes_per_char = i64::from(field_type.charset().max_len);
     let members = || field_type.elems.as_deref().unwrap_or_default().iter();
@@ -63,7 +63,7 @@ fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
     Some((chars, chars * bytes_per_char))
 }
 
-/// Digits, and digits after the point, of numbers.
+/// Returns the precision and scale of a numeric type.
 fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
     let unsigned = field_type.is_unsigned();
     let digits = |n: i32| u64::try_from(n).ok();
@@ -83,13 +83,14 @@ fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
     }
 }
 
-/// Has the type characters, and so a character set?
+/// Returns whether the type holds characters and therefore has a character set.
 fn has_charset(field_type: &FieldType) -> bool {
     let texts = field_type.is_string() || matches!(field_type.tp, TypeCode::Enum | TypeCode::Set);
     texts && !field_type.collation.is_binary()
 }
 
-/// A default as SQL writes it, without quotes: a bit string for BIT, a TIMESTAMP as clocks in `zone` show it.
+/// Formats a column's default as SQL without enclosing quotes. A BIT default becomes a bit literal, and a
+/// TIMESTAMP is converted to `zone`.
 pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
     let text = column.default.as_deref()?;
     if column.field_type.tp == TypeCode::Timestamp
@@ -113,7 +114,7 @@ pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<Strin
     Some(text.to_string())
 }
 
-/// An expression as MySQL's tables have it: what quotes it has is escaped once more.
+/// Escapes the quotes and backslashes in an expression, as MySQL's `information_schema` does.
 pub(super) fn quotes_escaped(expression: &str) -> String {
     expression.replace('\\', "\\\\").replace('\'', "\\'")
 }
@@ -144,7 +145,8 @@ fn extra(column: &ColumnInfo) -> String {
     parts.join(" ")
 }
 
-/// What the user may do with a column of the table, as `select,insert`; without a name, with all of them.
+/// Returns the user's privileges on a column as a list such as `select,insert`. If `column` is `None`,
+/// returns the privileges on the whole table.
 fn privileges(ctx: &SessionContext, schema: &str, table: &str, column: Option<&str>) -> String {
     let grants = &ctx.privileges.grants;
     let all = [
@@ -169,7 +171,8 @@ fn privileges(ctx: &SessionContext, schema: &str, table: &str, column: Option<&s
 fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for table in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
-        // A view whose tables are gone has none; whoever asks for that one is told so.
+        // Skip a view whose base tables are missing. A statement that asks about that specific view reports
+        // the error.
         let Ok(info) = table.info(ctx) else {
             ctx.statement.check()?;
             continue;

@@ -1,5 +1,5 @@
-//! Keys and what they enforce: STATISTICS, KEY_COLUMN_USAGE, TABLE_CONSTRAINTS, CHECK_CONSTRAINTS, REFERENTIAL_CONSTRAINTS and
-//! InnoDB's own tables of foreign keys.
+//! Defines the tables that describe indexes and constraints: STATISTICS, KEY_COLUMN_USAGE, TABLE_CONSTRAINTS,
+//! CHECK_CONSTRAINTS, REFERENTIAL_CONSTRAINTS, INNODB_FOREIGN and INNODB_FOREIGN_COLS.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 
-/// Whose statistics are read at once.
+/// The number of tables whose statistics are read in one batch.
 const TABLES_AT_ONCE: usize = 64;
 
 pub(super) const TABLES: &[Definition] = &[
@@ -140,7 +140,8 @@ fn statistics<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutu
     .boxed()
 }
 
-/// How many different values the first columns of a key have; NULL: nobody has counted.
+/// Returns the number of distinct values in the first `columns` columns of an index, or NULL if there are no
+/// statistics for it.
 fn cardinality(known: Option<&TableStatistics>, key: &Key<'_>, columns: usize) -> Datum {
     let distinct = known.and_then(|known| {
         if key.id == 0 {
@@ -294,7 +295,7 @@ fn referential_constraints(ctx: &SessionContext, filter: &VirtualFilter) -> Resu
     Ok(rows)
 }
 
-/// The unique key of the table referred to that has just these columns.
+/// Returns the name of the parent table's unique index that has exactly the foreign key's referenced columns.
 fn unique_constraint<'t>(parent: &'t TableInfo, key: &ForeignKey) -> Option<&'t str> {
     let is_it = |found: &super::Key<'_>| {
         found.unique
@@ -308,7 +309,7 @@ fn unique_constraint<'t>(parent: &'t TableInfo, key: &ForeignKey) -> Option<&'t 
     keys(parent).into_iter().find(is_it).map(|found| found.name)
 }
 
-/// Of KEY_COLUMN_USAGE.
+/// Returns the KEY_COLUMN_USAGE rows for a table's foreign keys.
 fn foreign_key_columns(schema: &str, table: &TableInfo) -> Vec<Row> {
     let mut rows = Vec::new();
     for key in foreign_keys(table) {
@@ -348,7 +349,8 @@ fn innodb_foreign(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
     Ok(rows)
 }
 
-/// InnoDB's bit for an action: of CASCADE, SET NULL and NO ACTION.
+/// Returns the bit of `INNODB_FOREIGN.TYPE` for a referential action, given the bits for CASCADE, SET NULL
+/// and NO ACTION.
 fn kind(action: ReferentialAction, [cascade, set_null, no_action]: [u64; 3]) -> u64 {
     match action {
         ReferentialAction::Cascade => cascade,

@@ -1,4 +1,5 @@
-//! Schema changes as they run and as they ended: DDL_JOBS, DDL_SUBTASKS, DDL_SAMPLES, DDL_BLOCKERS, DDL_CONFLICTS.
+//! Defines the tables that describe running and finished schema changes: DDL_JOBS, DDL_SUBTASKS, DDL_SAMPLES,
+//! DDL_BLOCKERS and DDL_CONFLICTS.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -15,7 +16,7 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::Privilege;
 
-/// How far back the tables look, unless one job is asked for.
+/// The number of finished jobs that these tables list, unless the query selects a single job by id.
 const HISTORY_JOBS: usize = 1000;
 
 pub(super) const TABLES: &[Definition] = &[
@@ -134,7 +135,7 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// May the user see what happens to this table (a database as a whole when `table` is empty)?
+/// Returns whether the user may see jobs on this table, or on the whole database if `table` is empty.
 fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
     let grants = &ctx.privileges.grants;
     if table.is_empty() {
@@ -144,15 +145,15 @@ fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
     }
 }
 
-/// Returns whether the job belongs to a dropped database whose name another database has now. Privileges on the name are
-/// about the new one. Jobs and databases are numbered from one counter.
+/// Returns whether the job belongs to a dropped database whose name has been reused. Privileges on that name
+/// apply only to the new database. The ids are comparable because jobs and databases share one id counter.
 fn is_of_earlier_database(ctx: &SessionContext, job: &JobRow) -> bool {
     let view = ctx.engine.catalog.view();
     view.schema(&job.db_name)
         .is_some_and(|now| now.id > job.job_id && now.id != job.schema_id)
 }
 
-/// A job's statement tells what SHOW CREATE does.
+/// Returns whether the user may see the job's SQL text, which reveals as much as SHOW CREATE.
 fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
     match job.job_type.contains("view") {
@@ -161,7 +162,7 @@ fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     }
 }
 
-/// Milliseconds since 1970 as DATETIME(6) in the session's time zone.
+/// Converts milliseconds since the Unix epoch to a DATETIME(6) in the session's time zone.
 pub(super) fn datetime(ctx: &SessionContext, millis: u64) -> Datum {
     let micros = i64::try_from(millis.saturating_mul(1000)).unwrap_or(i64::MAX);
     Time::from_unix_micros(micros, &ctx.vars.time_zone, TimeKind::DateTime, 6)
@@ -222,7 +223,7 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
     row
 }
 
-/// Index bytes, objects, requests and seconds.
+/// Returns the four cost columns: index bytes, objects, object requests and seconds.
 fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
     let Some(cost) = cost else {
         return [Datum::Null, Datum::Null, Datum::Null, Datum::Null];
@@ -231,7 +232,7 @@ fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
         Datum::UInt(cost.bytes),
         Datum::UInt(cost.objects),
         Datum::UInt(cost.requests),
-        // Not over yet, or nobody knows.
+        // Zero means that the job is still running or the duration is unknown.
         match cost.seconds {
             0.0 => Datum::Null,
             seconds => Datum::Double(seconds),
@@ -239,7 +240,7 @@ fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
     ]
 }
 
-/// The one job that a query asks for.
+/// Returns the job id if the query's filter selects exactly one job.
 fn only_job(filter: &VirtualFilter) -> Option<i64> {
     let (_, ids) = filter.equals.iter().find(|(column, _)| column == "job_id")?;
     match &ids[..] {
@@ -404,7 +405,7 @@ fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutur
         };
         let mut rows = Vec::new();
         for conflict in conflicts {
-            // A conflict shows values of rows.
+            // Require SELECT, because a conflict reveals row values.
             let grants = &ctx.privileges.grants;
             if !grants.has(Privilege::Select, &conflict.db_name, &conflict.table_name) {
                 continue;
@@ -428,7 +429,8 @@ fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutur
     .boxed()
 }
 
-/// One of a conflict's rows as it is now, if it is there and the user may select it. So no copy outlasts a row in the history.
+/// Reads the current value of one of a conflict's rows, if the row still exists and the user may select it.
+/// Rows are read on demand so that the job history never retains a copy of a deleted row.
 async fn row_of(ctx: &SessionContext, conflict: &ConflictRow, nth: usize) -> Result<Option<String>> {
     let (store, view, id) = (&ctx.engine.store, ctx.engine.catalog.view(), conflict.table_id);
     let (Some(key), Some(schema), Some(table)) =
@@ -436,7 +438,8 @@ async fn row_of(ctx: &SessionContext, conflict: &ConflictRow, nth: usize) -> Res
     else {
         return Ok(None);
     };
-    // The table may have another name by now, and its partition may be another table.
+    // Check again, because the table may have been renamed or the row's partition exchanged into another
+    // table.
     let grants = &ctx.privileges.grants;
     let is_its = table.physical_ids().any(|own| Some(own) == decode_table_id(key));
     let may_select = grants.has(Privilege::Select, &schema.name.original, &table.name.original);

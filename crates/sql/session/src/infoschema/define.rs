@@ -1,4 +1,5 @@
-//! Virtual tables from lists: one line a column, with its name and type as MySQL documents it.
+//! Builds virtual tables from text definitions that have one line per column, with the name and type as in
+//! MySQL's documentation.
 
 use futures::future::BoxFuture;
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, Time, TimeKind, TypeCode};
@@ -9,13 +10,15 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::{VirtualColumn, VirtualTable};
 
-/// Tables or partitions whose regions are asked for together. Each takes round trips to a store that is remote.
+/// The number of tables or partitions whose regions are fetched concurrently. Each fetch takes round trips if
+/// the store is remote.
 pub(super) const MEASURED_AT_ONCE: usize = 8;
 
-/// Names are compared without regard to case. It is MySQL's, which clients name when they compare otherwise.
+/// The case-insensitive collation of text columns in virtual tables. It matches MySQL's, because clients
+/// write COLLATE clauses that assume MySQL's character set.
 pub(crate) const COLLATION: Collation = Collation::UTF8MB3_GENERAL_CI;
 
-/// The tables that are views in MySQL.
+/// The `information_schema` tables that MySQL implements as views.
 const VIEWS: &[&str] = &[
     "APPLICABLE_ROLES",
     "CHARACTER_SETS",
@@ -42,14 +45,14 @@ const VIEWS: &[&str] = &[
     "VIEWS",
 ];
 
-/// Where a table's rows come from.
+/// The source of a virtual table's rows.
 #[derive(Clone, Copy)]
 pub(super) enum Source {
-    /// Known to clients, and always without rows here.
+    /// The table exists for client compatibility and is always empty.
     Empty,
-    /// What memory holds.
+    /// The rows are computed synchronously from in-memory state.
     Memory(fn(&SessionContext, &VirtualFilter) -> Result<Vec<Row>>),
-    /// What the store has to be asked for.
+    /// The rows are fetched asynchronously from the store or from other nodes.
     Store(for<'a> fn(&'a SessionContext, &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>>),
 }
 
@@ -57,7 +60,7 @@ pub(super) enum Source {
 pub(super) struct Definition {
     pub schema: &'static str,
     pub name: &'static str,
-    /// A column a line: name, type, perhaps `not null`.
+    /// One line per column: the name, the type and optionally `not null`.
     pub columns: &'static str,
     pub source: Source,
 }
@@ -75,7 +78,7 @@ impl Table {
         }
     }
 
-    /// All rows, or only those that `filter` admits. Each has a datum per column.
+    /// Returns the table's rows, with one datum per column. Rows that do not match `filter` may be omitted.
     pub(crate) async fn rows(&self, ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
         let mut rows = match self.definition.source {
             Source::Empty => Vec::new(),
@@ -86,7 +89,8 @@ impl Table {
         Ok(rows)
     }
 
-    /// Makes members of ENUM columns out of their names, and checks the width of the row.
+    /// Checks that the row has the right number of values, and converts the strings in ENUM columns to member
+    /// numbers.
     fn fit(&self, row: &mut Row) -> Result<()> {
         if row.len() != self.columns.len() {
             let (name, given, wanted) = (self.definition.name, row.len(), self.columns.len());
@@ -122,7 +126,8 @@ impl VirtualTable for Table {
     }
 }
 
-/// The columns of a list. A type that is none becomes a text, which the tests of the lists do not let pass.
+/// Parses a column list. An unrecognized type falls back to TEXT. The tests ensure that no built-in list has
+/// such a type.
 pub(crate) fn parse_columns(list: &'static str) -> Vec<VirtualColumn> {
     list.lines()
         .map(str::trim)
@@ -135,7 +140,7 @@ pub(crate) fn parse_columns(list: &'static str) -> Vec<VirtualColumn> {
         .collect()
 }
 
-/// A type, perhaps followed by `not null`.
+/// Parses a column type with an optional `not null` suffix.
 pub(crate) fn column_type(spec: &str) -> Option<FieldType> {
     let (spec, not_null) = match spec.trim().strip_suffix("not null") {
         Some(spec) => (spec.trim_end(), true),
@@ -146,7 +151,7 @@ pub(crate) fn column_type(spec: &str) -> Option<FieldType> {
     Some(field_type)
 }
 
-/// `varchar(64)`, `bigint unsigned`, `enum('a','b')`, …
+/// Parses a type such as `varchar(64)`, `bigint unsigned` or `enum('a','b')`.
 fn field_type(spec: &str) -> Option<FieldType> {
     let (name, rest) = match spec.find(|c: char| !c.is_ascii_alphabetic()) {
         Some(at) => spec.split_at(at),
@@ -218,7 +223,7 @@ fn field_type(spec: &str) -> Option<FieldType> {
     Some(field_type)
 }
 
-/// A text, or NULL.
+/// Converts an optional string to a datum, mapping `None` to NULL.
 pub(super) fn maybe_text(text: Option<impl Into<String>>) -> Datum {
     text.map_or(Datum::Null, Datum::text)
 }
@@ -231,7 +236,7 @@ pub(super) fn yes_no(yes: bool) -> Datum {
     Datum::text(if yes { "YES" } else { "NO" })
 }
 
-/// Milliseconds since 1970 as TIMESTAMP in the session's time zone; 0 is NULL.
+/// Converts milliseconds since the Unix epoch to a TIMESTAMP in the session's time zone. Zero becomes NULL.
 pub(super) fn timestamp(ctx: &SessionContext, millis: u64) -> Datum {
     match i64::try_from(millis.saturating_mul(1000)) {
         Ok(micros) if micros > 0 => {

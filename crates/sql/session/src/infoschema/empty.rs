@@ -1,4 +1,5 @@
-//! Tables that clients ask for and that have no rows here, with MySQL's columns: an error would stop those clients.
+//! Defines tables that have MySQL's columns but are always empty. They exist because some clients query them
+//! and would fail on an error.
 
 use super::define::{Definition, Source};
 

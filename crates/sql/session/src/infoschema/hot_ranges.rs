@@ -1,4 +1,5 @@
-//! HOT_RANGES: how many rows all nodes have written to each region of a table in each of the last minutes, by a sample.
+//! Defines HOT_RANGES, which estimates from a sample how many rows all nodes wrote to each region of a table
+//! in each recent minute.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,7 @@ fn ranges<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'
     async move {
         let (engine, view) = (&ctx.engine, ctx.engine.catalog.view());
         let now = engine.store.timestamp().await?.millis() / 60_000;
-        // By table or partition: key, minute, rows.
+        // Maps each table or partition id to its samples: (key, minute, number of rows).
         let mut written: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let own = engine.written_rows.keys.minutes();
         for (address, minutes) in ctx.ask_all(own, Question::WrittenKeys).await? {
@@ -55,7 +56,7 @@ fn ranges<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'
                 .map_or("", |schema| &schema.name.original);
             let name = &table.name.original;
             for id in table.physical_ids() {
-                // Where a region begins is a key of a row.
+                // Require SELECT, because region boundaries reveal row keys.
                 if let Some(keys) = written.remove(&id)
                     && filter.admits("TABLE_SCHEMA", database)
                     && ctx.check(Privilege::Select, database, name).is_ok()

@@ -1,34 +1,35 @@
-//! A table's keys as users know them: public ones only, the primary key among them however it is kept.
+//! Lists a table's indexes and constraints as users see them. Only public indexes are included, and the
+//! primary key is listed even if it is the row handle.
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, IndexId, SchemaState, TableInfo};
 
-/// One key.
+/// An index or primary key, as shown to users.
 pub(crate) struct Key<'a> {
-    /// 0 for a primary key that is the row's handle.
+    /// The index id, or 0 for a primary key that is the row handle.
     pub id: IndexId,
     pub name: &'a str,
     pub unique: bool,
     pub primary: bool,
-    /// The primary key, and the rows are kept in its order.
+    /// Whether this is a clustered primary key, which determines the storage order of the rows.
     pub clustered: bool,
     pub visible: bool,
-    /// One over all partitions.
+    /// Whether this is a global index, which spans all partitions.
     pub global: bool,
     pub comment: &'a str,
-    /// Which rows it has; empty: all.
+    /// The condition of a partial index. Empty if the index covers all rows.
     pub condition: &'a str,
     pub parts: Vec<KeyPart<'a>>,
 }
 
 pub(crate) struct KeyPart<'a> {
     pub column: &'a ColumnInfo,
-    /// Characters (bytes of a binary string) of a prefix.
+    /// The prefix length in characters, or in bytes for a binary string.
     pub prefix: Option<u32>,
     pub descending: bool,
 }
 
 impl KeyPart<'_> {
-    /// What is indexed, where that is no column.
+    /// Returns the indexed expression if this is a functional key part.
     pub(crate) fn expression(&self) -> Option<&str> {
         let generated = &self.column.generated;
         generated.hidden.then_some(&generated.expression)
@@ -43,8 +44,9 @@ impl Key<'_> {
     }
 }
 
-/// In MySQL's order: the primary key, unique keys (those without NULLs first), all others, with those of virtual columns behind
-/// each; else as they were made.
+/// Returns the table's keys in MySQL's order: the primary key, unique keys on NOT NULL columns, other unique
+/// keys, then non-unique keys. Within each group, keys on virtual columns come last, and ties keep their
+/// creation order.
 pub(crate) fn keys(table: &TableInfo) -> Vec<Key<'_>> {
     let mut keys: Vec<Key<'_>> = table
         .indexes
@@ -69,7 +71,7 @@ pub(crate) fn keys(table: &TableInfo) -> Vec<Key<'_>> {
                 .iter()
                 .filter_map(|part| {
                     let column = table.columns.get(part.offset)?;
-                    // The column may have become shorter than what is taken of it.
+                    // Omit the prefix length if the column has since been shortened to that length or less.
                     let ty = &column.field_type;
                     let prefix = u32::try_from(part.length)
                         .ok()
@@ -115,7 +117,7 @@ pub(crate) fn keys(table: &TableInfo) -> Vec<Key<'_>> {
     keys
 }
 
-/// Foreign keys, in MySQL's order: by name.
+/// Returns the table's public foreign keys sorted by name, as in MySQL.
 pub(crate) fn foreign_keys(table: &TableInfo) -> impl Iterator<Item = &ForeignKey> {
     let mut keys: Vec<_> = table
         .foreign_keys
@@ -127,7 +129,8 @@ pub(crate) fn foreign_keys(table: &TableInfo) -> impl Iterator<Item = &ForeignKe
     keys.into_iter()
 }
 
-/// CHECK constraints. One that is being changed is there twice, as it will be last.
+/// Returns the table's CHECK constraints. A constraint that is being altered is stored twice, with the new
+/// version last, and only the old version is returned.
 pub(crate) fn checks(table: &TableInfo) -> impl Iterator<Item = &CheckInfo> {
     let list = &table.checks.list;
     let is_first = move |at: &usize| {
@@ -138,7 +141,8 @@ pub(crate) fn checks(table: &TableInfo) -> impl Iterator<Item = &CheckInfo> {
     (0..list.len()).filter(is_first).map(move |at| &list[at])
 }
 
-/// COLUMN_KEY: how the column takes part in keys. The first unique key without NULLs counts as the primary one, if there is none.
+/// Returns the COLUMN_KEY value of a column: PRI, UNI, MUL or empty. If the table has no primary key, its
+/// first unique key on NOT NULL columns counts as PRI.
 pub(super) fn column_key(keys: &[Key<'_>], column: &ColumnInfo) -> &'static str {
     let is = |part: &KeyPart<'_>| part.column.id == column.id;
     let whole = |part: &KeyPart<'_>| part.prefix.is_none() && !part.column.is_virtual();

@@ -1,14 +1,14 @@
-//! MySQL 8.0's keywords, but for the reserved ones, which the parser knows.
+//! Lists the non-reserved keywords of MySQL 8.0. The parser provides the reserved ones.
 
 use ilmenite_parser::reserved_words;
 
-/// Reserved or not.
+/// Returns whether `name` is a keyword, reserved or not.
 pub(crate) fn is_keyword(name: &str) -> bool {
     let mut words = reserved_words().iter().copied().chain(OTHER.split_whitespace());
     words.any(|word| word.eq_ignore_ascii_case(name))
 }
 
-/// Keywords that may be used as names as they are.
+/// Non-reserved keywords, which can be used as identifiers without quoting.
 pub(super) const OTHER: &str = "
 ACCOUNT ACTION ACTIVE ADMIN AFTER AGAINST AGGREGATE ALGORITHM ALWAYS ANY ARRAY ASCII AT ATTRIBUTE AUTHENTICATION
 AUTOEXTEND_SIZE AUTO_INCREMENT AVG AVG_ROW_LENGTH BACKUP BEGIN BINLOG BIT BLOCK BOOL BOOLEAN BTREE BUCKETS BYTE CACHE

@@ -1,6 +1,8 @@
-//! Virtual tables: information_schema and its like, as columns and rows that queries read like any table.
+//! Implements virtual tables: `information_schema`, `performance_schema` and the system tables in `mysql`.
+//! Queries read them like ordinary tables.
 //!
-//! `define` turns a list of names and types into a table; the other modules are the tables, by topic.
+//! `define` builds a table from a list of column names and types. The other modules define the tables,
+//! grouped by topic.
 
 mod cluster;
 mod columns;

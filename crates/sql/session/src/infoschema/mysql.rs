@@ -1,4 +1,4 @@
-//! The tables of schema `mysql` that clients look at. Reading them takes a SELECT grant.
+//! Defines the tables of the `mysql` schema that clients query. Reading them requires the SELECT privilege.
 
 use ilmenite_types::{Datum, Json};
 use serde_json::{Map, Value, json};
@@ -200,7 +200,7 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// The privileges of `mysql.db`, in the order of its columns.
+/// The privileges in `mysql.db`, in column order.
 const DATABASE_PRIVILEGES: [Privilege; 19] = [
     Privilege::Select,
     Privilege::Insert,
@@ -223,7 +223,8 @@ const DATABASE_PRIVILEGES: [Privilege; 19] = [
     Privilege::Trigger,
 ];
 
-/// Those of `mysql.user`, in the order of its columns, without the two for roles at its end.
+/// The privileges in `mysql.user`, in column order. The two role privileges are excluded because their
+/// columns come later.
 const GLOBAL_PRIVILEGES: [Privilege; 29] = [
     Privilege::Select,
     Privilege::Insert,
@@ -322,7 +323,7 @@ fn databases(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// As the SET column of MySQL prints it: `Select,Create View,Grant`.
+/// Formats privileges as MySQL prints its SET column, such as `Select,Create View,Grant`.
 fn set_text(set: PrivilegeSet) -> String {
     let names = set.iter().map(|privilege| match privilege {
         Privilege::GrantOption => "Grant".to_string(),

@@ -1,4 +1,4 @@
-//! What schemas and tables there are, stored and virtual, for the eyes of one user; SCHEMATA.
+//! Lists the stored and virtual schemas and tables that are visible to a user, and defines SCHEMATA.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) const TABLES: &[Definition] = &[Definition {
     source: Source::Memory(schemata),
 }];
 
-/// A table, wherever its rows are.
+/// A stored table, a view or a virtual table.
 #[derive(Clone)]
 pub(crate) enum TableLike {
     Stored(SchemaRef, TableRef),
@@ -60,7 +60,7 @@ impl TableLike {
         }
     }
 
-    /// As TABLE_TYPE names it.
+    /// Returns the TABLE_TYPE value.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             TableLike::Virtual(table) if table.schema() == "information_schema" => "SYSTEM VIEW",
@@ -69,7 +69,8 @@ impl TableLike {
         }
     }
 
-    /// Its definition; of a virtual table, one made of its columns; of a view, with those it has now: 1356 when there are none.
+    /// Returns the table definition. For a virtual table, it is synthesized from the column list. For a view,
+    /// the columns are resolved again, which fails with error 1356 if the view is no longer valid.
     pub(crate) fn info(&self, ctx: &SessionContext) -> Result<TableRef> {
         Ok(match self {
             TableLike::Stored(_, table) => table.clone(),
@@ -143,12 +144,13 @@ pub(crate) struct SchemaEntry {
     pub collate: String,
 }
 
-/// Schemas that anybody may look at; those of `mysql` need a grant.
+/// Returns whether every user may read the schema. That holds for all virtual schemas except `mysql`.
 fn is_open(schema: &str) -> bool {
     virtual_schema(schema).is_some() && !schema.eq_ignore_ascii_case("mysql")
 }
 
-/// The schemas the user may see, by name; `column` is the filter's name for theirs.
+/// Returns the schemas that the user may see, sorted by name. `column` is the filter column that holds the
+/// schema name.
 pub(super) fn schema_entries(ctx: &SessionContext, filter: &VirtualFilter, column: &str) -> Vec<SchemaEntry> {
     let view = ctx.engine.catalog.view();
     let mut found: BTreeMap<String, SchemaEntry> = tables()
@@ -176,7 +178,8 @@ pub(super) fn schema_entries(ctx: &SessionContext, filter: &VirtualFilter, colum
         .collect()
 }
 
-/// The tables the user may see, by schema and name; the columns are the filter's names for theirs.
+/// Returns the tables that the user may see, sorted by schema and name. `schema_column` and `table_column`
+/// are the filter columns that hold those names.
 pub(crate) fn table_entries(
     ctx: &SessionContext,
     filter: &VirtualFilter,
@@ -214,7 +217,7 @@ pub(crate) fn table_entries(
     found.into_values().collect()
 }
 
-/// The stored ones of `table_entries`.
+/// Like `table_entries`, but excludes views and virtual tables.
 pub(crate) fn stored_tables(ctx: &SessionContext, filter: &VirtualFilter) -> Vec<(SchemaRef, TableRef)> {
     table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME")
         .into_iter()
@@ -225,7 +228,7 @@ pub(crate) fn stored_tables(ctx: &SessionContext, filter: &VirtualFilter) -> Vec
         .collect()
 }
 
-/// A temporary table, which only SHOW knows.
+/// Looks up a temporary table. Temporary tables are visible to SHOW but not to `information_schema` queries.
 fn own_table(ctx: &SessionContext, schema: &str, table: &str) -> Option<TableLike> {
     let own = ctx.own_tables.find(schema, table)?;
     let view = ctx.engine.catalog.view();
@@ -243,7 +246,8 @@ fn is_visible(ctx: &SessionContext, table: &TableLike) -> bool {
     is_open(table.schema()) || ctx.privileges.grants.sees_table(table.schema(), table.name())
 }
 
-/// The table a SHOW names: 1046, 1142, 1049 or 1146 when there is none to show.
+/// Looks up the table that a SHOW statement names. Fails with error 1046 (no database selected), 1142 (access
+/// denied), 1049 (unknown database) or 1146 (unknown table).
 pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<TableLike> {
     let schema = ctx.database_of(name)?;
     if let Some(own) = own_table(ctx, schema, &name.name) {

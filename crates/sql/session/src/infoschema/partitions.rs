@@ -1,4 +1,4 @@
-//! What PARTITIONS says of partitions.
+//! Formats partition definitions for `information_schema.PARTITIONS`.
 
 use ilmenite_catalog::{PartitionDefinition, PartitionKind, TableInfo};
 use ilmenite_types::Datum;
@@ -6,7 +6,8 @@ use ilmenite_types::Datum;
 use super::define::maybe_text;
 use crate::quote::identifier;
 
-/// Name, place, kind, what decides, and values, as PARTITIONS has them; of a table in one piece nothing.
+/// Returns the PARTITIONS columns that describe partition number `at`: name, position, method, expression and
+/// values. All are NULL for an unpartitioned table.
 pub(super) fn partition_columns(table: &TableInfo, at: usize) -> [Datum; 9] {
     let mut columns = [const { Datum::Null }; 9];
     let Some(partition) = &table.partition else {
@@ -30,7 +31,7 @@ pub(super) fn partition_columns(table: &TableInfo, at: usize) -> [Datum; 9] {
     columns
 }
 
-/// Of LIST: the values, as SQL writes them.
+/// Formats the values of a LIST partition as SQL.
 pub(crate) fn listed_values(one: &PartitionDefinition) -> String {
     let tuples = one.in_values.iter().map(|tuple| match &tuple[..] {
         [only] => only.clone(),

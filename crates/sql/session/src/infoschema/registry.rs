@@ -1,4 +1,4 @@
-//! All virtual tables, by name; and their rows, for the executor.
+//! Looks up virtual tables by name and supplies their rows to the executor.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -17,7 +17,7 @@ use crate::context::SessionContext;
 
 struct Registry {
     all: Vec<Arc<Table>>,
-    /// By lower-cased schema and table.
+    /// The tables, keyed by lowercase schema and table name.
     by_name: HashMap<(&'static str, String), Arc<Table>>,
 }
 
@@ -53,12 +53,12 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     Registry { all, by_name }
 });
 
-/// Every virtual table.
+/// Returns all virtual tables.
 pub(crate) fn tables() -> &'static [Arc<Table>] {
     &REGISTRY.all
 }
 
-/// The virtual table of that name.
+/// Looks up a virtual table by schema and name, ignoring case.
 pub(crate) fn resolve(schema: &str, table: &str) -> Option<Arc<Table>> {
     let schema = virtual_schema(schema)?;
     REGISTRY.by_name.get(&(schema, table.to_lowercase())).cloned()

@@ -1,4 +1,4 @@
-//! Who may do what: privileges by level, and roles.
+//! Defines the `information_schema` tables that list privileges and roles.
 
 use ilmenite_types::Datum;
 
@@ -126,7 +126,7 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// What SHOW PRIVILEGES says of each: name, context, comment.
+/// The rows of SHOW PRIVILEGES: name, context and comment.
 pub(crate) const PRIVILEGES: &[(&str, &str, &str)] = &[
     ("Alter", "Tables", "To alter the table"),
     (
@@ -223,7 +223,8 @@ pub(crate) const PRIVILEGES: &[(&str, &str, &str)] = &[
     ("Usage", "Server Admin", "No privileges - allow connect only"),
 ];
 
-/// The accounts whose grants the user may see: all for who may read `mysql.user`, else the user's own.
+/// Returns the accounts whose grants the user may see: all accounts with SELECT on `mysql.user`, otherwise
+/// only the user's own.
 fn accounts(ctx: &SessionContext) -> Vec<Account> {
     let own = &ctx.privileges;
     let sees_all = own.grants.has(Privilege::Select, "mysql", "user");
@@ -237,7 +238,7 @@ fn texts<'a>(values: impl IntoIterator<Item = &'a str>) -> impl Iterator<Item = 
     values.into_iter().map(Datum::text)
 }
 
-/// One row a privilege, `USAGE` when there is none.
+/// Appends one row per privilege, or a single `USAGE` row if the set is empty.
 fn privilege_rows(rows: &mut Vec<Row>, account: &Account, set: PrivilegeSet, object: &[&str]) {
     let option = PrivilegeSet::of([Privilege::GrantOption]);
     let mut names: Vec<&str> = set.minus(option).iter().map(Privilege::as_str).collect();
@@ -313,13 +314,13 @@ fn user_attributes(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> 
     Ok(accounts.map(row).collect())
 }
 
-/// The account the session acts as, as it is now.
+/// Returns the current state of the session's account.
 fn own(ctx: &SessionContext) -> Option<Account> {
     ctx.engine
         .find_account(&ctx.privileges.user, &ctx.privileges.account_host)
 }
 
-/// Every role the user may have active, by whom it comes to the user.
+/// Lists every role that the user can activate, with the account or role through which it is granted.
 fn applicable_roles(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let Some(own) = own(ctx) else {
         return Ok(Vec::new());
@@ -367,7 +368,7 @@ fn enabled_roles(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows.collect())
 }
 
-/// What the active roles may do with an object, a row for each of them.
+/// Builds the row that lists one role's privileges on one object.
 fn role_grant(role: &Account, object: &[&str], set: PrivilegeSet) -> Row {
     let option = PrivilegeSet::of([Privilege::GrantOption]);
     let names: Vec<&str> = set.minus(option).iter().map(Privilege::as_str).collect();

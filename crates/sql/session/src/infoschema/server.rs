@@ -1,4 +1,5 @@
-//! What the server is and who uses it: ENGINES, CHARACTER_SETS, COLLATIONS, PLUGINS, PROCESSLIST of this node and of all, KEYWORDS.
+//! Defines the tables that describe the server and its sessions: ENGINES, CHARACTER_SETS, COLLATIONS,
+//! PLUGINS, KEYWORDS, PROCESSLIST and CLUSTER_PROCESSLIST.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -227,7 +228,7 @@ fn plugins(_: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows.collect())
 }
 
-/// The sessions of this node.
+/// Lists the sessions on this node.
 fn process_list(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let user = ctx.only_of();
     let sessions = ctx.engine.sessions().into_iter();
@@ -249,7 +250,7 @@ fn process_row(process: Process) -> Row {
     ]
 }
 
-/// The sessions of all nodes. One that does not answer has a row that says so.
+/// Lists the sessions on all nodes. A node that does not respond gets a single row that reports this.
 fn cluster_process_list<'a>(
     ctx: &'a SessionContext,
     _: &'a VirtualFilter,

@@ -1,5 +1,8 @@
-//! What statements have taken: STATEMENTS_SUMMARY, SLOW_QUERY and TIDB_INDEX_USAGE of this node, and with CLUSTER_ before their names
-//! of all. The columns are TiDB's, but for PREV_PLAN_DIGEST and COUNTED_SINCE. Without PROCESS one sees one's own statements.
+//! Defines the statement statistics tables STATEMENTS_SUMMARY, SLOW_QUERY and TIDB_INDEX_USAGE for this node,
+//! and their `CLUSTER_` variants for all nodes.
+//!
+//! The columns are TiDB's, plus PREV_PLAN_DIGEST and COUNTED_SINCE. Users without PROCESS see only their own
+//! statements.
 
 use futures::FutureExt;
 use ilmenite_base::ErrorClass;
@@ -15,7 +18,8 @@ use crate::context::SessionContext;
 use crate::steering::Question;
 use crate::summary::{Executions, IndexName, IndexUse, Report, Sample, digest_hex};
 
-/// A node's table and the cluster's: `$report` is what this node knows and how others are asked for it, `$rows` makes rows of that.
+/// Defines a per-node table and its `CLUSTER_` variant. `$report` returns this node's data and the request
+/// that fetches the same data from other nodes. `$rows` converts that data to rows.
 macro_rules! of_node_and_cluster {
     ($name:literal, $report:ident, $rows:ident, $columns:literal) => {
         &[
@@ -116,7 +120,8 @@ fn index_uses(ctx: &SessionContext) -> (Report<(IndexName, IndexUse)>, Question)
     (ctx.engine.summary.index_uses(), Question::IndexUses)
 }
 
-/// A node that does not answer is an error: sums without it would look as good as whole ones.
+/// Collects the rows from all nodes. Fails if a node does not respond, because partial totals would be
+/// indistinguishable from complete ones.
 async fn of_all<T: DeserializeOwned>(
     ctx: &SessionContext,
     filter: &VirtualFilter,
@@ -207,7 +212,8 @@ fn slow_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<Executions>
     report.rows.into_iter().map(row).collect()
 }
 
-/// A row for each secondary index of the tables that the user sees. While nothing is counted, QUERY_TOTAL is NULL and not 0.
+/// Returns one row per secondary index of the tables that the user may see. While usage tracking is off,
+/// QUERY_TOTAL is NULL and not 0.
 fn usage_rows(
     ctx: &SessionContext,
     filter: &VirtualFilter,

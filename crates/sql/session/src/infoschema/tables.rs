@@ -1,4 +1,4 @@
-//! TABLES, PARTITIONS, TIDB_INDEXES and what a table measures.
+//! Defines TABLES, PARTITIONS and TIDB_INDEXES, and estimates table sizes.
 
 use futures::future::{BoxFuture, try_join};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -96,10 +96,11 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// The columns that have a `Size`. Clients ask for the names of all tables much more often than for these.
+/// The columns that need a size estimate. Sizes are computed only if a query reads one of these columns,
+/// because most clients only list table names.
 const MEASURED: &[&str] = &["TABLE_ROWS", "AVG_ROW_LENGTH", "DATA_LENGTH", "INDEX_LENGTH"];
 
-/// What a table occupies, as the store estimates it.
+/// The store's estimate of a table's row count and size.
 #[derive(Debug, Clone, Copy, Default)]
 struct Size {
     rows: u64,
@@ -110,7 +111,7 @@ struct Size {
 impl Size {
     async fn of(ctx: &SessionContext, table: &TableInfo) -> Result<Size> {
         let mut size = Size::default();
-        // What lies under the table's own id, where it has partitions, is of indexes over all of them.
+        // For a partitioned table, the keys under the table's own id belong to global indexes.
         let mut sizes = stream::iter(table.ids_in_keys())
             .map(|id| Size::of_one(ctx, id))
             .buffer_unordered(MEASURED_AT_ONCE);
@@ -122,7 +123,7 @@ impl Size {
         Ok(size)
     }
 
-    /// `table`: its id, or that of a partition.
+    /// Estimates the size of the keys under one table id or partition id.
     async fn of_one(ctx: &SessionContext, table: TableId) -> Result<Size> {
         let both = try_join(
             measure(ctx, record_range(table)),
@@ -141,7 +142,7 @@ impl Size {
     }
 }
 
-/// Keys and bytes of a range, by the store's estimate for its regions.
+/// Returns the estimated number of keys and bytes in a range, summed over its regions.
 async fn measure(ctx: &SessionContext, range: (Vec<u8>, Vec<u8>)) -> Result<(u64, u64)> {
     let regions = ctx.engine.store.regions(&KeyRange::new(range.0, range.1)).await?;
     Ok(regions.iter().fold((0, 0), |(keys, bytes), region| {
@@ -149,7 +150,7 @@ async fn measure(ctx: &SessionContext, range: (Vec<u8>, Vec<u8>)) -> Result<(u64
     }))
 }
 
-/// The next value of the table's AUTO_INCREMENT column, when it has one.
+/// Returns the next AUTO_INCREMENT value, or `None` if the table has no such column.
 pub(crate) async fn auto_increment(ctx: &SessionContext, table: &TableInfo) -> Result<Option<u64>> {
     let has_one = table
         .public_columns()
@@ -160,7 +161,7 @@ pub(crate) async fn auto_increment(ctx: &SessionContext, table: &TableInfo) -> R
     Ok(Some(ctx.engine.catalog.next_auto_id(table.id).await?))
 }
 
-/// When the table's definition was last changed.
+/// Returns the time at which the table's definition last changed.
 fn changed_at(ctx: &SessionContext, table: &TableInfo) -> Datum {
     timestamp(ctx, Timestamp(table.update_ts).millis())
 }
@@ -220,7 +221,7 @@ async fn stored(
     ])
 }
 
-/// It has a name, and nothing that takes space.
+/// Builds the TABLES row of a view. All storage-related columns are NULL.
 fn view_row(ctx: &SessionContext, table: &TableLike, info: &TableInfo) -> Row {
     let comment = match table.info(ctx) {
         Ok(_) => "VIEW".to_owned(),
@@ -270,7 +271,7 @@ fn virtual_row(table: &TableLike) -> Row {
     row
 }
 
-/// A table that is not partitioned is one nameless partition.
+/// Returns the rows of PARTITIONS. An unpartitioned table appears as a single partition with no name.
 fn partitions<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
         let mut rows = Vec::new();

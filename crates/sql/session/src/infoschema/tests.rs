@@ -58,7 +58,7 @@ fn every_table_is_found_by_its_name() {
     assert!(resolve("test", "tables").is_none());
 }
 
-/// No list of columns has a line that means nothing.
+/// Every line in the column lists must parse to a known type.
 #[test]
 fn every_type_in_the_lists_is_understood() {
     for table in tables() {
@@ -66,7 +66,7 @@ fn every_type_in_the_lists_is_understood() {
         for column in table.columns() {
             let place = format!("{}.{}.{}", table.schema(), table.name(), column.name);
             assert!(seen.insert(column.name), "{place} twice");
-            // What is not understood becomes a text with flags and length unset.
+            // An unrecognized type falls back to TEXT with no length set.
             let ty = &column.field_type;
             assert!(ty.tp != TypeCode::Blob || ty.flen == 65_535, "{place}");
         }
@@ -164,7 +164,7 @@ fn a_filter_with_one_text_names_it() {
     assert!(filter.admits("TABLE_SCHEMA", "u"));
 }
 
-/// What tools ask for when they connect and look around.
+/// Runs the introspection queries that common tools send after connecting.
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_of_tools() {
     let node = crate::testing::Node::open().await;
@@ -192,7 +192,7 @@ async fn queries_of_tools() {
                 vec!["by_name", "name", "NULL", "UNIQUE"],
             ],
         ),
-        // Any tool, in any case
+        // Generic queries, with names in mixed letter case
         (
             "SELECT table_name, TABLE_TYPE FROM INFORMATION_SCHEMA.TABLES WHERE TABLE_SCHEMA = 'TEST'",
             vec![vec!["t", "BASE TABLE"]],

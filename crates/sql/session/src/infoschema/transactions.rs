@@ -1,5 +1,7 @@
-//! Who holds what on this node: INNODB_TRX, and of performance_schema metadata_locks, threads and events_transactions_current, as
-//! the queries ask that look for who is in the way of a schema change.
+//! Defines the tables that show this node's open transactions and metadata locks:
+//! `information_schema.INNODB_TRX`, and `metadata_locks`, `threads` and `events_transactions_current` in
+//! `performance_schema`. They support the usual MySQL queries for finding the transaction that blocks a
+//! schema change.
 
 use ilmenite_catalog::OpenTransaction;
 use ilmenite_types::Datum;
@@ -100,7 +102,8 @@ pub(super) const TABLES: &[Definition] = &[
     },
 ];
 
-/// Transactions that use tables, with who runs them: all for who has PROCESS, else the user's own.
+/// Returns the open transactions that use tables, with their sessions. Users without PROCESS see only their
+/// own.
 fn transactions(ctx: &SessionContext) -> Vec<(OpenTransaction, Option<Process>)> {
     let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
     let open = ctx.engine.catalog.open_transactions().into_iter();
@@ -179,7 +182,7 @@ fn metadata_locks(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// A connection is a thread, of the same number.
+/// Lists each connection as a thread whose id is the connection id.
 fn threads(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
     let sessions = ctx.engine.sessions().into_iter();
@@ -219,7 +222,7 @@ fn events(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
             Datum::text("transaction"),
             Datum::text("ACTIVE"),
             Datum::UInt(open.id),
-            // Picoseconds.
+            // TIMER_WAIT is in picoseconds.
             Datum::UInt((open.age.as_nanos() as u64).saturating_mul(1000)),
             Datum::text("NO"),
         ]

@@ -1,11 +1,11 @@
-//! Column types as text: what COLUMN_TYPE, DESCRIBE and SHOW CREATE TABLE print.
+//! Formats column types for COLUMN_TYPE, DESCRIBE and SHOW CREATE TABLE.
 
 use std::fmt::Write;
 
 use crate::quote::quoted;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
-/// The type without length or attributes: DATA_TYPE.
+/// Returns the type's name without length or attributes, as shown in DATA_TYPE.
 pub(crate) fn type_name(field_type: &FieldType) -> &'static str {
     use TypeCode::*;
     let binary = field_type.collation.is_binary();
@@ -43,8 +43,8 @@ pub(crate) fn type_name(field_type: &FieldType) -> &'static str {
     }
 }
 
-/// The whole type as MySQL 8.0 prints it: `int unsigned`, `decimal(10,2)`, `enum('a','b')`. Display widths of integers
-/// are gone, but for `tinyint(1)` and with ZEROFILL.
+/// Formats the full type as MySQL 8.0 does, such as `int unsigned`, `decimal(10,2)` or `enum('a','b')`.
+/// Integer display widths are omitted, except for `tinyint(1)` and ZEROFILL columns.
 pub(crate) fn type_text(field_type: &FieldType) -> String {
     use TypeCode::*;
     let mut text = type_name(field_type).to_string();

@@ -1,4 +1,5 @@
-//! Variables and status figures, of the session and of the server, and what of MySQL there is here.
+//! Defines the tables of session and global variables and status counters, and SQL_FEATURES, which lists how
+//! each MySQL feature is supported.
 
 use ilmenite_types::Datum;
 
@@ -77,7 +78,7 @@ fn variables(ctx: &SessionContext, filter: &VirtualFilter, scope: Scope) -> Resu
         let value = match ctx.computed(def.name, scope) {
             Ok(Some(text)) => Datum::text(text),
             Ok(None) => Datum::text(&*ctx.variable(def.name, scope)?),
-            // No value in this scope.
+            // The variable has no value in this scope.
             Err(_) => continue,
         };
         rows.push(vec![Datum::text(def.name), value]);
@@ -85,7 +86,8 @@ fn variables(ctx: &SessionContext, filter: &VirtualFilter, scope: Scope) -> Resu
     Ok(rows)
 }
 
-/// What becomes of each statement, clause and hint, and of each `sql_mode`.
+/// Lists whether each statement, clause, hint and `sql_mode` is supported, rejected or accepted with a
+/// warning.
 fn features() -> Vec<Row> {
     let row = |name: &str, kind: &str, support: Support, example: Datum| {
         let (support, code) = match support {
@@ -120,7 +122,8 @@ fn features() -> Vec<Row> {
     written.chain(modes).collect()
 }
 
-/// What becomes of setting each variable to another value than its default.
+/// Returns the rows of VARIABLES_INFO. The SUPPORT column shows whether a non-default value takes effect, is
+/// rejected or only causes a warning.
 fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for (at, def) in VARIABLES.iter().enumerate() {
@@ -165,7 +168,7 @@ fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
     Ok(rows)
 }
 
-/// Figures this node has. What is not measured is not listed.
+/// Returns this node's status variables. Counters that Ilmenite does not track are omitted.
 fn status(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     let engine = &ctx.engine;
     let sessions = engine.sessions();

@@ -1,4 +1,4 @@
-//! VIEWS and SEQUENCES.
+//! Defines `information_schema.VIEWS` and `information_schema.SEQUENCES`.
 
 use ilmenite_types::Datum;
 
@@ -80,7 +80,7 @@ fn views(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
             continue;
         };
         let database = schema.name.original.as_str();
-        // What it reads is for those who may see it.
+        // The view's definition is shown only to users with SHOW VIEW.
         let shown = ctx
             .check(Privilege::ShowView, database, &table.name.original)
             .is_ok();

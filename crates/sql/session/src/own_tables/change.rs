@@ -1,4 +1,5 @@
-//! What DDL does to a session's own tables: no job, no schema version, nobody to wait for.
+//! Runs DDL on temporary tables. These changes need no job or schema version, and do not wait for other
+//! sessions.
 
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_ddl::schema::{begin_alter, build_table, copy_table, finished_table, leaves_clustered_key};
@@ -15,10 +16,12 @@ use crate::quote::{identifier, quoted};
 use crate::statement::Discard;
 use crate::variables::Scope;
 
-/// Where a table is while it is filled: no table's name ends with a blank.
+/// The placeholder name of a table while it is being filled. It cannot collide with a real table, because
+/// table names cannot end with a space.
 pub(super) const BEING_FILLED: &str = "#filled ";
 
-/// What the statement does to tables of the session's own; `None` where it is about others.
+/// Runs a DDL statement that involves session-private tables. Returns `None` if the statement must run as an
+/// ordinary DDL job.
 pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Option<StatementOutcome>> {
     let done = Some(StatementOutcome::default());
     Ok(match ddl {
@@ -60,7 +63,7 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
     })
 }
 
-/// The session's own table of that name, and its database.
+/// Looks up a temporary table and returns its database name and definition.
 pub(super) fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(String, TableInfo)>> {
     if ctx.own_tables.tables.is_empty() {
         return Ok(None);
@@ -70,7 +73,7 @@ pub(super) fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(Str
     Ok(found.map(|info| (database, TableInfo::clone(info))))
 }
 
-/// The table that was filled stands for the name from now on.
+/// Drops the private table named `before` and gives the newly filled table the database and name in `to`.
 pub(super) async fn take_place(ctx: &mut SessionContext, database: &str, before: &str, to: (&str, &str)) {
     ctx.drop_own(database, before).await;
     if let Some(at) = ctx.own_tables.position(database, BEING_FILLED) {
@@ -79,7 +82,8 @@ pub(super) async fn take_place(ctx: &mut SessionContext, database: &str, before:
     }
 }
 
-/// 1050 where the session has such a table already; with IF NOT EXISTS a note, and nothing is to be done.
+/// Handles CREATE TABLE when the table `exists`: fails with error 1050 or, with IF NOT EXISTS, adds a note
+/// and returns true.
 pub(super) fn is_there(ctx: &mut SessionContext, exists: bool, create: &CreateTable) -> Result<bool> {
     if !exists {
         return Ok(false);
@@ -92,7 +96,8 @@ pub(super) fn is_there(ctx: &mut SessionContext, exists: bool, create: &CreateTa
     Ok(true)
 }
 
-/// What CREATE TEMPORARY TABLE makes, and its database. `None`: it is there already, and may be.
+/// Returns the database and definition of the table that CREATE TEMPORARY TABLE would create. Returns `None`
+/// if the table exists and IF NOT EXISTS is given.
 pub(super) fn temporary_table(
     ctx: &mut SessionContext,
     create: &CreateTable,
@@ -125,15 +130,17 @@ pub(super) fn temporary_table(
     Ok(Some((database, info)))
 }
 
-/// What a DROP TABLE is about.
+/// The targets of a DROP TABLE, split into temporary and permanent tables.
 pub(super) struct ToDrop {
-    /// Databases and names of the session's own.
+    /// The database and name of each temporary table to drop.
     pub(super) owned: Vec<(String, String)>,
-    /// The statement for the rest.
+    /// The statement that drops the permanent tables, if there are any.
     pub(super) others: Option<Ddl>,
 }
 
-/// DROP TABLE means the session's own table where there is one, with TEMPORARY no other. `None`: it is only about others.
+/// Splits a DROP TABLE into temporary and permanent tables. A name refers to the temporary table if one
+/// exists, and DROP TEMPORARY TABLE never drops a permanent table. Returns `None` if only permanent tables
+/// are involved.
 pub(super) fn to_drop(
     ctx: &mut SessionContext,
     tables: &[TableName],
@@ -190,7 +197,8 @@ async fn drop_tables(
     Ok(Some(StatementOutcome::default()))
 }
 
-/// What an ALTER TABLE does, unless that is nothing for a temporary table.
+/// Returns the actions of an ALTER TABLE, and rejects foreign keys and partitioning, which temporary tables
+/// do not support.
 fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
     let refers = |action: &Action| matches!(action, Action::AddForeignKey(_));
     match statement {
@@ -207,18 +215,18 @@ fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
     }
 }
 
-/// A table as ALTER TABLE leaves it.
+/// The planned result of ALTER TABLE on a temporary table.
 pub(super) struct Altered {
     new: TableInfo,
     moved: String,
     renamed: String,
-    /// The columns whose values go over, and what gives each.
+    /// The columns to copy, each with the SQL expression that supplies its value.
     kept: Vec<(String, String)>,
     /// Descriptions of the data that the change discards.
     pub discarded: Vec<String>,
 }
 
-/// Changes nothing.
+/// Plans an ALTER TABLE on a temporary table without applying it.
 pub(super) fn altered(
     ctx: &mut SessionContext,
     ddl: &Ddl,
@@ -234,7 +242,7 @@ pub(super) fn altered(
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());
     }
-    // The ids of rows that are gone are not given out again.
+    // Carry over the counter, so that the AUTO_INCREMENT values of deleted rows are not reused.
     let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
     if old.columns.iter().any(counts) && new.columns.iter().any(counts) {
         let (given_out, _) = ctx.engine.catalog.private_counters(old.id);
@@ -259,7 +267,7 @@ pub(super) fn altered(
             _ => {}
         }
     }
-    // A column of another type may have another id.
+    // A column whose type changes may get a new id, so map it back to the old id.
     let id_before = |id| {
         let mut copies = subjobs.iter().filter(|subjob| subjob.added_column() == Some(id));
         copies.find_map(|copy| copy.stands_in_for).unwrap_or(id)
@@ -269,7 +277,8 @@ pub(super) fn altered(
         let value = match old.column_by_id(id_before(column.id)) {
             Some(before) => identifier(&before.name.original),
             None if counts(column) => return None,
-            // Of NOT NULL without a default: what rows of any table would read as.
+            // For a new NOT NULL column without a default, use the implicit value that existing rows of a
+            // permanent table would get.
             None => quoted(
                 column
                     .origin_default
@@ -289,7 +298,7 @@ pub(super) fn altered(
     })
 }
 
-/// The table is made anew as it is to be, and its rows go over.
+/// Alters a temporary table by creating a table with the new definition and copying the rows into it.
 async fn alter(
     ctx: &mut SessionContext,
     ddl: &Ddl,
@@ -306,7 +315,7 @@ async fn alter(
         identifier(database),
         identifier(name)
     );
-    // Ids stay what they are, 0 too, and none of them is the session's last.
+    // The copy must preserve AUTO_INCREMENT values, including 0, and must not change LAST_INSERT_ID().
     let (vars, last_insert_id) = (ctx.vars.clone(), ctx.last_insert_id);
     let mode = format!("{},NO_AUTO_VALUE_ON_ZERO", ctx.variable("sql_mode", Scope::Any)?);
     ctx.vars.set_by_name("sql_mode", mode.trim_start_matches(','));

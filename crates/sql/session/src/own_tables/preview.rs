@@ -1,4 +1,5 @@
-//! EXPLAIN of what `run_own` would do: by the same checks, without their consequences.
+//! Implements EXPLAIN for the statements that `run_own` executes. It performs the same checks but changes
+//! nothing.
 
 use ilmenite_error::Result;
 use ilmenite_parser::{CreateTable, Ddl};
@@ -11,7 +12,8 @@ use crate::ddl_translate::PreviewRow;
 
 const ONLY_HERE: &str = "only this session has the table: no job, no schema version, nobody to wait for";
 
-/// What it does by itself, and the statement that it leaves to a job.
+/// Returns the EXPLAIN rows for the part of a statement that the session runs itself, and the remaining
+/// statement that needs a DDL job, if any.
 pub(crate) async fn preview_own(
     ctx: &mut SessionContext,
     ddl: &Ddl,
@@ -61,7 +63,7 @@ fn permanent_loss(what: &str) -> PreviewRow {
     ))
 }
 
-/// `None`: a job makes it.
+/// Returns the EXPLAIN row for CREATE TABLE, or `None` if an ordinary DDL job would create the table.
 async fn of_new_table(ctx: &mut SessionContext, create: &CreateTable) -> Result<Option<PreviewRow>> {
     let new = match &create.select {
         Some(query) => to_fill(ctx, create, query).await?.map(|new| new.info),

@@ -1,5 +1,8 @@
-//! CREATE TABLE … SELECT. The table is the session's own until its rows are there; then it becomes visible with all of them, or,
-//! where anything fails, nothing was. Before that it may have been tried as an import: `statement::copy`.
+//! Implements CREATE TABLE … SELECT.
+//!
+//! The table is private to the session while it is filled. It then becomes visible atomically with all its
+//! rows, and a failure leaves nothing behind. `statement::copy` may first have tried to run the statement as
+//! an import.
 
 use std::sync::Arc;
 
@@ -18,7 +21,7 @@ use crate::ddl_translate::{submit_and_wait, table_with};
 use crate::quote::identifier;
 use crate::statement::{Discard, column_definitions, describe_for_view, run_query_or_dml};
 
-/// A table that is to be made, and where its rows come from.
+/// The table that CREATE TABLE … SELECT will create, and the query that supplies its rows.
 pub(super) struct ToFill {
     database: String,
     pub(super) info: TableInfo,
@@ -26,7 +29,8 @@ pub(super) struct ToFill {
     query: Box<Query>,
 }
 
-/// Changes nothing. `None`: it is there already, and may be.
+/// Plans CREATE TABLE … SELECT without creating anything. Returns `None` if the table exists and IF NOT
+/// EXISTS is given.
 pub(super) async fn to_fill(
     ctx: &mut SessionContext,
     create: &CreateTable,
@@ -67,15 +71,17 @@ pub(super) async fn to_fill(
     }))
 }
 
-/// A table that is to be one of the schema, and has no id yet.
+/// A planned permanent table that has no id yet.
 pub(crate) struct NewTable {
     pub database: String,
     pub info: TableRef,
-    /// What would fill it, if it were there.
+    /// The INSERT … SELECT that would fill the table once it exists.
     pub insert: Box<Statement>,
 }
 
-/// Changes nothing but the warnings. `None`: it makes no table of the schema by a query, or the session has its own of that name.
+/// Converts CREATE TABLE … SELECT into a table definition and an INSERT. The only side effect is adding
+/// warnings. Returns `None` if the statement does not create a permanent table from a query, or if a
+/// temporary table has the same name.
 pub(crate) async fn as_insert(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Option<NewTable>> {
     let Ddl::CreateTable(create) = ddl else {
         return Ok(None);
@@ -114,7 +120,7 @@ pub(super) async fn create_with_rows(
             take_place(ctx, &database, name, (&database, name)).await;
             return Ok(outcome);
         }
-        // Without autocommit the rows are in a transaction that this ends, as any DDL would.
+        // With autocommit off, the rows are in an open transaction. Commit it, as any DDL statement does.
         Ok(outcome) => match ctx.txn.commit().await {
             Ok(()) => publish(ctx, &database).await.map(|()| outcome),
             Err(error) => Err(error),
@@ -127,7 +133,8 @@ pub(super) async fn create_with_rows(
     published
 }
 
-/// A table of the schema, like one of the session's own: it is made as one that was filled with nothing.
+/// Creates a permanent table LIKE a temporary table. It is created privately and then published, like a
+/// CREATE TABLE … SELECT with no rows.
 pub(super) async fn create_like(
     ctx: &mut SessionContext,
     create: &CreateTable,
@@ -144,7 +151,8 @@ pub(super) async fn create_like(
     Ok(StatementOutcome::default())
 }
 
-/// What `create_like` makes. `None`: it is there already, and may be.
+/// Returns the definition that `create_like` creates, or `None` if the table exists and IF NOT EXISTS is
+/// given.
 pub(super) fn table_like(
     ctx: &mut SessionContext,
     create: &CreateTable,
@@ -158,14 +166,16 @@ pub(super) fn table_like(
     }
 }
 
-/// The table that was filled becomes one of the schema.
+/// Publishes the filled private table as a permanent table.
 async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let catalog = ctx.engine.catalog.clone();
     let filled = ctx.own_tables.find(database, BEING_FILLED);
     let mut table = (**filled.ok_or_else(|| Error::bug("the table that was filled is gone"))?).clone();
     let id = table.id;
     let (auto_id, row_ids) = catalog.private_counters(id);
-    // Others write to it before this session hears of the job's end: what they got from these, the store would give out again.
+    // Discard the private id counters before publishing. Other sessions can write to the table before this
+    // session learns that the job has finished, and ids that they took from these counters would be allocated
+    // again by the store.
     catalog.forget_private_counters(id);
     let counts = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     if table.columns.iter().any(|column| counts(column.field_type.flags)) {
@@ -182,12 +192,12 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     }));
     ctx.table_locks.check_ddl(&statement)?;
     submit_and_wait(ctx, statement).await?;
-    // Its rows are everybody's now.
+    // The table is public, so the session must no longer treat it as private.
     ctx.own_tables.tables.retain(|table| table.info.id != id);
     Ok(())
 }
 
-/// Rows of the query into the table that is being filled.
+/// Inserts the query's rows into the table that is being filled.
 async fn fill(
     ctx: &mut SessionContext,
     database: &str,
@@ -226,7 +236,7 @@ fn insert_of(
     Ok(statement)
 }
 
-/// The same, for a query of ours.
+/// Like `fill`, but for an internally generated query given as SQL text.
 pub(super) async fn copy_rows(
     ctx: &mut SessionContext,
     database: &str,

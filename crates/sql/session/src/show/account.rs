@@ -1,4 +1,4 @@
-//! SHOW GRANTS and SHOW CREATE USER.
+//! Implements SHOW GRANTS and SHOW CREATE USER.
 
 use ilmenite_types::Datum;
 
@@ -12,7 +12,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};
 use ilmenite_planner::Privilege;
 
-/// User and host an account name stands for; looking at others takes SELECT on `mysql`.
+/// Resolves an account name to its user and host. Naming another account requires SELECT on `mysql`.
 fn resolve(ctx: &SessionContext, name: Option<&AccountName>) -> Result<(String, String)> {
     let own = &ctx.privileges;
     let name = match name {
@@ -25,7 +25,8 @@ fn resolve(ctx: &SessionContext, name: Option<&AccountName>) -> Result<(String, 
     Ok((name.user.clone(), name.host.clone()))
 }
 
-/// With the roles that `using` names; without an account named, with those that are active.
+/// Executes SHOW GRANTS. The result includes the privileges of the roles in `using` or, if no account is
+/// named, of the session's active roles.
 pub(super) fn grants(
     ctx: &SessionContext,
     name: Option<&AccountName>,
@@ -53,7 +54,7 @@ pub(super) fn grants(
     Ok(found)
 }
 
-/// The statements that would grant the account its roles.
+/// Returns the GRANT statements for the account's roles.
 fn role_lines(accounts: &Accounts, account: &Account) -> Vec<String> {
     let to = authorization(&account.user, &account.host);
     let roles = accounts.roles_of(account);

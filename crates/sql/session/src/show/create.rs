@@ -1,4 +1,4 @@
-//! SHOW CREATE TABLE and SHOW CREATE DATABASE: text that makes the same again, as MySQL writes it.
+//! Implements the SHOW CREATE statements, which generate the SQL that recreates an object in MySQL's format.
 
 use std::fmt::Write;
 
@@ -36,7 +36,8 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
         TableLike::View(schema, table) => return view(ctx, &schema.name.original, table),
         TableLike::Stored(_, info) => {
             if let Some(of) = info.sequence.as_deref() {
-                // Dump programs know no sequences of MySQL's, and write down what they are told here.
+                // MySQL dump tools know nothing about sequences and save this text verbatim, so it must also
+                // restore the sequence's position.
                 let taken = ctx.engine.catalog.values_taken(of).await?;
                 return Ok(sequence_row(
                     found.name(),
@@ -59,7 +60,7 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
     Ok(rows)
 }
 
-/// SHOW CREATE VIEW, and SHOW CREATE TABLE of a view.
+/// Executes SHOW CREATE VIEW, and SHOW CREATE TABLE for a view.
 pub(super) fn view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Result<RowSet> {
     ctx.check(Privilege::ShowView, database, &table.name.original)?;
     let Some(view) = &table.view else {
@@ -81,7 +82,7 @@ pub(super) fn view(ctx: &SessionContext, database: &str, table: &TableInfo) -> R
     Ok(rows)
 }
 
-/// Nothing but the next value of a sequence.
+/// Returns whether the expression is a single NEXTVAL call.
 fn is_next_value(text: &str) -> bool {
     let name = text
         .strip_prefix("nextval(")
@@ -128,7 +129,8 @@ pub(super) fn database(ctx: &SessionContext, name: &str, if_not_exists: bool) ->
     Ok(rows)
 }
 
-/// What makes a table, a view or a sequence of `schema` in a session of UTC, so that it goes on counting behind the `taken` values.
+/// Returns the SQL that recreates a table, view or sequence of `schema` in a session whose time zone is UTC.
+/// The sequence or AUTO_INCREMENT counter resumes after the `taken` values that are already used.
 pub(crate) fn create_text(table: &TableInfo, schema: &str, taken: u64) -> String {
     let name = &table.name.original;
     match (&table.view, &table.sequence) {
@@ -203,9 +205,10 @@ pub(crate) fn create_database_text(name: &str, charset: &str, collate: &str, if_
     )
 }
 
-/// The statement that makes the table, in MySQL's words and order: tools take it apart with regular expressions.
-/// What only TiDB's dialect knows stands in its comments. `next` is the next AUTO_INCREMENT value.
-/// `schema`: where the table is.
+/// Returns the CREATE TABLE statement with MySQL's exact wording and order, because tools parse it with
+/// regular expressions. TiDB-specific syntax is wrapped in `/*T! … */` comments.
+///
+/// `schema` is the table's database, and `next` is the next AUTO_INCREMENT value.
 pub(super) fn create_table_text(
     table: &TableInfo,
     schema: &str,
@@ -259,7 +262,7 @@ pub(super) fn create_table_text(
     text
 }
 
-/// What was said of the table that changes nothing, in MySQL's order.
+/// Returns the table options that are stored but have no effect, in MySQL's order.
 fn shown_options(table: &TableInfo) -> impl Iterator<Item = (&'static str, &str)> {
     SHOWN_TABLE_OPTIONS.iter().filter_map(|name| {
         let given = table.options.iter().find(|(given, _)| given == name);
@@ -267,12 +270,13 @@ fn shown_options(table: &TableInfo) -> impl Iterator<Item = (&'static str, &str)
     })
 }
 
-/// Is it what MySQL takes for its character set?
+/// Returns whether this is MySQL's default collation for its character set.
 fn is_mysqls_default(collation: Collation) -> bool {
     collation.charset().mysqls_collation() == Some(collation)
 }
 
-/// Is it meant by its character set alone? Of utf8mb4 versions differ, so MySQL always says which.
+/// Returns whether the character set alone implies this collation. That is never so for utf8mb4, whose
+/// default differs between versions, so MySQL always prints its collation.
 fn goes_without_saying(collation: Collation) -> bool {
     let charset = collation.charset();
     charset.name != "utf8mb4" && charset.default_collation() == collation
@@ -317,7 +321,7 @@ fn column_line(table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> Strin
         Some(text) if column.default_is_expr => {
             let _ = write!(line, " DEFAULT ({text})");
         }
-        // Not as text, but as a number or as bytes.
+        // Bit and hexadecimal literals are printed without quotes.
         Some(text) if ty.tp == TypeCode::Bit || is_hexadecimal(column, &text) => {
             let _ = write!(line, " DEFAULT {text}");
         }
@@ -345,7 +349,8 @@ fn column_line(table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> Strin
     line
 }
 
-/// Is `text`, what the column's default reads as, written for bytes that are no text?
+/// Returns whether `text`, the formatted default of the column, is a hexadecimal literal for bytes that are
+/// not valid UTF-8.
 fn is_hexadecimal(column: &ColumnInfo, text: &str) -> bool {
     column.field_type.is_binary_string() && column.default.as_deref() != Some(text)
 }

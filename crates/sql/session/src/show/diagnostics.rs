@@ -1,4 +1,4 @@
-//! SHOW WARNINGS, SHOW ERRORS and their counts, and what the engine is at.
+//! Implements SHOW WARNINGS, SHOW ERRORS, their COUNT(*) forms, and SHOW ENGINE INNODB STATUS.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use crate::rowset::RowSet;
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_planner::Privilege;
 
-/// `limit` is offset and count.
+/// Executes SHOW WARNINGS or SHOW ERRORS. `limit` is (offset, count).
 pub(super) fn warnings(ctx: &SessionContext, errors_only: bool, limit: Option<(u64, u64)>) -> RowSet {
     let (offset, count) = limit.unwrap_or((0, u64::MAX));
     let mut found = RowSet::new(columns(&[
@@ -49,7 +49,8 @@ pub(super) fn count(ctx: &SessionContext, errors_only: bool) -> RowSet {
     found
 }
 
-/// SHOW ENGINE InnoDB STATUS, for those who look there: the statements at work on this node, the longest first.
+/// Executes SHOW ENGINE INNODB STATUS, which MySQL users turn to out of habit. It lists the statements
+/// running on this node, longest-running first.
 pub(super) fn engine_status(ctx: &SessionContext) -> Result<RowSet> {
     ctx.check(Privilege::Process, "", "")?;
     let sessions = ctx.engine.registry.all();

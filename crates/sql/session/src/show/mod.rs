@@ -1,4 +1,5 @@
-//! SHOW and DESCRIBE. Most are a look at a virtual table with its columns under other names; the rest makes text.
+//! Executes SHOW and DESCRIBE. Most variants read a virtual table and rename its columns. The others, such as
+//! SHOW CREATE TABLE, generate text.
 
 mod account;
 mod create;
@@ -25,10 +26,10 @@ use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowWhat, TableName};
 use ilmenite_planner::{Privilege, ResultColumn};
 use ilmenite_planner::{VirtualTable, virtual_schema};
 
-/// How much of a statement SHOW PROCESSLIST prints without FULL.
+/// The number of characters of a statement that SHOW PROCESSLIST prints without FULL.
 const SHORT_INFO_CHARS: usize = 100;
 
-/// Runs a SHOW. The session's warnings stay as they are.
+/// Executes a SHOW statement without clearing the session's warnings.
 pub(crate) async fn run(
     ctx: &mut SessionContext,
     show: &Show,
@@ -124,10 +125,10 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
 const INFORMATION: &str = "information_schema";
 const PERFORMANCE: &str = "performance_schema";
 
-/// A virtual table's column, and what SHOW calls it.
+/// A column of a virtual table, and the column's name in SHOW output.
 type Pick = (&'static str, &'static str);
 
-/// The rows of a virtual table that `filter` admits, some of its columns, under other names.
+/// Reads the rows of a virtual table that pass `filter`, keeping and renaming the columns in `picks`.
 async fn project(
     ctx: &SessionContext,
     schema: &str,
@@ -166,7 +167,7 @@ async fn whole(ctx: &SessionContext, table: &str, picks: &[Pick]) -> Result<RowS
     project(ctx, INFORMATION, table, &VirtualFilter::default(), picks).await
 }
 
-/// Columns of no table: names and types.
+/// Builds result columns that belong to no table from (name, type) pairs.
 fn columns(list: &[(&str, &str)]) -> Vec<ResultColumn> {
     list.iter()
         .map(|(name, spec)| {
@@ -176,7 +177,7 @@ fn columns(list: &[(&str, &str)]) -> Vec<ResultColumn> {
         .collect()
 }
 
-/// LIKE looks at the first column, without regard to case.
+/// Applies the LIKE clause of SHOW, which matches the first column case-insensitively.
 fn like(ctx: &SessionContext, found: &mut RowSet, pattern: &str) -> Result<()> {
     let Some(first) = found.columns.first() else {
         return Ok(());
@@ -192,7 +193,7 @@ fn like(ctx: &SessionContext, found: &mut RowSet, pattern: &str) -> Result<()> {
     found.filter(ctx, &condition)
 }
 
-/// `Tables_in_d`, with LIKE `Tables_in_d (pattern)`.
+/// Appends the LIKE pattern, if any, to a column name, as in `Tables_in_d (pattern)`.
 fn with_pattern(name: &str, show: &Show) -> String {
     match &show.filter {
         Some(ShowFilter::Like(pattern)) => format!("{name} ({pattern})"),
@@ -200,7 +201,8 @@ fn with_pattern(name: &str, show: &Show) -> String {
     }
 }
 
-/// The database named, or the current one; 1049 and 1044 as the case may be.
+/// Resolves the named database, or the current one if `name` is `None`. Fails with error 1049 if it does not
+/// exist and 1044 if the user may not see it.
 fn database_of(ctx: &SessionContext, name: Option<&str>) -> Result<String> {
     let name = match name {
         Some(name) => name,
@@ -247,10 +249,11 @@ fn tables(ctx: &SessionContext, database: Option<&str>, full: bool, show: &Show)
     Ok(found)
 }
 
-/// For the rows of one table, which is there and may be seen.
+/// Returns the filter that selects one table's rows in `information_schema`, after checking that the table
+/// exists and is visible to the user.
 fn filter_of(ctx: &SessionContext, table: &TableName) -> Result<VirtualFilter> {
     let found = find_table(ctx, table)?;
-    // A view may have no columns any more.
+    // Report an error if the table is a view that is no longer valid.
     found.info(ctx)?;
     Ok(VirtualFilter {
         of_session: true,

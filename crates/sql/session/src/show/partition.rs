@@ -1,11 +1,11 @@
-//! How a table is partitioned, in MySQL's words.
+//! Formats a table's partitioning in MySQL's syntax.
 
 use ilmenite_catalog::{Name, PartitionDefinition, PartitionInfo, PartitionKind};
 
 use crate::infoschema::{is_keyword, listed_values};
 use crate::quote::{identifier, quoted};
 
-/// The last clause of SHOW CREATE TABLE, with its comment.
+/// Returns the PARTITION BY clause of SHOW CREATE TABLE, wrapped in MySQL's version comment.
 pub(super) fn partition_clause(partition: &PartitionInfo) -> String {
     let by_columns = partition.expression.is_empty();
     let names: Vec<String> = match partition.is_empty_columns {
@@ -54,7 +54,7 @@ fn definition(one: &PartitionDefinition, by_columns: bool) -> String {
     text + " ENGINE = InnoDB"
 }
 
-/// Without quotes, where it is clear what it is.
+/// Formats an identifier, quoting it only if necessary.
 fn bare(name: &Name) -> String {
     let name = &name.original;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();

@@ -1,4 +1,4 @@
-//! SHOW TABLE t [INDEX i] REGIONS, with TiDB's columns.
+//! Implements `SHOW TABLE t [INDEX i] REGIONS`, with TiDB's columns.
 
 use ilmenite_codec::{index_range, table_range};
 use ilmenite_store::KeyRange;
@@ -30,7 +30,7 @@ const COLUMNS: &[(&str, &str)] = &[
 ];
 
 pub(super) async fn rows(ctx: &SessionContext, name: &TableName, index: Option<&str>) -> Result<RowSet> {
-    // Their bounds are keys of rows.
+    // Require SELECT, because region boundaries reveal row keys.
     ctx.check(Privilege::Select, ctx.database_of(name)?, &name.name)?;
     let TableLike::Stored(_, table) = find_table(ctx, name)? else {
         return Err(Error::wrong_object(&name.name, "BASE TABLE"));
@@ -65,7 +65,8 @@ pub(super) async fn rows(ctx: &SessionContext, name: &TableName, index: Option<&
             Datum::text(key_text(&region.range.start)),
             Datum::text(key_text(&region.range.end)),
         ];
-        // Placement is the store's own business: it does not tell.
+        // The store does not expose placement or traffic, so the columns from LEADER_ID to READ_BYTES are
+        // NULL.
         row.extend(std::iter::repeat_n(Datum::Null, 6));
         row.extend([
             Datum::UInt(region.approximate_bytes.div_ceil(1 << 20)),

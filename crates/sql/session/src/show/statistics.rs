@@ -1,4 +1,4 @@
-//! SHOW STATS_META and its like, with TiDB's columns.
+//! Implements SHOW STATS_META and the other SHOW STATS statements, with TiDB's columns.
 
 use ahash::AHashMap;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
@@ -17,7 +17,8 @@ use crate::context::SessionContext;
 use crate::infoschema::stored_tables;
 use crate::rowset::{RowSet, datetime};
 
-/// What all of them begin with. There are no partitions.
+/// The leading columns of every SHOW STATS result. The partition name is always empty, because statistics
+/// cover the whole table.
 const TABLE: &[(&str, &str)] = &[
     ("Db_name", "varchar(64)"),
     ("Table_name", "varchar(64)"),
@@ -83,7 +84,7 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
     let mut found = RowSet::new(columns(&[TABLE, more].concat()));
     for (schema, table) in stored_tables(ctx, &VirtualFilter::default()) {
         let names = [&*schema.name.original, &*table.name.original, ""];
-        // They have values of rows.
+        // Require SELECT, because statistics contain column values.
         if ctx.check(Privilege::Select, names[0], names[1]).is_err() {
             continue;
         }
@@ -123,7 +124,7 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
     Ok(found)
 }
 
-/// How much of the table is as it was when its statistics were gathered, in percent.
+/// Returns the percentage of the table that is unmodified since it was last analyzed.
 fn healthy(written: &Written) -> i64 {
     ((1.0 - written.part_since_analyzed()).max(0.0) * 100.0).round() as i64
 }
@@ -176,7 +177,7 @@ impl<'a> Shown<'a> {
                 self.time()?,
                 Datum::Int(distinct as i64),
             ];
-            // An index has no buckets of its own: conditions are looked up by column.
+            // An index has no histogram, because selectivity is estimated from column statistics.
             row.extend([Datum::Int(0), Datum::Double(0.0), Datum::Null]);
             row.push(Datum::text("allLoaded"));
             row.extend(std::iter::repeat_n(Datum::Int(0), 4));
@@ -203,7 +204,7 @@ impl<'a> Shown<'a> {
     fn buckets(&self) -> Result<Vec<Row>> {
         let mut rows = Vec::new();
         for (column, known) in self.columns() {
-            // With those of the buckets before.
+            // The Count column is cumulative over all buckets so far.
             let mut count = 0;
             for (at, bucket) in known.buckets.iter().enumerate() {
                 count += bucket.rows;
@@ -222,7 +223,8 @@ impl<'a> Shown<'a> {
         Ok(rows)
     }
 
-    /// As text; of strings that are kept as sort keys, and of bytes that are no text, these in hexadecimal digits.
+    /// Formats a value from the statistics as text. Collation sort keys and bytes that are not valid UTF-8
+    /// are shown in hexadecimal.
     fn value(&self, column: &ColumnInfo, key: &[u8]) -> Result<Datum> {
         let ty = &column.field_type;
         let (value, _) = ColumnCodec::new(ty)?.decode_key(key, Some(&self.ctx.vars.time_zone))?;

@@ -14,7 +14,7 @@ use ilmenite_error::WarningLevel;
 use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_planner::Privilege;
 
-/// The table a CREATE TABLE makes.
+/// Returns the table that a CREATE TABLE statement defines.
 fn table(text: &str) -> TableInfo {
     let Statement::Ddl(ddl) = parse_single(text.as_bytes(), LexMode::default())
         .unwrap()
@@ -86,7 +86,7 @@ fn create_table_is_written_as_mysql_writes_it() {
         create_table_text(&made, "test", Some(8), &jiff::tz::TimeZone::UTC),
         ORDERS
     );
-    // What it says makes the same table again.
+    // The generated statement must round-trip to the same table.
     assert_eq!(
         create_table_text(&table(ORDERS), "test", Some(8), &jiff::tz::TimeZone::UTC),
         ORDERS
@@ -127,7 +127,7 @@ fn foreign_keys_are_written_with_the_keys_they_need() {
          foreign key k1 (b) references p (id) on update restrict on delete no action, index k3 (a, b),
          foreign key (b, a) references f (a, b) on delete set null on update cascade)",
     );
-    // By name; what goes without saying is not said.
+    // Foreign keys are sorted by name, and default actions are omitted.
     let text = "CREATE TABLE `f` (
   `id` int NOT NULL,
   `a` int DEFAULT NULL,
@@ -393,7 +393,7 @@ async fn every_virtual_table_gives_rows_of_its_columns() {
             for (datum, column) in row.iter().zip(table.columns()) {
                 let not_null = column.field_type.is_not_null();
                 assert!(!(not_null && datum.is_null()), "{schema}.{name}.{}", column.name);
-                // An ENUM's value is one of its members.
+                // An ENUM value must be one of the column's members.
                 assert_ne!(*datum, Datum::Enum(0), "{schema}.{name}.{}", column.name);
             }
         }

@@ -1,4 +1,4 @@
-//! SET: all assignments are checked before the first takes effect.
+//! Executes SET. All assignments are validated before any of them takes effect.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ use ilmenite_parser::{SetExpr, SetItem, SetScope};
 use ilmenite_planner::Privilege;
 use ilmenite_types::{Charset, Collation};
 
-/// One thing to do once everything is found right.
+/// A validated assignment, to be applied after the whole statement has been validated.
 enum Change {
     Session {
         at: usize,
@@ -36,7 +36,7 @@ enum Change {
         at: usize,
         text: String,
     },
-    /// SET GLOBAL x = DEFAULT: what is stored goes.
+    /// `SET GLOBAL x = DEFAULT`, which deletes the stored value.
     GlobalDefault {
         at: usize,
     },
@@ -245,7 +245,8 @@ async fn variable(
             Effect::None => ctx.warnings.warn(&Error::variable_without_effect(def.name)),
         }
     }
-    // A session may take less than all others may, and more only if it might give that to all.
+    // Any session may lower its quota. Raising it above the global value requires the privilege to change
+    // that global value.
     if def.name == "tidb_mem_quota_query" && quota(&text) > quota(&ctx.engine.globals.get(def.name)) {
         ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
     }
@@ -257,7 +258,8 @@ async fn variable(
         changes.push(Change::LastInsertId(text.parse().unwrap_or(0)));
         return Ok(());
     }
-    // A character set brings its collation along, a collation its character set, and a limit its being in force.
+    // Some variables are set in pairs: a character set with its collation, and `max_join_size` with
+    // `sql_big_selects`.
     if let Some((other, other_text)) = companion(&ctx.vars, def.name, &text)
         && let Some(at) = position(other)
     {
@@ -276,7 +278,7 @@ async fn variable(
     Ok(())
 }
 
-/// All of `optimizer_switch`, with what `changes` names changed.
+/// Applies the flags in `changes` to the current `optimizer_switch` and returns its complete new value.
 fn switched(ctx: &mut SessionContext, def: &VarDef, global: bool, changes: &str) -> Result<String> {
     let before = if global {
         super::switches(&ctx.engine.globals.get(def.name))
@@ -293,7 +295,7 @@ fn switched(ctx: &mut SessionContext, def: &VarDef, global: bool, changes: &str)
     Ok(after.to_string())
 }
 
-/// What a hint may set: nothing that lasts longer than its statement.
+/// The variables that a SET_VAR hint may set. None of them has an effect that outlasts the statement.
 const OF_HINTS: &[&str] = &[
     "cte_max_recursion_depth",
     "div_precision_increment",
@@ -315,7 +317,8 @@ const OF_HINTS: &[&str] = &[
     "time_zone",
 ];
 
-/// Sets what a statement's hints say, and warns of what SET would refuse. The variables as they were, to be put back after it.
+/// Applies a statement's SET_VAR hints. An assignment that SET would reject becomes a warning. Returns the
+/// previous variables, which the caller restores after the statement.
 pub(crate) async fn set_by_hints(
     ctx: &mut SessionContext,
     settings: &[(String, String)],
@@ -350,7 +353,7 @@ pub(crate) async fn set_by_hints(
     before
 }
 
-/// The default of `max_join_size`.
+/// The default of `max_join_size`, which means no limit.
 const MAX_JOIN_SIZE_NONE: &str = "18446744073709551615";
 
 fn companion(vars: &TypedVars, name: &str, text: &str) -> Option<(&'static str, &'static str)> {
@@ -367,7 +370,8 @@ fn companion(vars: &TypedVars, name: &str, text: &str) -> Option<(&'static str, 
     })
 }
 
-/// The error has the store's own words, and never a secret.
+/// Checks that the object storage at `uri` is readable and writable. The error includes the storage service's
+/// message, but never a secret.
 async fn probe(ctx: &SessionContext, def: &VarDef, uri: &str) -> Result<()> {
     if uri.is_empty() {
         return Ok(());
@@ -383,7 +387,7 @@ async fn apply(ctx: &mut SessionContext, change: Change) -> Result<()> {
         Change::Session { at, text } => {
             let name = VARIABLES[at].name;
             if name == "autocommit" && text == "ON" && !ctx.vars.autocommit {
-                // Turning it on ends what is open.
+                // Enabling autocommit commits the open transaction.
                 ctx.txn.commit().await?;
             }
             ctx.vars.set(at, &text);
@@ -402,7 +406,8 @@ async fn apply(ctx: &mut SessionContext, change: Change) -> Result<()> {
     Ok(())
 }
 
-/// Stores the value for all nodes, and uses it here at once. `None`: back to the default.
+/// Stores a global value for all nodes and applies it to this node immediately. `None` resets the variable to
+/// its default.
 async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> Result<()> {
     let def = &VARIABLES[at];
     if matches!(def.name, "read_only" | "super_read_only") {
@@ -425,6 +430,7 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
         .catalog
         .put_settings(Settings::Variables, vec![(def.name.to_string(), stored)])
         .await?;
-    // With all that follows from it; and no look that began earlier takes it back.
+    // Reload the settings on every node instead of setting the value directly. A reload also updates all
+    // dependent state, and cannot be overwritten by a reload that started earlier.
     ctx.spread_settings().await
 }

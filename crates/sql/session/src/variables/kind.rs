@@ -1,4 +1,4 @@
-//! What a system variable is, and which values it takes.
+//! Defines system variable metadata and validates the values assigned to variables.
 
 use ilmenite_ddl::Window;
 use ilmenite_types::{Datum, FieldType, TypeCode};
@@ -7,7 +7,7 @@ use crate::account::mandatory_roles;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Charset, Collation};
 
-/// Where a variable lives.
+/// The scopes in which a variable has a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scopes {
     Global,
@@ -15,10 +15,10 @@ pub(crate) enum Scopes {
     Both,
 }
 
-/// Which values a variable takes, and how they are written.
+/// The type of a variable, which determines its valid values and their format.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
-    /// Shown as ON or OFF, selected as 1 or 0.
+    /// A boolean. SHOW prints ON or OFF, and SELECT returns 1 or 0.
     Bool,
     Int {
         min: i64,
@@ -28,7 +28,7 @@ pub(crate) enum Kind {
         min: u64,
         max: u64,
     },
-    /// 0 and -1 both mean "no limit of its own".
+    /// An unsigned limit for which both 0 and -1 mean unlimited.
     UIntOrMinusOne {
         max: u64,
     },
@@ -36,10 +36,10 @@ pub(crate) enum Kind {
         min: f64,
         max: f64,
     },
-    /// By name or by number from 0.
+    /// One of a list of names, given by name or by zero-based index.
     Enum(&'static [&'static str]),
     Text,
-    /// A count of bytes; units KiB, MiB, GiB, TiB, KB, MB, GB, TB are understood.
+    /// A byte count. The units KiB, MiB, GiB, TiB, KB, MB, GB and TB are accepted.
     Bytes {
         min: u64,
         max: u64,
@@ -50,27 +50,28 @@ pub(crate) enum Kind {
     Collation,
     SqlMode,
     TimeZone,
-    /// Checked by asking the store; never shown in full.
+    /// An object storage URI. It is validated by accessing the storage, and its secrets are masked when
+    /// shown.
     StorageUri,
-    /// Never shown in full.
+    /// A webhook URL. It may contain secrets, so it is never shown in full.
     WebhookUrl,
     ServiceScope,
-    /// Names of roles, separated by commas.
+    /// A comma-separated list of role names.
     Roles,
-    /// Of a day: `01:00-05:00`. Empty: all of it.
+    /// A daily time window such as `01:00-05:00`. An empty value means the whole day.
     Window,
 }
 
-/// What comes of setting a variable.
+/// The effect of setting a variable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The code asks for it.
+    /// The variable is implemented: the server reads its value.
     Done,
-    /// Whatever its value, what it asks for holds.
+    /// The server ignores the value, but its behaviour satisfies every possible value.
     Holds,
-    /// Only the value in force is taken: 1231 for others.
+    /// Only the default value is accepted. Other values fail with error 1231.
     Fixed,
-    /// Kept for clients that ask for it, and of no consequence: 8144 for all but the default.
+    /// The value is stored for client compatibility but has no effect. A non-default value adds warning 8144.
     None,
 }
 
@@ -81,14 +82,14 @@ pub(crate) struct VarDef {
     pub kind: Kind,
     pub default: &'static str,
     pub read_only: bool,
-    /// The value comes from the session's state, not from what was set.
+    /// Whether the value is computed from session state instead of being stored by SET.
     pub computed: bool,
     pub effect: Effect,
-    /// Set for this node alone, and not kept.
+    /// Whether the variable applies to this node only and is not persisted.
     pub instance: bool,
-    /// Readable with `@@session.`, but only to be set with SET GLOBAL.
+    /// Whether the variable can be read with `@@session.` although only SET GLOBAL can change it.
     pub session_readable: bool,
-    /// Another name of this variable.
+    /// The canonical name, if this variable is an alias.
     pub alias_of: Option<&'static str>,
 }
 
@@ -150,7 +151,7 @@ impl VarDef {
     }
 }
 
-/// A value as SET gives it.
+/// The right-hand side of a SET assignment.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum SetValue {
     Null,
@@ -162,7 +163,7 @@ pub(crate) enum SetValue {
 }
 
 impl SetValue {
-    /// The value of an expression.
+    /// Converts the result of an expression.
     pub(crate) fn from_datum(value: &Datum) -> SetValue {
         match value {
             Datum::Null => SetValue::Null,
@@ -184,7 +185,7 @@ impl SetValue {
         }
     }
 
-    /// As error messages quote it.
+    /// Returns the value as text, as quoted in error messages.
     pub(crate) fn text(&self) -> String {
         match self {
             SetValue::Null => "NULL".into(),
@@ -196,7 +197,7 @@ impl SetValue {
         }
     }
 
-    /// As a whole number, digits in a string included.
+    /// Returns the value as an integer. Numeric strings are accepted.
     fn integer(&self) -> Option<i128> {
         match self {
             SetValue::Int(n) => Some(i128::from(*n)),
@@ -207,13 +208,13 @@ impl SetValue {
     }
 }
 
-/// The text a variable will have, and whether the given value had to be cut to its range.
+/// The canonical text of a value, and whether the value was clamped to the variable's range.
 pub(crate) struct Normalized {
     pub text: String,
     pub clamped: bool,
 }
 
-/// 1231 for one in which statements cannot be read.
+/// Fails with error 1231 if the character set cannot be used for SQL text from a client.
 pub(crate) fn check_client_charset(charset: &Charset) -> Result<()> {
     match charset.may_be_clients() {
         true => Ok(()),
@@ -225,8 +226,8 @@ pub(crate) fn check_client_charset(charset: &Charset) -> Result<()> {
 }
 
 impl VarDef {
-    /// Checks `value` and brings it into the form it is kept and shown in. Numbers out of range are cut to it, as
-    /// MySQL does (the caller warns with 1292).
+    /// Validates `value` and converts it to the canonical form that is stored and shown. Out-of-range numbers
+    /// are clamped, as in MySQL, and the caller adds warning 1292.
     pub(crate) fn normalize(&self, value: &SetValue) -> Result<Normalized> {
         let wrong = || Error::wrong_value_for_variable(self.name, value.text());
         let exact = |text: String| Ok(Normalized { text, clamped: false });
@@ -327,7 +328,7 @@ impl VarDef {
         }
     }
 
-    /// Empty, or a window.
+    /// Returns the trimmed value if it is empty or a valid time window.
     fn well_formed(&self, value: &SetValue) -> Option<String> {
         let text = value.text().trim().to_owned();
         let is_window = Window::parse(&text, "+00:00").is_some();
@@ -346,7 +347,7 @@ impl VarDef {
     }
 }
 
-/// `64MiB`, `1.5 GB`, `1024`. KB and KiB are both 1024 bytes, as TiDB reads them.
+/// Parses a byte count such as `64MiB`, `1.5 GB` or `1024`. As in TiDB, both KB and KiB mean 1024 bytes.
 pub(super) fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
     let digits = text

@@ -1,4 +1,5 @@
-//! System variables: one table of them all, the values every node shares, and a session's own.
+//! Manages system variables: their definitions, the global values shared by all nodes, and each session's
+//! values.
 
 mod assign;
 mod kind;
@@ -23,17 +24,17 @@ use ilmenite_planner::{Guards, Switches};
 use ilmenite_types::{Charset, Collation, offset_seconds, time_zone};
 pub(crate) use kind::{Effect, Kind, Scopes, SetValue, VarDef, check_client_charset};
 
-/// Sorted by name: looked up by binary search.
+/// The definitions of all system variables, sorted by name for binary search.
 pub(crate) static VARIABLES: LazyLock<Vec<VarDef>> = LazyLock::new(|| {
     let mut all = [table::VARIABLES, tidb::VARIABLES].concat();
     all.sort_unstable_by_key(|def| def.name);
     all
 });
 
-/// Which of a variable's values is meant.
+/// The scope in which a variable is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// `@@x`: the session's where there is one, else the global.
+    /// `@@x`: the session value if the variable has one, otherwise the global value.
     Any,
     /// `@@session.x`
     Session,
@@ -41,7 +42,7 @@ pub(crate) enum Scope {
     Global,
 }
 
-/// Position of a variable in `VARIABLES`.
+/// Returns the index of a variable in `VARIABLES`, ignoring case.
 pub(crate) fn position(name: &str) -> Option<usize> {
     VARIABLES
         .binary_search_by(|def| def.name.cmp(name))
@@ -52,7 +53,8 @@ pub(crate) fn position(name: &str) -> Option<usize> {
         })
 }
 
-/// The variable of that name (any case), or 1193.
+/// Looks up a variable by name, ignoring case and resolving aliases. Fails with error 1193 for an unknown
+/// name.
 pub(crate) fn find(name: &str) -> Result<(usize, &'static VarDef)> {
     let at = position(name).ok_or_else(|| Error::unknown_system_variable(name))?;
     let def = &VARIABLES[at];
@@ -62,7 +64,7 @@ pub(crate) fn find(name: &str) -> Result<(usize, &'static VarDef)> {
     }
 }
 
-/// MySQL's isolation levels, and how they run here: READ UNCOMMITTED as READ COMMITTED, SERIALIZABLE as REPEATABLE
+/// MySQL's isolation levels. READ UNCOMMITTED runs as READ COMMITTED, and SERIALIZABLE runs as REPEATABLE
 /// READ with locking reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Isolation {
@@ -85,31 +87,33 @@ impl Isolation {
     }
 }
 
-/// The variables that code asks for at every statement, as what they mean.
+/// Parsed values of the variables that are read on every statement.
 #[derive(Debug, Clone)]
 pub(crate) struct TypedVars {
     pub autocommit: bool,
     pub isolation: Isolation,
     pub transaction_read_only: bool,
-    /// `tidb_txn_mode`: locks are taken as rows are written, not at commit.
+    /// Whether `tidb_txn_mode` is pessimistic, so that rows are locked when written and not at commit.
     pub pessimistic: bool,
     pub lock_wait_timeout: Duration,
-    /// For locks on tables, as against those on rows.
+    /// The value of `lock_wait_timeout`, which applies to table locks. Row locks use
+    /// `innodb_lock_wait_timeout`.
     pub table_lock_wait_timeout: Duration,
     pub time_zone: TimeZone,
     pub sql_mode: SqlMode,
-    /// 0: none.
+    /// The statement timeout. 0 means no limit.
     pub max_execution_time_ms: u64,
-    /// `u64::MAX`: as much as the server lets one client have.
+    /// The per-statement memory quota. `u64::MAX` means that only the server's per-client limit applies.
     pub mem_quota_query_bytes: u64,
     pub sql_select_limit: u64,
     pub sql_notes: bool,
     pub sql_require_primary_key: bool,
     pub foreign_key_checks: bool,
     pub cte_max_recursion_depth: u64,
-    /// `tidb_enable_vectorized_expression` and `ilmenite_vectorized_min_rows`; `u64::MAX`: never.
+    /// The minimum row count for vectorized execution, from `ilmenite_vectorized_min_rows`. It is `u64::MAX`
+    /// if `tidb_enable_vectorized_expression` is off.
     pub columns_min_rows: u64,
-    /// `tidb_executor_concurrency`
+    /// The value of `tidb_executor_concurrency`.
     pub executor_concurrency: usize,
     pub group_concat_max_len: u64,
     pub max_allowed_packet: u64,
@@ -118,32 +122,32 @@ pub(crate) struct TypedVars {
     pub default_week_format: u8,
     pub auto_increment_increment: u64,
     pub auto_increment_offset: u64,
-    /// `character_set_client`
+    /// The value of `character_set_client`.
     pub client_charset: &'static Charset,
-    /// `character_set_results`; `None`: as columns have it.
+    /// The value of `character_set_results`. `None` means that results keep their columns' character sets.
     pub results_charset: Option<&'static Charset>,
     pub collation_connection: Collation,
-    /// `default_collation_for_utf8mb4`
+    /// The value of `default_collation_for_utf8mb4`.
     pub utf8mb4_collation: Collation,
-    /// 0: no statement is logged as slow.
+    /// The slow query log threshold. 0 disables slow query logging.
     pub slow_statement_ms: u64,
-    /// `sql_safe_updates`, `max_join_size`, `sql_big_selects`
+    /// The limits set by `sql_safe_updates`, `max_join_size` and `sql_big_selects`.
     pub guards: Guards,
-    /// `optimizer_switch`
+    /// The flags of `optimizer_switch`.
     pub switches: Switches,
-    /// `tidb_enable_non_prepared_plan_cache`
+    /// The value of `tidb_enable_non_prepared_plan_cache`.
     pub keeps_text_plans: bool,
-    /// `completion_type`
+    /// The value of `completion_type`.
     pub completion: Completion,
-    /// Between the parts of one packet.
+    /// The maximum wait for the next part of a packet from the client.
     pub net_read_timeout: Duration,
-    /// For the client to take what is sent.
+    /// The maximum wait for the client to accept data sent to it.
     pub net_write_timeout: Duration,
-    /// Warnings kept at most.
+    /// The maximum number of warnings retained per statement.
     pub max_error_count: usize,
-    /// `SET timestamp = …`: what NOW() says, seconds since 1970.
+    /// The time that NOW() returns after `SET timestamp = …`, in seconds since the Unix epoch.
     pub fixed_timestamp: Option<f64>,
-    /// `SET insert_id = …`: the next AUTO_INCREMENT value of one statement.
+    /// The next AUTO_INCREMENT value after `SET insert_id = …`. It applies to one statement.
     pub insert_id: Option<u64>,
 }
 
@@ -210,7 +214,7 @@ impl TypedVars {
 }
 
 impl TypedVars {
-    /// The collation that is meant where a character set alone is said.
+    /// Returns the collation to use when only a character set is specified.
     pub(crate) fn collation_of(&self, charset: &Charset) -> Collation {
         charset.collation_beside(self.utf8mb4_collation)
     }
@@ -220,15 +224,15 @@ fn switches(text: &str) -> Switches {
     Switches::default().changed(text).unwrap_or_default().0
 }
 
-/// What `tidb_mem_quota_query` says; 0 and -1 set no bound of their own.
+/// Parses `tidb_mem_quota_query` as bytes. 0 and -1 mean no limit and become `u64::MAX`.
 pub(crate) fn quota(text: &str) -> u64 {
     text.parse().ok().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
 }
 
-/// The global values as of one moment.
+/// An immutable snapshot of the global variable values.
 #[derive(Debug)]
 pub(crate) struct GlobalValues {
-    /// In the order of `VARIABLES`.
+    /// The values, indexed like `VARIABLES`.
     values: Vec<Arc<str>>,
     typed: TypedVars,
 }
@@ -243,15 +247,17 @@ impl GlobalValues {
     }
 }
 
-/// The global variables of this node: defaults, what this process fixes, and what SET GLOBAL stored.
+/// This node's view of the global variables. It combines the defaults, values fixed at process start, and
+/// values stored by SET GLOBAL.
 pub(crate) struct Globals {
     current: ArcSwap<GlobalValues>,
-    /// Before anything stored is laid over it.
+    /// The defaults and fixed values, before stored values are applied.
     base: Vec<Arc<str>>,
 }
 
 impl Globals {
-    /// `fixed`: what this process knows about itself (`port`, `version`, …).
+    /// Creates the globals. `fixed` holds the values that describe this process, such as `port` and
+    /// `version`.
     pub(crate) fn new(fixed: &[(&str, String)]) -> Self {
         let mut base: Vec<Arc<str>> = VARIABLES.iter().map(|def| Arc::from(def.default)).collect();
         for (name, value) in fixed {
@@ -269,7 +275,7 @@ impl Globals {
         self.current.load_full()
     }
 
-    /// The value of a variable that exists (by its name in `VARIABLES`); empty for one that does not.
+    /// Returns a variable's global value, or an empty string if there is no such variable.
     pub(crate) fn get(&self, name: &str) -> Arc<str> {
         match find(name) {
             Ok((at, _)) => self.current.load().values[at].clone(),
@@ -277,10 +283,11 @@ impl Globals {
         }
     }
 
-    /// The names of those whose values may be others on other nodes. None of them holds a secret.
+    /// Returns the names of the variables whose values can differ between nodes. None of them holds a secret.
     pub(crate) fn of_node(&self) -> impl Iterator<Item = &'static str> {
         let all = VARIABLES.iter().zip(&self.base);
-        // Where it listens is among its flags.
+        // Read-only instance variables (the listen address and port) are normally omitted, because the node's
+        // command-line flags already report them.
         all.filter(|(def, base)| (def.instance && !def.read_only) || &base[..] != def.default)
             .map(|(def, _)| def.name)
     }
@@ -289,7 +296,7 @@ impl Globals {
         &*self.get(name) == "ON"
     }
 
-    /// A numeric variable; 0 for what is none.
+    /// Returns a variable's value as an unsigned integer, or 0 if it is not one.
     pub(crate) fn number(&self, name: &str) -> u64 {
         self.get(name).parse().unwrap_or(0)
     }
@@ -298,8 +305,8 @@ impl Globals {
         self.get(name).parse().unwrap_or(0.0)
     }
 
-    /// Takes over everything stored, as read from the catalog: what is not stored has its base value again.
-    /// Unknown names (of another release) are left alone.
+    /// Applies all values stored in the catalog. Variables with no stored value revert to their base value.
+    /// Unknown names, which another release may have stored, are ignored.
     pub(crate) fn load_stored<'a>(&self, stored: impl IntoIterator<Item = (&'a str, &'a str)>) {
         let stored: Vec<(usize, Arc<str>)> = stored
             .into_iter()
@@ -320,7 +327,7 @@ impl Globals {
         });
     }
 
-    /// Sets the value this node uses; storing it is the caller's.
+    /// Sets a global value on this node only. The caller is responsible for persisting it.
     pub(crate) fn set_local(&self, at: usize, value: &str) {
         self.current.rcu(|old| {
             let mut values = old.values.clone();
@@ -329,20 +336,21 @@ impl Globals {
         });
     }
 
-    /// The same for a variable that is of the instance.
+    /// Like `set_local`, but by name. Intended for instance-scoped variables.
     pub(crate) fn set_local_by_name(&self, name: &str, value: &str) {
         if let Some(at) = position(name) {
             self.set_local(at, value);
         }
     }
 
-    /// What SET GLOBAL x = DEFAULT sets.
+    /// Returns the value that `SET GLOBAL x = DEFAULT` assigns.
     pub(crate) fn default_of(&self, at: usize) -> Arc<str> {
         self.base[at].clone()
     }
 }
 
-/// A session's variables: the globals as they were when it began, and what it set since.
+/// A session's variables: a snapshot of the global values at session start, plus the values that the session
+/// has set.
 #[derive(Debug, Clone)]
 pub(crate) struct SessionVars {
     base: Arc<GlobalValues>,
@@ -368,7 +376,7 @@ impl SessionVars {
         }
     }
 
-    /// The session's own value of the variable at `at`.
+    /// Returns the session value of the variable at index `at` in `VARIABLES`.
     pub(crate) fn session_value(&self, at: usize) -> Arc<str> {
         match self.own.get(&at) {
             Some(value) => value.clone(),
@@ -376,8 +384,8 @@ impl SessionVars {
         }
     }
 
-    /// As anyone may see it: secrets are masked. 1193 for an unknown name, 1238 when the variable has no value in that
-    /// scope.
+    /// Returns a variable's value with secrets masked. Fails with error 1193 for an unknown name, and 1238 if
+    /// the variable has no value in that scope.
     pub(crate) fn get(&self, globals: &Globals, name: &str, scope: Scope) -> Result<Arc<str>> {
         let (at, def) = find(name)?;
         let value = self.get_raw(globals, at, def, scope)?;
@@ -401,7 +409,7 @@ impl SessionVars {
         }
     }
 
-    /// Sets a normalized value.
+    /// Sets a session value, which must already be normalized.
     pub(crate) fn set(&mut self, at: usize, value: &str) {
         self.own.insert(at, value.into());
         let typed = TypedVars::of(|name| match position(name) {
@@ -411,14 +419,15 @@ impl SessionVars {
         self.typed = typed;
     }
 
-    /// Sets a variable by name, to a value known to be right.
+    /// Sets a session value by name, without validating it.
     pub(crate) fn set_by_name(&mut self, name: &str, value: &str) {
         if let Some(at) = position(name) {
             self.set(at, value);
         }
     }
 
-    /// What SET x = DEFAULT sets: the global value of now.
+    /// Returns the value that `SET x = DEFAULT` assigns: the current global value, or the built-in default
+    /// for a session-only variable.
     pub(crate) fn default_of(&self, globals: &Globals, at: usize) -> Arc<str> {
         if VARIABLES[at].has_global() {
             globals.current.load().values[at].clone()
@@ -428,7 +437,8 @@ impl SessionVars {
     }
 }
 
-/// The name as kept: `SYSTEM` and offsets in their usual form; 1298 when there is no such zone.
+/// Normalizes a time zone name. `SYSTEM` and UTC offsets are put in canonical form. Fails with error 1298 for
+/// an unknown zone.
 fn time_zone_text(text: &str) -> Result<String> {
     time_zone(text).ok_or_else(|| Error::unknown_time_zone(text))?;
     if text.eq_ignore_ascii_case("SYSTEM") {
@@ -442,7 +452,7 @@ fn time_zone_text(text: &str) -> Result<String> {
     Ok(text.into())
 }
 
-/// By number as MySQL has them, or by names; kept with all that combinations stand for.
+/// Normalizes a `sql_mode` given as MySQL's bit mask or as a list of names. Combination modes are expanded.
 fn sql_mode_text(value: &SetValue) -> Result<String> {
     let mode = match value {
         SetValue::Int(bits) => SqlMode::parse(&SqlMode(*bits as u64).to_string())?,

@@ -1,4 +1,4 @@
-//! Variables that show the session's state rather than what was set.
+//! Reads variables whose values are computed from session or schema state instead of being stored by SET.
 
 use super::table::{DATABASE_CHARSET, DATABASE_COLLATION};
 use super::{Scope, find};
@@ -9,7 +9,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Collation;
 
 impl SessionContext {
-    /// The text of a variable that shows the session's state; `None` for any other. In global scope there is none.
+    /// Returns the value of a computed variable, or `None` if the variable is not computed. Reading a
+    /// variable that reflects session state in global scope is an error.
     pub(crate) fn computed(&self, name: &str, scope: Scope) -> Result<Option<String>> {
         let (_, def) = find(name)?;
         if let Some(text) = self.schema_variable(def.name) {
@@ -31,7 +32,8 @@ impl SessionContext {
         Ok(found)
     }
 
-    /// Of a variable that is kept with the schema, so that all nodes go by it at once.
+    /// Returns the value of a variable that is stored in the schema, so that changes take effect on all nodes
+    /// together.
     fn schema_variable(&self, name: &str) -> Option<&'static str> {
         let on = match name {
             "read_only" => self.engine.catalog.view().read_only() >= ReadOnly::Users,
@@ -41,7 +43,7 @@ impl SessionContext {
         Some(if on { "ON" } else { "OFF" })
     }
 
-    /// The default of the current database.
+    /// Returns the default collation of the current database.
     fn database_collation(&self) -> Option<Collation> {
         let view = self.engine.catalog.view();
         let schema = view.schema(self.database.as_deref()?)?;

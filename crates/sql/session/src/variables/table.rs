@@ -1,4 +1,4 @@
-//! Every system variable, once: name, scope, kind, default.
+//! Defines the name, scope, type and default of the system variables. More TiDB variables are in `tidb`.
 
 use super::kind::{Kind, Kind::*, Scopes, VarDef};
 
@@ -8,7 +8,7 @@ const READ_COMMITTED_AND_SO_ON: &[&str] = &[
     "REPEATABLE-READ",
     "SERIALIZABLE",
 ];
-/// Those of MySQL's with blocks of their own length.
+/// The supported subset of MySQL's `block_encryption_mode` values. The CFB1 and CFB8 modes are excluded.
 const AES_MODES: &[&str] = &[
     "aes-128-ecb",
     "aes-192-ecb",
@@ -25,7 +25,7 @@ const AES_MODES: &[&str] = &[
 ];
 const GIB: u64 = 1 << 30;
 const U32_MAX: u64 = u32::MAX as u64;
-/// 2^63 - 1: what MySQL takes for "as large as you like" in most places.
+/// 2^63 - 1, which MySQL uses as "unlimited" in most places.
 const I64_MAX: u64 = i64::MAX as u64;
 
 pub(super) const fn global(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
@@ -37,11 +37,11 @@ pub(super) const fn session(name: &'static str, kind: Kind, default: &'static st
 pub(super) const fn both(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
     VarDef::new(name, Scopes::Both, kind, default)
 }
-/// Fixed for the life of the process, or computed.
+/// Defines a read-only global variable, which is constant for the process's lifetime or computed.
 const fn fixed(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
     VarDef::new(name, Scopes::Global, kind, default).read_only()
 }
-/// Computed for the session.
+/// Defines a read-only session variable whose value is computed.
 const fn computed(name: &'static str, kind: Kind) -> VarDef {
     VarDef::new(name, Scopes::Session, kind, "0").read_only()
 }
@@ -53,12 +53,13 @@ const fn uint(min: u64, max: u64) -> Kind {
     UInt { min, max }
 }
 
-/// What the current database has, whatever the variable is set to.
+/// This variable and `collation_database` report the current database's defaults, regardless of any value
+/// assigned to them.
 pub(super) const DATABASE_CHARSET: &str = "character_set_database";
 pub(super) const DATABASE_COLLATION: &str = "collation_database";
 
-/// Sorted by name. What comes of setting one stands with it (`Effect`): a variable without a word
-/// on that is read by the code.
+/// The variable definitions, sorted by name. A modifier such as `no_effect` sets the variable's `Effect`. A
+/// settable variable without such a modifier is implemented.
 pub(super) const VARIABLES: &[VarDef] = &[
     global("activate_all_roles_on_login", Bool, "OFF"),
     both("auto_increment_increment", uint(1, 65535), "1"),
@@ -386,7 +387,8 @@ pub(super) const VARIABLES: &[VarDef] = &[
     both("tidb_ddl_reorg_worker_cnt", uint(1, 256), "4"),
     both("tidb_disable_txn_auto_retry", Bool, "ON").no_effect(),
     both("tidb_distsql_scan_concurrency", uint(1, 256), "15").no_effect(),
-    // Where the engine can take it, what is too large for memory goes the bulk way by itself.
+    // No effect, because a transaction that is too large for memory switches to bulk mode automatically if
+    // the store supports it.
     both("tidb_dml_type", Enum(&["standard", "bulk"]), "standard").no_effect(),
     both(
         "tidb_enable_clustered_index",

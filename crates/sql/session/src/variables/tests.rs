@@ -27,7 +27,7 @@ fn the_table_is_sorted_and_its_defaults_are_values_it_takes() {
     }
 }
 
-/// All code of the crates that know variables, but for the table itself and tests.
+/// Returns the source code of all crates that read variables, excluding the variable definitions and tests.
 fn sources() -> String {
     let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut dirs = vec![
@@ -54,7 +54,8 @@ fn sources() -> String {
     text
 }
 
-/// A variable that is set and read by nobody deceives whoever sets it.
+/// A settable variable that no code reads must be marked as such. Otherwise it would mislead the user who
+/// sets it.
 #[test]
 fn what_can_be_set_is_read_or_says_that_it_is_not() {
     let sources = sources();

@@ -1,5 +1,5 @@
-//! The variables of TiDB that say how it plans, caches and spreads its work: clients and tools set them. Those that do something here
-//! stand in `table`.
+//! Defines TiDB's planner, cache and concurrency variables, because clients and tools set them. Most have no
+//! effect. Most of the implemented TiDB variables are in `table`.
 
 use super::kind::{
     Kind::{self, Bool, Double, Int, Text},
