@@ -1,4 +1,4 @@
-//! The crate's face: submit a schema change, wait for it, steer it, look at it.
+//! The crate's public API for submitting a schema change, waiting for it and controlling it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,23 +22,24 @@ use crate::statement::{
 use crate::validate::ValidateKind;
 use crate::worker::{ImportPreview, Preview, Worker};
 
-/// How often a command is tried again when somebody else gets in between.
+/// The retry policy for an ADMIN command whose update of a job row conflicts with a concurrent write.
 const CHANGE: RetryPolicy = RetryPolicy {
     max_attempts: 50,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
     max_delay: Duration::from_millis(50),
 };
-/// How long a client waits for its job while the store is unavailable. Then it is told that the job continues without it.
+/// How long a client waits for its job while the store is unavailable. After that, the client gets an error
+/// saying that the job continues in the background.
 const OUTAGE: RetryPolicy = RetryPolicy {
     max_elapsed: Duration::from_secs(600),
     ..RetryPolicy::endless(Duration::ZERO, Duration::ZERO)
 };
 
-/// Why a job in the history takes no command.
+/// The reason given when a command is rejected because its job is already in the history.
 const IS_OVER: &str = "it has ended";
 
-/// The kinds of task that `Tasks` must know before `Ddl` starts.
+/// Returns the task kinds that must be registered with `Tasks` before `Ddl` starts.
 pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
     let building = |resolves| BackfillKind {
         engine: backfill.clone(),
@@ -58,15 +59,15 @@ pub struct DdlConfig {
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
     pub backfill: Arc<Backfill>,
-    /// For the steps of jobs; subtasks have their own.
+    /// The retry policy for job steps. Subtasks have a separate policy.
     pub retry: RetryPolicy,
-    /// The safety net below waking.
+    /// The interval at which jobs are polled, as a fallback for missed notifications.
     pub poll: Duration,
-    /// How long a paused build keeps its snapshot before it has to begin anew.
+    /// How long a paused build retains its snapshot. After a longer pause, the build restarts.
     pub pause_hold: Duration,
 }
 
-/// Schema changes on one node.
+/// A node's entry point for schema changes.
 pub struct Ddl {
     pub(crate) worker: Arc<Worker>,
 }
@@ -100,17 +101,18 @@ impl Ddl {
         Arc::new(Ddl { worker })
     }
 
-    /// Looks how statements and the machine fare, and holds builds to their pace, until the node stops.
+    /// Monitors statement latency and CPU load and throttles builds accordingly, until the node stops.
     pub async fn keep_pace(self: Arc<Self>) {
         self.worker.pacer.run(self.worker.stop.clone()).await;
     }
 
-    /// Holds this node's builds to it, within a second.
+    /// Sets the throttling limits for this node's builds. They take effect within a second.
     pub fn set_pace(&self, pace: Pace) {
         self.worker.pacer.set(pace);
     }
 
-    /// Stops working on jobs; where each stands is in the store. Waits for steps under way, at most `timeout`.
+    /// Stops working on jobs and waits up to `timeout` for running steps. Each job's progress is in the
+    /// store, so the next owner can resume it.
     pub async fn shutdown(&self, timeout: Duration) {
         self.worker.stop.cancel();
         let deadline = tokio::time::Instant::now() + timeout;
@@ -122,40 +124,44 @@ impl Ddl {
         }
     }
 
-    /// Files can be imported on this node from now on.
+    /// Registers the converter from file contents to rows, which enables imports on this node.
     pub fn make_rows_by(&self, maker: Arc<dyn MakeRows>) {
         self.worker.backfill.make_rows_by(maker);
     }
 
-    /// Entries can be pushed to other nodes from now on.
+    /// Registers the transport that sends index entries to other nodes, which enables the shuffle between
+    /// nodes.
     pub fn shuffle_by(&self, transport: Arc<dyn ShuffleTransport>) {
-        // The first one stays: there is no other.
+        // A node has only one transport, so a second registration is ignored.
         let _known = self.worker.backfill.transport.set(transport);
     }
 
-    /// Takes what another node has given to its `ShuffleTransport`. `Err`: why it is not kept, for that one's log.
+    /// Accepts a shuffle message that another node sent through its `ShuffleTransport`. An error contains the
+    /// reason for rejecting the message, for the sender's log.
     pub fn receive(&self, message: Vec<u8>) -> std::result::Result<(), String> {
         let worker = &self.worker;
         worker.backfill.inboxes.receive(worker.catalog.node_id(), message)
     }
 
-    /// Queues a schema change. It goes on by itself from here, whatever becomes of the caller.
+    /// Queues a schema change. The job then runs in the background, even if the caller goes away.
     pub async fn submit(&self, request: JobRequest) -> Result<JobId> {
         self.worker.submit_job(&request).await
     }
 
-    /// What the change would do, or what it would be refused for. Nothing is changed.
+    /// Performs a dry run of a schema change, and returns its expected work or the error that it would fail
+    /// with.
     pub async fn preview(&self, request: &JobRequest) -> Result<Preview> {
         self.worker.preview(request).await
     }
 
-    /// The same of an import whose files begin with these rows.
+    /// Performs a dry run of an import, based on the first rows of its files.
     pub async fn preview_import(&self, request: &JobRequest, first: &FirstRows) -> Result<ImportPreview> {
         self.worker.preview_import(request, first).await
     }
 
-    /// Waits until the job is over, but for transactions that outlast `lock_wait_timeout`. When `cancel` fires first the job
-    /// goes on, and the error names it.
+    /// Waits until the job finishes, or until its outcome is certain and only transactions that exceeded
+    /// `lock_wait_timeout` delay it. If `cancel` fires first, the job continues in the background and the
+    /// error contains its id.
     pub async fn wait(&self, id: JobId, cancel: &CancellationToken) -> Result<JobOutcome> {
         let mut changed = self.worker.changed.subscribe();
         let mut attempts = None;
@@ -164,7 +170,8 @@ impl Ddl {
             match self.ended_job(id).await {
                 Ok(Some(job)) => return outcome(job),
                 Ok(None) => attempts = None,
-                // The job continues regardless, so reporting this error would falsely tell the client that it failed.
+                // The job continues regardless, so reporting this error would falsely tell the client that
+                // the job failed.
                 Err(error) if error.class() == ErrorClass::Transient => {
                     if attempts.get_or_insert_with(|| OUTAGE.begin()).failed().is_none() {
                         return Err(DdlError::Detached { id });
@@ -186,7 +193,8 @@ impl Ddl {
     async fn ended_job(&self, id: JobId) -> Result<Option<Job>> {
         match self.worker.rows.job(id).await? {
             Some(stored) => Ok(Some(stored.value).filter(|job| job.told)),
-            // It moves to the history in one step.
+            // A job moves from the queue to the history atomically, so it cannot be missed between the two
+            // reads.
             None => {
                 let ended = self.worker.rows.history(id).await?;
                 ended.ok_or(DdlError::JobNotFound { id }).map(Some)
@@ -194,13 +202,13 @@ impl Ddl {
         }
     }
 
-    /// `submit` and `wait`.
+    /// Submits a schema change and waits for its outcome.
     pub async fn run(&self, request: JobRequest, cancel: &CancellationToken) -> Result<JobOutcome> {
         let id = self.submit(request).await?;
         self.wait(id, cancel).await
     }
 
-    /// ADMIN CANCEL DDL JOBS.
+    /// Implements ADMIN CANCEL DDL JOBS.
     pub async fn cancel(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let shows = |state| {
             use JobState::*;
@@ -222,7 +230,7 @@ impl Ddl {
         .await
     }
 
-    /// ADMIN PAUSE DDL JOBS.
+    /// Implements ADMIN PAUSE DDL JOBS.
     pub async fn pause(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let shows = |state| matches!(state, JobState::Pausing | JobState::Paused);
         const BY_WORD: &str = "paused by ADMIN PAUSE DDL JOBS";
@@ -256,7 +264,7 @@ impl Ddl {
         .await
     }
 
-    /// ADMIN RESUME DDL JOBS.
+    /// Implements ADMIN RESUME DDL JOBS.
     pub async fn resume(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let now = match self.worker.store.timestamp().await.map_err(DdlError::from) {
             Ok(now) => now,
@@ -270,7 +278,7 @@ impl Ddl {
         self.each(ids, too_late, shows, |job| match job.state {
             JobState::Paused => {
                 job.go_on(now);
-                // Whoever says so means now.
+                // An explicit resume overrides the job's time window.
                 job.reorg.window.clear();
                 Ok(())
             }
@@ -282,7 +290,8 @@ impl Ddl {
         .await
     }
 
-    /// ADMIN COMPLETE DDL JOBS: what was built is verified again, and becomes visible.
+    /// Implements ADMIN COMPLETE DDL JOBS, which verifies the indexes of a postponed job again and makes them
+    /// visible.
     pub async fn complete(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         self.each(
             ids,
@@ -293,10 +302,10 @@ impl Ddl {
                     let reason = "it adds no index".into();
                     return Err(DdlError::CannotAlter { id: job.id, reason });
                 }
-                // Told before it waits, it will not.
+                // A job that is still building will publish its indexes without waiting.
                 job.postpones = false;
                 if job.is_postponed() {
-                    // Behind whoever has locked its table meanwhile.
+                    // The job is queued again, because a session may have locked its table in the meantime.
                     job.state = JobState::Queueing;
                     job.told = false;
                     job.reorg.round += 1;
@@ -308,10 +317,10 @@ impl Ddl {
         .await
     }
 
-    /// ADMIN ALTER DDL JOBS: takes effect within a second.
+    /// Implements ADMIN ALTER DDL JOBS. The new settings take effect within a second.
     pub async fn alter(&self, id: JobId, change: JobChange) -> Result<()> {
         let results = self
-            // Twice is once.
+            // The edit is idempotent, so it can be repeated after a write with an unknown outcome.
             .each(
                 &[id],
                 too_late_to_alter,
@@ -332,7 +341,8 @@ impl Ddl {
         results.into_iter().try_for_each(|(_, result)| result)
     }
 
-    /// ADMIN UNDO DDL JOBS: the change that takes back what the job did, to be submitted as any other.
+    /// Returns the statement that undoes job `id`, for ADMIN UNDO DDL JOBS. The caller submits it like any
+    /// other schema change.
     pub async fn undoing(&self, id: JobId) -> Result<DdlStatement> {
         let refuse = |reason: String| Err(DdlError::CannotUndo { id, reason });
         if self.worker.rows.job(id).await?.is_some() {
@@ -363,7 +373,7 @@ impl Ddl {
         let Some((schema, table)) = view.schema_of(job.table_id).zip(view.table_by_id(job.table_id)) else {
             return refuse("its table has gone, or was emptied, since".into());
         };
-        // Of one whose row this node cannot read it does not even know the name.
+        // If this node cannot decode the table's definition, even the table's name is unknown.
         view.check_usable(table)?;
         let name = TableName {
             schema: schema.name.clone(),
@@ -402,7 +412,9 @@ impl Ddl {
         results
     }
 
-    /// A write that failed for a moment may have taken effect all the same: then the job's state `shows` it.
+    /// Applies `edit` to a job's row, and retries on conflicts. A write that failed with a transient error
+    /// may still have committed, so `shows` tests whether the job's state already reflects the edit.
+    /// `too_late` builds the error for a finished job.
     async fn change(
         &self,
         id: JobId,

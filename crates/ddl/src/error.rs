@@ -1,5 +1,5 @@
-//! Everything that can go wrong with a schema change. Kept in the job's row, so it is serialisable; its number and text are
-//! those of the table of errors in `ilmenite_error`.
+//! The errors of schema changes. They are serializable because they are stored in the job's row. Their codes
+//! and messages come from the error table in `ilmenite_error`.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_error::Error;
@@ -11,7 +11,7 @@ use crate::ids::JobId;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum DdlError {
-    // --- what the statement says does not fit the schema -------------------------------------------------------
+    // Errors caused by a statement that is invalid for the current schema.
     DatabaseExists {
         name: String,
     },
@@ -24,11 +24,11 @@ pub enum DdlError {
     TableExists {
         name: String,
     },
-    /// DROP TABLE of tables that are not there; the names as `db.table`, comma-separated.
+    /// DROP TABLE named tables that do not exist. `names` is a comma-separated list of `db.table`.
     UnknownTables {
         names: String,
     },
-    /// It is there, but not what is `wanted`.
+    /// The object exists but is not of the `wanted` kind, such as `VIEW`.
     WrongObject {
         name: String,
         wanted: String,
@@ -123,7 +123,7 @@ pub enum DdlError {
     DuplicateForeignKey {
         name: String,
     },
-    /// ON … SET NULL of a column that is NOT NULL.
+    /// A foreign key specifies SET NULL for a NOT NULL column.
     ForeignKeyNotNull {
         column: String,
         name: String,
@@ -145,7 +145,7 @@ pub enum DdlError {
         name: String,
         table: String,
     },
-    /// A key that a foreign key needs, in whichever of its two tables.
+    /// The index is required by a foreign key, in either the child or the parent table.
     ForeignKeyNeedsIndex {
         index: String,
     },
@@ -153,53 +153,56 @@ pub enum DdlError {
         column: String,
         name: String,
     },
-    /// `name` is of `table`, which refers to the column.
+    /// The column is referenced by the foreign key `name` of the child table `table`.
     ForeignKeyNeedsParentColumn {
         column: String,
         name: String,
         table: String,
     },
-    /// `name` is of `child`, which refers to `table`.
+    /// `table` is referenced by the foreign key `name` of the table `child`.
     TableReferenced {
         table: String,
         name: String,
         child: String,
     },
-    /// `constraint`: "`db`.`table`, CONSTRAINT `name`"
+    /// The table cannot be truncated because a foreign key references it. `constraint` has the form
+    /// "`db`.`table`, CONSTRAINT `name`".
     TruncateReferenced {
         constraint: String,
     },
-    /// `constraint`: as above, with all there is to say of it.
+    /// An existing row violates a foreign key. `constraint` contains the child table and the full constraint
+    /// definition.
     NoReferencedRow {
         constraint: String,
     },
-    /// What this server does not do; `what` completes "Unsupported …".
+    /// The operation is not supported. `what` completes the message "Unsupported …".
     Unsupported {
         what: String,
     },
 
-    // --- what the data says ---------------------------------------------------------------------------------------
-    /// `entry` is decoded (`v1-v2`), `key` is `table.index`.
+    // Errors caused by the table's data.
+    /// A unique key is violated. `entry` is the decoded value (`v1-v2`), and `key` is `table.index`.
     DuplicateEntry {
         entry: String,
         key: String,
     },
-    /// Table and index disagree. `detail` is the whole text after the fixed beginning.
+    /// An index is inconsistent with its table. `detail` is the text that follows the message's fixed prefix.
     Inconsistent {
         table: String,
         index: String,
         detail: String,
     },
 
-    /// What an expression of the table says of itself or of a row: number and text of the table of errors.
+    /// A SQL error with a code and message from `ilmenite_error`, typically from checking or evaluating one
+    /// of the table's expressions.
     Expression {
         code: u16,
         message: String,
     },
 
-    // --- what was asked of a job ------------------------------------------------------------------------------------
+    // Errors of job control.
     JobCancelled,
-    /// Transactions, or jobs before it, have outlasted `lock_wait_timeout`.
+    /// The job waited longer than `lock_wait_timeout` for transactions or earlier jobs.
     LockWaitTimeout,
     JobNotFound {
         id: JobId,
@@ -229,23 +232,23 @@ pub enum DdlError {
         id: JobId,
         reason: String,
     },
-    /// The wait was given up; the job goes on by itself.
+    /// The client stopped waiting. The job continues in the background.
     Detached {
         id: JobId,
     },
 
-    // --- what the world says ----------------------------------------------------------------------------------------
+    // Errors caused by the environment.
     IngestEnvironment {
         detail: String,
     },
-    /// A lower crate's error, as text, with its class.
+    /// An error from a lower-level crate, reduced to its class and message.
     Internal {
         class: ErrorClass,
         message: String,
     },
 }
 
-/// What a comment that is too long belongs to.
+/// The kind of object whose COMMENT is too long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CommentedObject {
@@ -267,7 +270,7 @@ impl std::fmt::Display for CommentedObject {
 pub type Result<T, E = DdlError> = std::result::Result<T, E>;
 
 impl DdlError {
-    /// A broken invariant of ours.
+    /// Creates the error for a violated internal invariant.
     pub fn bug(message: impl Into<String>) -> Self {
         DdlError::Internal {
             class: ErrorClass::Bug,
@@ -286,7 +289,7 @@ impl DdlError {
         DdlError::Unsupported { what: what.into() }
     }
 
-    /// MySQL's or TiDB's number for it.
+    /// Returns the MySQL or TiDB error code.
     pub fn code(&self) -> u16 {
         Error::from(self.clone()).code
     }

@@ -1,5 +1,5 @@
-//! Events of jobs, for who delivers them. Most are written by the steps of jobs; that one is blocked or throttled is no step, and
-//! the owner looks for it.
+//! Provides job events to the webhook sender. Most events are written by job steps. Being blocked or
+//! throttled is not a step, so the owner detects these two conditions by polling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,11 @@ use crate::error::Result;
 use crate::ids::JobId;
 use crate::job::{EVENT_PREFIX, EventKind, JobEvent};
 
-/// Events that are read at once.
+/// The maximum number of events read at a time.
 const BATCH: usize = 64;
 
-/// What the owner remembers from one look for delays to the next.
+/// The blocked and throttled jobs that the owner saw in its previous poll, and the delays that it has already
+/// reported.
 #[derive(Default)]
 pub struct Delays {
     seen: BTreeSet<(JobId, EventKind)>,
@@ -22,7 +23,7 @@ pub struct Delays {
 }
 
 impl Ddl {
-    /// The oldest of those that have not been delivered.
+    /// Returns a batch of the oldest undelivered events.
     pub async fn events(&self) -> Result<Vec<JobEvent>> {
         let options = ScanOptions {
             limit: BATCH,
@@ -32,18 +33,19 @@ impl Ddl {
         Ok(events.into_iter().map(|row| row.value).collect())
     }
 
-    /// It was delivered, or given up.
+    /// Deletes an event after its delivery has succeeded or has been abandoned.
     pub async fn remove_event(&self, event: &JobEvent) -> Result<()> {
         let mut change = Change::default();
         change.delete(event.key());
-        // Nothing is expected of the row, so nothing can be in the way.
+        // The delete has no precondition, so its outcome need not be checked.
         let _ = change
             .commit(&self.worker.store, self.worker.catalog.commit_options()?)
             .await?;
         Ok(())
     }
 
-    /// Writes an event, once, for each job that is blocked or throttled now and was at the look before: every step waits for a moment.
+    /// Writes one event for each job that is blocked or throttled in both this poll and the previous one. Two
+    /// polls are required because every step waits briefly.
     pub async fn announce_delays(&self, delays: &mut Delays) -> Result<()> {
         let jobs = self.worker.rows.jobs().await?;
         let job = |id: JobId| {

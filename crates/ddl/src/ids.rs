@@ -1,4 +1,5 @@
-//! Names of jobs.
+//! Job identifiers.
 
-/// Of one sequence with the ids of databases and tables; jobs of one object run in its order.
+/// A job id, allocated from the same sequence as database and table ids. Jobs on the same object run in id
+/// order.
 pub type JobId = i64;

@@ -1,18 +1,22 @@
-//! DDL jobs: queue, owner, state machine; ADD INDEX on top of `task` and `sort`; verification; rollback.
+//! Runs schema changes as durable DDL jobs: the job queue, the owner's state machine, online ADD INDEX (built
+//! on the `task` and `sort` crates), verification and rollback.
 //!
-//! - `statement`: what a session asks for; `job`: the durable row of it;
-//! - `schema`: what a statement does to a table, as pure functions;
-//! - `worker`: the owner takes each job from step to step;
-//! - `backfill`: building an index, and why it is exact (what DML does to rows and indexes meanwhile is `ilmenite_table`);
-//! - `import`: a table filled from files;
-//! - `validate`: looking at all rows, where a rule is new to a table;
-//! - `window`, `pacer`: when builds may be at work, and how much;
-//! - `events`: what a webhook is told; `progress`: how far builds are; `samples`: how fast they were, over time;
-//! - `ddl`, `view`: the face.
+//! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
+//! - `statement`: the schema changes that a session can request.
+//! - `job`: the durable record of one schema change.
+//! - `schema`: the effect of a statement on a table definition, as pure functions.
+//! - `worker`: advances each job step by step on the DDL owner.
+//! - `backfill`: index builds and their correctness argument. Index maintenance by concurrent DML is in
+//!   `ilmenite_table`.
+//! - `import`: IMPORT INTO, which loads a table from files.
+//! - `validate`: checks existing rows against a new constraint or column type.
+//! - `window`, `pacer`: the time window in which builds may run, and their throttling.
+//! - `events`: job events for the webhook.
+//! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
 //!
-//! Knows nothing of sessions or of the protocol.
+//! This crate does not depend on sessions or on the MySQL protocol.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod backfill;
@@ -59,7 +63,8 @@ pub use worker::{
     discarded_by_alter,
 };
 
-/// Names a failpoint; `return` makes the step fail as a store that is out of reach would, `return(permanent)` for good.
+/// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,
+/// and `return(permanent)` injects a permanent error.
 pub(crate) fn failpoint(name: &'static str) -> Result<()> {
     fail::fail_point!(name, |kind| Err(DdlError::Internal {
         class: match kind.as_deref() {

@@ -1,5 +1,6 @@
-//! Holds this node's builds to what statements bear, on all nodes (`ilmenite_ddl_target_p99_ms`), or to a share of the time
-//! (`ilmenite_ddl_max_time_percent`); and tells other nodes how this one is.
+//! Throttles this node's builds, either to meet a statement latency target on all nodes
+//! (`ilmenite_ddl_target_p99_ms`) or to a fixed percentage of time (`ilmenite_ddl_max_time_percent`). It also
+//! publishes this node's latency and health to the other nodes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,29 +16,34 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Result;
 
-/// From one look at statements to the next; and while builds are held to a target.
+/// The interval between measurements of statement latency. `HOLDING_ROUND` is used instead while a latency
+/// target is set.
 const ROUND: Duration = Duration::from_secs(1);
 const HOLDING_ROUND: Duration = Duration::from_millis(250);
-/// Of fewer statements no hundredth is known: more rounds are taken together, for so long at most.
+/// The minimum number of statements for a meaningful p99. Measurement rounds are combined until it is
+/// reached, for at most `MAX_WHILE`.
 const MIN_STATEMENTS: u64 = 500;
 const MAX_WHILE: Duration = Duration::from_secs(3);
-/// Fewer within it hinder nobody.
+/// A node that runs fewer statements than this in a measurement period counts as idle.
 const FEW_STATEMENTS: u64 = 6;
-/// Others' word is waited for so long.
+/// The timeout for reading the other nodes' latencies.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// A share that changes by more is shown to other nodes at once.
+/// A change in the builds' time share that exceeds this threshold is published to the other nodes
+/// immediately.
 const NEWS: u32 = ALL / 5;
-/// What a statement costs is judged by so many rounds.
+/// The number of recent measurement rounds from which the CPU cost per statement is estimated.
 const COSTED_ROUNDS: usize = 5;
-/// But not by one with so many times fewer statements than there are now: whatever else the machine did was put down to those few.
+/// A round is ignored in the CPU cost estimate if its statement rate was lower than the current rate by more
+/// than this factor, because all unrelated CPU use was attributed to its few statements.
 const TOO_FEW: f64 = 20.0;
 
-/// What the builds of a node are held to.
+/// The throttling limits for a node's builds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Pace {
-    /// Of a hundred statements not more than one is to take longer. `None`: builds take what statements leave.
+    /// The target for the p99 statement latency. With `None`, builds use all the capacity that statements
+    /// leave idle.
     pub target_p99: Option<Duration>,
-    /// Of the time, for each of their threads.
+    /// The maximum percentage of time for which each build thread may run.
     pub max_percent: u32,
 }
 
@@ -70,12 +76,13 @@ impl Pacer {
         *self.pace.lock()
     }
 
-    /// See `BuildCost::load`.
+    /// Returns the CPU utilization of statements. See `BuildCost::load`.
     pub(crate) fn load(&self) -> f64 {
         self.demand.lock().load()
     }
 
-    /// See `BuildCost::processors`.
+    /// Returns the number of CPUs to which build threads are restricted, or 0 for no restriction. See
+    /// `BuildCost::processors`.
     pub(crate) fn processors(&self) -> u32 {
         match background::leaves_a_processor(self.demand.lock().per_second) {
             true => processors::count() as u32 - 1,
@@ -83,7 +90,7 @@ impl Pacer {
         }
     }
 
-    /// See `BuildCost::share`.
+    /// Returns the fraction of time for which build threads may run. See `BuildCost::share`.
     pub(crate) fn share(&self) -> f64 {
         let pace = *self.pace.lock();
         let borne = match (pace.target_p99, self.catalog.node_info().pace.share) {
@@ -93,7 +100,8 @@ impl Pacer {
         f64::from((pace.max_percent * ALL / 100).clamp(1, borne)) / f64::from(ALL)
     }
 
-    /// Statements are measured with or without a target: a build's history shows how they fared beside it.
+    /// Runs the throttling control loop until `stop` fires. Statement latency is measured even without a
+    /// target, because a build's history shows the latency during the build.
     pub(crate) async fn run(&self, stop: CancellationToken) {
         let (mut meter, mut governor, mut busy) = (Meter::default(), Governor::default(), Busy::from_now());
         let (mut own, mut has_worked, mut hinders, mut held_to) = (Load::Idle, false, false, ALL);
@@ -146,10 +154,10 @@ impl Pacer {
         }
     }
 
-    /// `None`: they cannot be heard.
+    /// Returns the other nodes' latencies and time shares, or `None` if they cannot be read in time.
     async fn of_others(&self) -> Option<Vec<NodePace>> {
         let catalog = &self.catalog;
-        // A store that this node has to itself has no others' statements.
+        // No other node runs statements on a store that this node uses exclusively.
         if catalog.is_alone() {
             return Some(Vec::new());
         }
@@ -182,7 +190,8 @@ impl Pacer {
         });
     }
 
-    /// Of all nodes: this one's as it is, the others' as of the last renewal of their leases.
+    /// Returns the latencies and time shares of all nodes. This node's values are current, and the other
+    /// nodes' values date from their last lease renewal.
     pub(crate) async fn paces(&self) -> Result<Vec<NodePace>> {
         let mut nodes = self.catalog.live_nodes().await?;
         nodes.retain(|node| node.id != self.catalog.node_id());
@@ -190,7 +199,8 @@ impl Pacer {
         Ok(nodes.iter().map(|node| node.pace).collect())
     }
 
-    /// Why builds are not faster, for people: `held to 40 %: …`. `None`: they are not held.
+    /// Returns a human-readable explanation of how much builds are throttled and why, or `None` if they are
+    /// not throttled.
     pub(crate) async fn reason(&self) -> Option<String> {
         let pace = *self.pace.lock();
         let by_hand = || format!("held to {} %: ilmenite_ddl_max_time_percent", pace.max_percent);
@@ -217,7 +227,7 @@ impl Pacer {
     }
 }
 
-/// How long this node's statements take.
+/// A collector of this node's statement latencies.
 #[derive(Default)]
 struct Meter {
     latencies: Latencies,
@@ -225,7 +235,8 @@ struct Meter {
 }
 
 impl Meter {
-    /// How many have ended in a round of that length, and how they fare. `None`: too few yet to tell.
+    /// Returns the number of statements that finished in a measurement round, and their latency. The latency
+    /// is `None` until enough statements have been collected.
     fn round(&mut self, round: Duration) -> (u64, Option<Load>) {
         let before = self.latencies.statements();
         self.latencies.gather();
@@ -242,19 +253,22 @@ impl Meter {
     }
 }
 
-/// What statements and their clients take of the processors. How busy these were in one round does not tell: a compaction, or the
-/// counting of rows for an estimate, is over when the build begins, and beside background work nothing is known of it.
+/// An estimator of the CPU utilization of statements and their clients. The total CPU utilization of a single
+/// round would mislead: a compaction, or the row count for an estimate, ends before the build starts, and the
+/// statements' part cannot be measured while background work runs.
 #[derive(Default)]
 struct Demand {
-    /// Of the last rounds that told: statements a second, and seconds of the whole machine for each.
+    /// The statement rate per second and the CPU cost per statement (in seconds of the whole machine), for
+    /// each recent usable round.
     costs: VecDeque<(f64, f64)>,
-    /// Of the last round.
+    /// The statement rate in the last round. `busy` is the total CPU utilization in that round.
     per_second: f64,
     busy: Option<f64>,
 }
 
 impl Demand {
-    /// After a round in which so many statements ended. `busy`: `None`, if that is not known or background work had a part in it.
+    /// Records a measurement round in which `statements` statements finished. `busy` is the total CPU
+    /// utilization, or `None` if it is unknown or includes background work.
     fn note(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
         self.busy = busy;
         if statements <= FEW_STATEMENTS {
@@ -268,7 +282,9 @@ impl Demand {
         }
     }
 
-    /// From 0 to 1. By one of the lower costs, since other work only adds to them; and no more than all work took just now.
+    /// Returns the statements' CPU utilization, from 0 to 1. It uses the lower quartile of the recent costs
+    /// per statement, because unrelated work can only inflate them. The result is capped at the last round's
+    /// total utilization.
     fn load(&self) -> f64 {
         let telling = self
             .costs
@@ -281,7 +297,8 @@ impl Demand {
     }
 }
 
-/// Of all nodes: what is done here may keep the others' statements waiting, in the store.
+/// Returns the worst statement latency of all nodes, because a build on this node can delay other nodes'
+/// statements through the shared store.
 fn worst(own: Load, others: Option<&[NodePace]>) -> Load {
     let Some(others) = others else {
         return Load::Unknown;

@@ -1,7 +1,9 @@
-//! How far a build is: a function of its rows in the store, so that every node says the same, and none goes back.
+//! Computes a build's progress and ETA. Progress is a function of the build's rows in the store, so every
+//! node reports the same value and it never decreases.
 //!
-//! Each step has the share of the percentage that it had of the estimate, whatever is changed later. The time to go is the work that
-//! the estimate has left, at the speed of late and under the limit as it is now.
+//! Each step keeps the share of the total percentage that it had in the initial estimate, even if settings
+//! change later. The ETA is the remaining estimated work at the recent speed and under the current write
+//! speed limit.
 
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Progress, StepProgress, TaskState, TaskStatus};
@@ -11,61 +13,67 @@ use crate::backfill::shuffle::LOST_STEPS;
 use crate::import::ImportInto;
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobState, Stage};
 
-/// How far a build is.
+/// The progress of a build.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobProgress {
     pub phase: &'static str,
-    /// 0 to 100; does not go back, unless the build begins anew.
+    /// The completed percentage, from 0 to 100. It decreases only if the build restarts.
     pub percent: f64,
     pub rows: u64,
-    /// Rows and entries that all its steps have handled, each as often as it was.
+    /// The total number of rows and entries processed by all steps. An item counts each time it is processed.
     pub rows_handled: u64,
     pub rows_per_second: f64,
     pub bytes: u64,
     pub object_requests: u64,
-    /// Seconds; `None` while nobody knows, and in a pause.
+    /// The estimated remaining time. It is `None` while it is unknown and while the job is paused.
     pub eta_seconds: Option<f64>,
     pub subtasks: u32,
     pub subtasks_done: u32,
 }
 
-/// What the steps of a build have of the whole, in percent, where nothing was reckoned of it.
+/// The default percentage of each build step, used if the build has no estimate.
 const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
 
-/// Of the whole, what a step has that was thought to have nothing to do: should it have, the percentage does not stand still.
+/// The minimum fraction of the total that a step gets. It keeps the percentage moving if a step that was
+/// expected to be empty has work.
 const LEAST_SHARE: f64 = 0.01;
 
-/// The half of it in which an import finds the rows that it leaves out.
+/// The percentages of the steps in which an import resolves duplicate keys. They add up to half of the total.
 const RESOLVING_SHARES: [f64; RESOLVING_STEPS.len()] = [40.0, 4.0, 6.0];
 
-/// The speed of a while between these is taken for that to come. A shorter one tells more of the ends of subtasks than of the build.
+/// The minimum length of the interval over which the recent speed is measured; `MAX_LATELY_SECONDS` is the
+/// maximum. Over a shorter interval, the speed depends mostly on when subtasks happen to finish.
 const MIN_LATELY_SECONDS: f64 = 20.0;
 const MAX_LATELY_SECONDS: f64 = 600.0;
-/// But after a change of what it is allowed, a short one tells more than all before.
+/// The minimum measurement interval after the build's limits have changed. A short interval under the new
+/// limits predicts better than a long one under the old limits.
 const MIN_CHANGED_SECONDS: f64 = 2.0;
 
-/// By this share the time that a limit takes may be misjudged: as much of other work is taken to have gone as planned.
+/// The assumed relative error of the time attributed to the write speed limit. That much additional work is
+/// assumed to have run at the planned speed, which keeps the speed estimate stable.
 const LIMIT_DOUBT: f64 = 0.1;
 
 const READING: &str = BUILD_STEPS[READ_STEP];
 const WRITING: &str = BUILD_STEPS[INGEST_STEP];
 
-/// Seconds of work ago, and the percentage then.
+/// A past progress point: its age in seconds of running time, and the percentage at that time.
 type Earlier = (f64, f64);
 
-/// A part of a job's work.
+/// One step of a job, with its weight in the progress calculation.
 struct Phase {
     name: &'static str,
-    /// Of the whole, in percent.
+    /// The phase's percentage of the whole job.
     share: f64,
-    /// What it was to take without a limit; in any unit, where nothing was reckoned.
+    /// The estimated duration without a write speed limit. If the build has no estimate, this is only a
+    /// relative weight.
     seconds: f64,
 }
 
-/// From where on the speed is taken: the latter half of the time since it `began`, or since what it is allowed `changed`. The load
-/// and its share of the time may have been others at first. `earlier`: the oldest first.
+/// Returns the progress point from which the recent speed is measured. The interval is the latter half of the
+/// time since the build `began` or since its limits `changed`, because the load and the throttling may have
+/// differed at first. `earlier` is sorted oldest first.
 fn lately(percent: f64, began: f64, changed: Option<Earlier>, earlier: &[Earlier]) -> Earlier {
-    // What is older is from before it began anew.
+    // Points older than `began` date from before the build restarted.
     let is_within = |&(ago, then): &Earlier, least: f64, most: f64| {
         (least..most).contains(&ago) && 0.0 < then && then < percent
     };
@@ -76,12 +84,12 @@ fn lately(percent: f64, began: f64, changed: Option<Earlier>, earlier: &[Earlier
     earlier.rfind(|at| is_within(at, least, first.0)).unwrap_or(first)
 }
 
-/// What lies between two percentages.
+/// The estimated work between two progress percentages.
 #[derive(Default)]
 struct Work {
     writing_seconds: f64,
     other_seconds: f64,
-    /// Of all that is to be written, from 0 to 1.
+    /// The fraction of the build's total ingestion in this interval, from 0 to 1.
     written: f64,
 }
 
@@ -101,7 +109,9 @@ impl Work {
     }
 }
 
-/// `limit_seconds`: what all writing takes at least. That holds nothing else, and time that went by for it tells of nothing else.
+/// Returns the ETA in seconds. `limit_seconds` is the minimum time for all ingestion under the write speed
+/// limit. The limit slows only ingestion, so time spent waiting for it is not used to predict the speed of
+/// other work.
 fn seconds_to_go(phases: &[Phase], percent: f64, (ago, then): Earlier, limit_seconds: f64) -> f64 {
     let done = Work::between(phases, then, percent);
     let mut slowness = ago / (done.writing_seconds + done.other_seconds);
@@ -114,13 +124,14 @@ fn seconds_to_go(phases: &[Phase], percent: f64, (ago, then): Earlier, limit_sec
     slowness * left.other_seconds + (slowness * left.writing_seconds).max(left.written * limit_seconds)
 }
 
-/// Of an import only the rows that were there are reckoned with.
+/// Returns the job's estimate if it is usable for progress. An import's estimate is not usable, because it
+/// covers only the table's existing rows.
 fn reckoned(job: &Job) -> Option<BuildCost> {
     let tells = |cost: &BuildCost| cost.free_seconds.iter().sum::<f64>() > 0.0;
     job.estimated.filter(tells).filter(|_| !job.statement.imports())
 }
 
-/// A job's phases in order. `step`: one of them.
+/// Returns a job's phases in execution order. `step` is the name of any one of them.
 fn phases(job: &Job, step: &'static str) -> Vec<Phase> {
     let by_share = |(name, share): (&'static str, f64)| Phase {
         name,
@@ -133,7 +144,7 @@ fn phases(job: &Job, step: &'static str) -> Vec<Phase> {
         return resolving.chain(building).map(by_share).collect();
     }
     if !BUILD_STEPS.contains(&step) && !LOST_STEPS.contains(&step) {
-        // It only looks at the rows there are.
+        // The job only validates existing rows.
         return vec![by_share((step, 100.0))];
     }
     match reckoned(job) {
@@ -155,7 +166,8 @@ fn planned_phases(cost: &BuildCost) -> Vec<Phase> {
     };
     let mut phases: Vec<Phase> = (0..BUILD_STEPS.len()).map(phase).collect();
     if cost.is_shuffled {
-        // It has no runs to merge. The steps for what is lost have that share, and as much again.
+        // A shuffled build has no runs to merge. The steps that rebuild lost ranges get twice the merge
+        // step's share.
         let merging = phases.remove(MERGE_STEP);
         phases
             .iter_mut()
@@ -170,7 +182,8 @@ fn planned_phases(cost: &BuildCost) -> Vec<Phase> {
     phases
 }
 
-/// When so much of `step` is `done`, and read-index has `written` so much by itself; both from 0 to 1.
+/// Returns the overall percentage. `done` is the completed fraction of `step`, and `written` is the fraction
+/// of all entries that read-index has ingested directly. Both range from 0 to 1.
 fn percent(phases: &[Phase], step: &str, done: f64, written: f64) -> f64 {
     let now = phases.iter().take_while(|phase| phase.name != step).count();
     let shares = phases.iter().enumerate().map(|(at, phase)| {
@@ -181,7 +194,8 @@ fn percent(phases: &[Phase], step: &str, done: f64, written: f64) -> f64 {
     shares.sum()
 }
 
-/// What all writing takes at least under the job's limit as it is now, for the rows that there turn out to be.
+/// Returns the minimum time for all ingestion under the job's current write speed limit, scaled to the row
+/// count that the scan projects.
 fn limit_seconds(job: &Job, reading: Option<&StepProgress>) -> f64 {
     let Some(cost) = reckoned(job) else {
         return 0.0;
@@ -193,8 +207,11 @@ fn limit_seconds(job: &Job, reading: Option<&StepProgress>) -> f64 {
 }
 
 impl JobProgress {
-    /// By the job's tasks, in their order. `None`: it has none. `earlier`: times, in milliseconds since 1970 and ascending, with its
-    /// percentage then. `changed`: the same of the last change of what it is allowed.
+    /// Computes the progress from the job's tasks, given in execution order. Returns `None` if there are no
+    /// tasks.
+    ///
+    /// `earlier` contains past pairs of Unix milliseconds and percentage, in ascending order. `changed` is
+    /// such a pair for the last change of the build's limits.
     pub(crate) fn of(
         job: &Job,
         tasks: &[TaskStatus],
@@ -203,7 +220,7 @@ impl JobProgress {
         now: Timestamp,
     ) -> Option<JobProgress> {
         let (first, last) = tasks.first().zip(tasks.last())?;
-        // Between two tasks it is at the end of the one before.
+        // Between two tasks, the progress is that at the end of the earlier task.
         let step = last.steps.get(last.task.step.unwrap_or(0))?;
         let done = match last.task.state {
             TaskState::Succeed => 1.0,
@@ -253,7 +270,7 @@ impl JobProgress {
 mod tests {
     use super::*;
 
-    /// Of 1000 bytes, with 10 seconds of work.
+    /// Returns the phases of a build that ingests 1000 bytes and has 10 seconds of work.
     fn planned(write_speed: u64) -> Vec<Phase> {
         planned_phases(&BuildCost {
             bytes: 1000,
@@ -285,7 +302,7 @@ mod tests {
     #[test]
     fn a_limit_is_foreseen_and_holds_only_writing() {
         let near = |told: f64, truth: f64| assert!((told / truth - 1.0).abs() < 0.05, "{told} for {truth}");
-        // Writing takes 100 seconds, and is done by read-index.
+        // Under the limit, ingestion takes 100 seconds. The read-index step performs it.
         let limited = planned(10);
         let (read, half) = (
             percent(&limited, READING, 1.0, 0.0),
@@ -296,7 +313,7 @@ mod tests {
         near(seconds_to_go(&limited, half, (54.0, 0.0), 100.0), 52.0);
         let verifying = percent(&limited, "verify", 0.0, 1.0);
         near(seconds_to_go(&limited, verifying, (104.0, 0.0), 100.0), 2.0);
-        // It is lifted, or comes only later; and the machine is half as fast as was thought.
+        // The limit is removed, or set, in mid-build, on a machine that is half as fast as estimated.
         near(seconds_to_go(&limited, read, (8.0, 0.0), 0.0), 12.0);
         let free = planned(0);
         let read = percent(&free, READING, 1.0, 0.0);

@@ -1,6 +1,8 @@
-//! How fast a build is over time, and how statements fare beside it: the owner looks, and keeps what it saw in one row for each job.
+//! Records the history of each build's throughput and of statement latency during the build. The owner takes
+//! the samples and stores them in one row per job.
 //!
-//! The row is of bounded size: when it is full, each two samples become one, and the next ones are twice as long.
+//! The row has a bounded size. When it is full, adjacent samples are merged in pairs and the sample length
+//! doubles.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,21 +22,21 @@ const LOOK: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 120;
 const ERROR_BYTES_MAX: usize = 256;
 
-/// A while of a build. Times are the store's, in milliseconds since 1970.
+/// The measurements for one interval of a build. Times are Unix milliseconds on the store's clock.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct JobSample {
     pub start_ms: u64,
     pub end_ms: u64,
-    /// At its end.
+    /// The build's phase at the end of the interval.
     pub phase: String,
-    /// At its end, too.
+    /// The completed percentage at the end of the interval.
     #[serde(default)]
     pub percent: f64,
     pub rows: u64,
     pub bytes: u64,
-    /// The worst of any node; 0: hardly a statement came.
+    /// The highest p99 statement latency of any node. It is 0 if almost no statements ran.
     pub p99_micros: u64,
-    /// The last that was being tried again meanwhile, or its beginning.
+    /// The last error that was being retried during the interval, truncated to `ERROR_BYTES_MAX`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -56,17 +58,18 @@ impl JobSample {
 pub struct JobSamples {
     pub job_id: JobId,
     pub samples: Vec<JobSample>,
-    /// How often each two have become one.
+    /// The number of times that the samples have been merged in pairs.
     halvings: u32,
-    /// At the last look.
+    /// The build's limits at the last sample.
     #[serde(default)]
     allowed: Option<Allowed>,
-    /// When that was last seen to have changed, and the percentage then: the speed before tells nothing of the time to go.
+    /// The time and the percentage at which the limits last changed. The speed before that point does not
+    /// predict the ETA.
     #[serde(default)]
     pub(crate) changed: Option<(u64, f64)>,
 }
 
-/// What people decide of a build's speed.
+/// The operator-controlled limits that determine a build's speed.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 struct Allowed {
     threads: u32,
@@ -86,7 +89,7 @@ impl JobSamples {
 
     fn add(&mut self, sample: JobSample) {
         let whole_ms = (LOOK.as_millis() as u64) << self.halvings;
-        // What lies before a pause is not continued.
+        // The last sample is extended only if it is contiguous with the new one, so never across a pause.
         let open = self
             .samples
             .pop_if(|last| last.end_ms == sample.start_ms && last.end_ms < last.start_ms + whole_ms);
@@ -97,24 +100,24 @@ impl JobSamples {
             self.samples = pairs
                 .filter_map(|pair| pair.iter().cloned().reduce(JobSample::followed_by))
                 .collect();
-            // Months at most, however often it was paused.
+            // The cap limits a sample's length to about 24 days, even if frequent pauses force many merges.
             self.halvings = (self.halvings + 1).min(20);
         }
     }
 }
 
-/// How far each build was at a look, and when that was.
+/// The time and the progress of each build at one sampling pass.
 type Look = BTreeMap<JobId, (u64, JobProgress)>;
 
 impl Ddl {
-    /// Of one job; `None`: it built nothing, or too briefly.
+    /// Returns a job's samples, or `None` if the job had no build or the build was too short to be sampled.
     pub async fn samples_of(&self, id: JobId) -> Result<Option<JobSamples>> {
         Ok(rows::read(&self.worker.store, samples_key(id))
             .await?
             .map(|row| row.value))
     }
 
-    /// Of the newest `limit` jobs that have any.
+    /// Returns the samples of the newest `limit` jobs that have samples.
     pub async fn samples(&self, limit: usize) -> Result<Vec<JobSamples>> {
         let options = ScanOptions {
             reverse: true,
@@ -125,7 +128,7 @@ impl Ddl {
         Ok(found.into_iter().map(|row| row.value).collect())
     }
 
-    /// Takes samples of the builds that this node drives, until it is dropped.
+    /// Samples the builds that this node drives, until the future is dropped.
     pub async fn keep_samples(self: Arc<Self>) {
         let mut last = Look::new();
         loop {
@@ -178,7 +181,8 @@ impl Ddl {
                 });
                 let mut change = Change::default();
                 change.put(samples_key(job_id), encode(&samples)?);
-                // Nothing depends on it: neither a crash nor another owner's write does harm.
+                // Samples are only informational, so losing them in a crash or to another owner's write is
+                // harmless.
                 let options = CommitOptions {
                     durability: Durability::Relaxed,
                     ..self.worker.catalog.commit_options()?

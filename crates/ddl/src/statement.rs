@@ -1,5 +1,6 @@
-//! What a session asks for: schema changes by name, as the statement says them. Names become ids in the job's first
-//! step, never earlier, since jobs queued before it may create, rename or drop what it names.
+//! The schema changes that a session can request. Objects are identified by name, as in the SQL statement.
+//! Names are resolved to ids only in the job's first step, because earlier jobs in the queue may create,
+//! rename or drop the objects.
 
 use ilmenite_catalog::{
     CheckInfo, ColumnId, ColumnInfo, IndexId, LockMode, Name, PartitionDefinition, PartitionInfo, ReadOnly,
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::JobId;
 use crate::import::ImportInto;
 
-/// One table by name.
+/// A table name qualified with its database.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableName {
     pub schema: Name,
@@ -57,7 +58,7 @@ pub enum DdlStatement {
         like: TableName,
         if_not_exists: bool,
     },
-    /// CREATE TABLE … SELECT, once its rows are there.
+    /// Publishes tables whose rows have already been written, as for CREATE TABLE … SELECT.
     AdoptTables(Box<AdoptTables>),
     CreateView(Box<CreateView>),
     DropViews {
@@ -78,11 +79,12 @@ pub enum DdlStatement {
         sequences: Vec<TableName>,
         if_exists: bool,
     },
-    /// All of them or, when one is missing and `if_exists` is not said, none.
+    /// Drops all the tables atomically. If a table is missing and `if_exists` is not set, no table is
+    /// dropped.
     DropTables {
         tables: Vec<TableName>,
         if_exists: bool,
-        /// Only those whose rows are their transactions'.
+        /// Whether only global temporary tables are dropped.
         #[serde(default)]
         temporary: bool,
     },
@@ -90,13 +92,15 @@ pub enum DdlStatement {
         table: TableName,
     },
     ImportInto(Box<ImportInto>),
-    /// The table that was dropped or emptied last under this name, or by this job. `to`: under another name.
+    /// Recovers the table most recently dropped or truncated under the name `table`, or by `job`. `to` gives
+    /// the recovered table a new name.
     RecoverTable {
         table: Option<TableName>,
         job: Option<JobId>,
         to: Option<TableName>,
     },
-    /// The database that was dropped last under this name, or by this job, is there again as `to`, with its tables that are kept.
+    /// Recovers the database most recently dropped under `name`, or by `job`, with its retained tables. The
+    /// recovered database is named `to`.
     RecoverDatabase {
         name: Name,
         job: Option<JobId>,
@@ -105,65 +109,68 @@ pub enum DdlStatement {
     AlterPartitions {
         table: TableName,
         change: PartitionChange,
-        /// Which are to be over all partitions from then on, and which no more.
+        /// The indexes whose scope changes. `true` makes an index global, and `false` makes it local to each
+        /// partition.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         indexes: Vec<(Name, bool)>,
     },
-    /// In order, as one change: `a TO b, b TO c` works, and so does swapping two tables through a third name.
+    /// Applies the renames in order, as one atomic change. `a TO b, b TO c` works, and so does swapping two
+    /// tables through a third name.
     RenameTables {
         renames: Vec<(TableName, TableName)>,
     },
-    /// All actions as one change: they become visible together or not at all.
+    /// Applies all actions as one atomic change.
     AlterTable {
         table: TableName,
         actions: Vec<AlterAction>,
     },
-    /// LOCK TABLES, for the job's session.
+    /// LOCK TABLES, on behalf of the session that submits the job.
     LockTables {
         tables: Vec<(TableName, LockMode)>,
     },
-    /// FLUSH TABLES WITH READ LOCK: nobody writes anywhere.
+    /// FLUSH TABLES WITH READ LOCK, which blocks writes to all tables.
     LockAllTables,
-    /// Whatever a connection has locked; without `all`, but for its lock of all tables.
+    /// Releases a session's table locks. Its global read lock is released only if `all` is set.
     UnlockTables {
         session: SessionId,
         all: bool,
     },
-    /// SET GLOBAL read_only, super_read_only.
+    /// SET GLOBAL `read_only` or `super_read_only`.
     SetReadOnly {
         read_only: ReadOnly,
     },
 }
 
-/// What becomes of a table's partitions.
+/// A change to a table's partitioning.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionChange {
-    /// Ids are the job's to fill in.
+    /// ADD PARTITION for RANGE or LIST partitioning. The job assigns the partition ids.
     Add(Vec<PartitionDefinition>),
     Drop(Vec<Name>),
-    /// None of them named: all.
+    /// TRUNCATE PARTITION. An empty list means all partitions.
     Truncate(Vec<Name>),
-    /// PARTITION BY. Ids are the job's to fill in, here and below.
+    /// PARTITION BY. The job assigns the partition ids, as it does for the variants below.
     Divide(Box<PartitionInfo>),
-    /// REMOVE PARTITIONING
+    /// REMOVE PARTITIONING.
     Unite,
-    /// ADD PARTITION, where HASH or KEY divides the table: so many, or these.
+    /// ADD PARTITION for HASH or KEY partitioning, with either the number of new partitions or their
+    /// definitions.
     Spread(u64, Vec<PartitionDefinition>),
-    /// COALESCE PARTITION: so many less.
+    /// COALESCE PARTITION, with the number of partitions to remove.
     Coalesce(u64),
     Reorganize(Vec<Name>, Vec<PartitionDefinition>),
-    /// The partition becomes the table, and the table the partition.
+    /// EXCHANGE PARTITION, which swaps the rows of a partition and a table.
     Exchange {
         partition: Name,
         with: TableName,
-        /// Only rows that belong to the partition come into it.
+        /// Whether to check that all incoming rows belong in the partition (WITH VALIDATION).
         validates: bool,
     },
 }
 
 impl PartitionChange {
-    /// Do rows get other places, so that they are copied while others are at work with the table?
+    /// Returns whether the change moves rows between partitions, which requires an online copy.
     pub(crate) fn copies_rows(&self) -> bool {
         !matches!(
             self,
@@ -175,17 +182,18 @@ impl PartitionChange {
     }
 }
 
-/// What is said of a sequence; the rest is as it was, or as MariaDB and TiDB have it.
+/// The options of CREATE or ALTER SEQUENCE. An omitted option keeps its current value, or gets the default of
+/// MariaDB and TiDB.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SequenceOptions {
     pub start: Option<i64>,
     pub increment: Option<i64>,
-    /// The least there is: none.
+    /// MINVALUE. `i64::MIN` means NO MINVALUE.
     pub min: Option<i64>,
-    /// The greatest there is: none.
+    /// MAXVALUE. `i64::MAX` means NO MAXVALUE.
     pub max: Option<i64>,
-    /// 0: one at a time.
+    /// The number of values that a node reserves at a time. 0 disables caching.
     pub cache: Option<i64>,
     pub cycle: Option<bool>,
     pub comment: Option<String>,
@@ -193,10 +201,10 @@ pub struct SequenceOptions {
     pub restart_with: Option<i64>,
 }
 
-/// Tables that come with their rows: they become visible together.
+/// Tables whose rows are already in the store, and that become visible atomically.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AdoptTables {
-    /// Made where there are none of their names.
+    /// The databases to create if they do not exist.
     pub databases: Vec<NewDatabase>,
     pub tables: Vec<AdoptTable>,
 }
@@ -208,63 +216,69 @@ pub struct NewDatabase {
     pub collate: String,
 }
 
-/// A session's own table, with its rows, that becomes one of the schema; or a view or a sequence that comes along.
+/// A session's private table that is added to the schema with its rows, or a view or sequence that is added
+/// together with such tables.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AdoptTable {
     pub schema: Name,
-    /// As it is. `auto_inc_id`: the next value. What has no rows gets its id here.
+    /// The complete definition. `auto_inc_id` is the next AUTO_INCREMENT value. An object without rows, such
+    /// as a view, gets its id from the job.
     pub table: TableInfo,
-    /// The last row id that it was given; how many values were taken of a sequence.
+    /// The last row id allocated for a table, or the number of values consumed from a sequence.
     pub row_ids: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CreateView {
     pub schema: Name,
-    /// Its name, the names and types of its columns, and `view`; ids, offsets and states are the job's to fill in.
+    /// The view's name, its column names and types, and the `view` field. The job fills in ids, offsets and
+    /// states.
     pub view: TableInfo,
-    /// OR REPLACE, ALTER VIEW: it takes the place of the view of that name.
+    /// Whether an existing view of the same name is replaced (OR REPLACE or ALTER VIEW).
     pub replace: bool,
-    /// ALTER VIEW: there must be one.
+    /// Whether the view must already exist (ALTER VIEW).
     pub alter: bool,
 }
 
-/// A table to be made. Ids, offsets, states, key flags and the kind of handle are the job's to fill in.
+/// The definition of a table to create. The job fills in ids, offsets, states, key flags and the handle type.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CreateTable {
     pub schema: Name,
-    /// Name, charset, collation, comment, `auto_inc_id` and columns are read (of a column: name, type with NOT NULL,
-    /// UNSIGNED, AUTO_INCREMENT and ON UPDATE flags, default, comment, what it is generated from) and CHECK constraints as
-    /// `AddCheck` has them; the rest is ignored.
+    /// The table definition. The job reads only the name, charset, collation, comment, `auto_inc_id`, columns
+    /// and CHECK constraints (in the form that `AddCheck` takes).
+    ///
+    /// For each column, it reads the name, the type with its NOT NULL, UNSIGNED, AUTO_INCREMENT and ON UPDATE
+    /// flags, the default, the comment and the generation expression.
     pub table: TableInfo,
-    /// All keys, whether given with the table or with a column.
+    /// All indexes, whether declared at table level or in a column definition.
     pub indexes: Vec<IndexSpec>,
     #[serde(default)]
     pub foreign_keys: Vec<ForeignKeySpec>,
-    /// CLUSTERED or NONCLUSTERED, when said. Clustered otherwise.
+    /// The explicit CLUSTERED or NONCLUSTERED option of the primary key. The default is clustered.
     pub clustered: Option<bool>,
     pub if_not_exists: bool,
 }
 
-/// A key to be made.
+/// The definition of an index to create.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct IndexSpec {
-    /// `None`: named after its first column, with `_2`, `_3`… when taken.
+    /// The index name. With `None`, the index is named after its first column, with a suffix `_2`, `_3`, … if
+    /// that name is taken.
     pub name: Option<Name>,
     pub columns: Vec<IndexPart>,
     pub unique: bool,
-    /// PRIMARY KEY; implies `unique`.
+    /// Whether the index is the PRIMARY KEY, which implies `unique`.
     pub primary: bool,
     pub invisible: bool,
     pub comment: String,
     pub if_not_exists: bool,
-    /// `WHERE`: only these rows have entries.
+    /// The `WHERE` condition of a partial index. Only matching rows have entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
-    /// GLOBAL: one index over all partitions.
+    /// Whether the index is GLOBAL, that is, a single index over all partitions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub global: bool,
-    /// See `IndexInfo::implicit`.
+    /// Whether the index is created implicitly for a foreign key. See `IndexInfo::implicit`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub implicit: bool,
 }
@@ -272,27 +286,29 @@ pub struct IndexSpec {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct IndexPart {
     pub column: Name,
-    /// In what an undo builds anew: the column is found by it, whatever its name is by then.
+    /// The column's id, set when an undo rebuilds a dropped index. It identifies the column even if the
+    /// column has been renamed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column_id: Option<ColumnId>,
-    /// `col(n)`: characters, or bytes of a binary string.
+    /// The prefix length `n` in `col(n)`, in characters, or in bytes for a binary string.
     pub length: Option<u32>,
-    /// Instead of a column: the job makes one for it, which nobody sees.
+    /// The expression of a functional key part. The job creates a hidden column for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expression: Option<String>,
-    /// DESC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub descending: bool,
 }
 
-/// A foreign key to be made.
+/// The definition of a foreign key to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForeignKeySpec {
-    /// `None`: named after its table, with a number.
+    /// The constraint name. With `None`, it is generated from the table name and a number.
     pub name: Option<Name>,
-    /// Of the key that is made for it, unless the foreign key has a name or there is such a key.
+    /// The name of the index created for the foreign key. It is ignored if the constraint has a name or a
+    /// suitable index exists.
     pub index_name: Option<Name>,
-    /// How many keys stand before it.
+    /// The number of indexes declared before this foreign key, which determines the position of its implicit
+    /// index.
     pub keys_before: usize,
     pub columns: Vec<Name>,
     pub ref_schema: Name,
@@ -319,12 +335,13 @@ pub enum AlterAction {
         if_exists: bool,
     },
     DropPrimaryKey,
-    /// Without a name it gets one; the columns that it reads are the job's to find.
+    /// ADD CHECK. The job generates a name if there is none, and determines the columns that the expression
+    /// reads.
     AddCheck(CheckInfo),
     DropCheck {
         name: Name,
     },
-    /// DROP CONSTRAINT: of whatever kind it is.
+    /// DROP CONSTRAINT, which drops a constraint of any type by name.
     DropConstraint {
         name: Name,
     },
@@ -340,9 +357,10 @@ pub enum AlterAction {
         name: Name,
         invisible: bool,
     },
-    /// `column.origin_default` is what existing rows read as: the default's value at this statement, as text; for
-    /// NOT NULL without a default it may be `None` and the type's zero value is taken. A column that has the id of a
-    /// `KeptColumn` restores that column with its values.
+    /// ADD COLUMN. `column.origin_default` is the value that existing rows get: the default as evaluated for
+    /// this statement, as text. For a NOT NULL column without a default it may be `None`, and the type's zero
+    /// value is used. A column that has the id of a `KeptColumn` restores that dropped column with its
+    /// values.
     AddColumn {
         column: Box<ColumnInfo>,
         position: Option<ColumnPosition>,
@@ -352,7 +370,7 @@ pub enum AlterAction {
         name: Name,
         if_exists: bool,
     },
-    /// MODIFY (name unchanged) and CHANGE.
+    /// MODIFY COLUMN, which keeps the name, and CHANGE COLUMN.
     ModifyColumn {
         name: Name,
         column: Box<ColumnInfo>,
@@ -371,28 +389,31 @@ pub enum AlterAction {
         column: Name,
     },
     Comment(String),
-    /// AUTO_INCREMENT = n: the next value given out is n, or the first beyond those there are.
+    /// `AUTO_INCREMENT = n`. The next value is `n`, or the largest existing value plus one if that is
+    /// greater.
     AutoIncrement(i64),
     AutoIdCache(i64),
-    /// Options that are only shown: `TableInfo::set_option`.
+    /// Table options that are stored and displayed but have no effect. See `TableInfo::set_option`.
     Options(Vec<(String, Option<String>)>),
     RenameTable(TableName),
-    /// The job adds an index if none begins with its columns.
+    /// ADD FOREIGN KEY. The job also adds an index if no existing index starts with the key's columns.
     AddForeignKey(Box<ForeignKeySpec>),
     DropForeignKey {
         name: Name,
     },
-    /// DEFAULT CHARACTER SET: for columns added later. Existing columns keep theirs.
+    /// DEFAULT CHARACTER SET, which applies to columns added later. Existing columns are unchanged unless
+    /// `columns` is set.
     Charset {
         charset: String,
         collate: String,
-        /// CONVERT TO CHARACTER SET: existing columns of text get it too.
+        /// Whether existing string columns are converted as well (CONVERT TO CHARACTER SET).
         #[serde(default)]
         columns: bool,
     },
-    /// ADMIN UNDO DDL JOBS: what that is, the table says.
+    /// Undoes one change, for ADMIN UNDO DDL JOBS. It is resolved to a concrete action against the table's
+    /// current definition.
     Undo(Box<Undo>),
-    /// An index that was dropped, and kept, is one of the table's again.
+    /// Restores a dropped index that was retained for an undo.
     RestoreIndex {
         id: IndexId,
         name: Name,
@@ -414,7 +435,7 @@ impl AlterAction {
         }
     }
 
-    /// The table's name afterwards, if it is to have another one.
+    /// Returns the table's new name if this action renames the table.
     pub(crate) fn new_name(&self) -> Option<&TableName> {
         match self {
             AlterAction::RenameTable(to) => Some(to),
@@ -427,19 +448,19 @@ impl AlterAction {
     }
 }
 
-/// One thing that a job did to a table, and that can be undone.
+/// One change that a job made to a table and that can be undone.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reversible {
     AddIndex(IndexId),
-    /// With what it takes to build it anew, if it was not kept.
+    /// A dropped index, with the definition needed to rebuild it if it was not retained.
     DropIndex(IndexId, Box<IndexSpec>),
     RenameIndex {
         id: IndexId,
         from: Name,
         to: Name,
     },
-    /// From whether it was invisible to whether it is.
+    /// A change of an index's visibility. `from` and `to` are `true` for invisible.
     IndexVisibility {
         id: IndexId,
         from: bool,
@@ -456,10 +477,11 @@ pub enum Reversible {
     },
     DropColumn {
         column: Box<ColumnInfo>,
-        /// The lineage of each column that preceded it, nearest first.
+        /// The stable ids (`ColumnInfo::lineage`) of the columns that preceded the dropped column, nearest
+        /// first.
         after: Vec<ColumnId>,
     },
-    /// A constraint that was dropped with its only column.
+    /// A CHECK constraint that was dropped together with its only column.
     DropCheck(Box<CheckInfo>),
 }
 
@@ -467,11 +489,12 @@ pub enum Reversible {
 pub struct ColumnDefault {
     pub value: Option<String>,
     pub is_expr: bool,
-    /// Without a value: is there none, not even NULL?
+    /// Whether the column has no default at all, as opposed to DEFAULT NULL. It applies only if `value` is
+    /// `None`.
     pub is_missing: bool,
 }
 
-/// To undo one thing that a job did.
+/// A request to undo one change that a job made to a table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Undo {
     pub job: JobId,
@@ -479,55 +502,63 @@ pub struct Undo {
     pub change: Reversible,
 }
 
-/// How the index is verified before it becomes public.
+/// The level of verification before an index becomes public.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verify {
-    /// Counts and hashes of what was read and what was ingested agree, and table and index agree at a fresh snapshot.
+    /// Checks that the scanned and the ingested entries have the same count and checksum, and compares the
+    /// table with the index at a fresh snapshot.
     #[default]
     Full,
-    /// Only the first of the two.
+    /// Checks only that the scanned and the ingested entries have the same count and checksum.
     Sort,
     Off,
 }
 
-/// What the session's and the cluster's variables say about how the job is to be run.
+/// The settings of a job, taken from session and global variables.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobSettings {
-    /// `tidb_ddl_reorg_worker_cnt`: subtasks at once on a node; 0: as many as it has slots.
+    /// The maximum number of concurrent subtasks per node (`tidb_ddl_reorg_worker_cnt`). 0 means one for each
+    /// of the node's task slots.
     pub concurrency: u32,
-    /// `tidb_ddl_reorg_batch_size`, rows.
+    /// The batch size in rows (`tidb_ddl_reorg_batch_size`).
     pub batch_size: u32,
-    /// `tidb_ddl_reorg_max_write_speed`, bytes a second and node; 0: no limit.
+    /// The write speed limit in bytes per second per node (`tidb_ddl_reorg_max_write_speed`). 0 means no
+    /// limit.
     pub max_write_speed_bytes: u64,
-    /// `tidb_cloud_storage_uri`, with its secrets; never kept in the job's row. Empty: sort in a local directory.
+    /// The value of `tidb_cloud_storage_uri`. It contains credentials, so it is never stored in the job's
+    /// row. If it is empty, the sort uses a local directory.
     #[serde(skip_serializing)]
     pub cloud_storage_uri: String,
     pub verify: Verify,
     /// `tidb_service_scope` of the session's node at submission.
     pub service_scope: String,
-    /// `lock_wait_timeout`: how long each wait for transactions may last; `None`: as long as they do.
+    /// The time limit for each wait for transactions (`lock_wait_timeout`). `None` means no limit.
     pub lock_wait_seconds: Option<u64>,
-    /// Whose statement it is: locks of its own are not in its way.
+    /// The submitting session. Its table locks do not block the job.
     pub session: Option<SessionId>,
-    /// Whom `read_only` does not stop.
+    /// Whether the submitting user is an administrator, and therefore exempt from `read_only`.
     pub by_administrator: bool,
-    /// `foreign_key_checks`
+    /// The session's value of `foreign_key_checks`.
     pub foreign_key_checks: bool,
-    /// The session's, by a name that every node knows it by.
+    /// The session's time zone, under a name that has the same meaning on every node.
     pub time_zone: String,
-    /// `ilmenite_ddl_postpone_publish`: indexes are built, and become visible with `ADMIN COMPLETE DDL JOBS`.
+    /// Whether built indexes stay invisible until `ADMIN COMPLETE DDL JOBS`
+    /// (`ilmenite_ddl_postpone_publish`).
     pub postpones: bool,
-    /// `ilmenite_ddl_webhook_url` is set: what becomes of the job is kept for it.
+    /// Whether the job records events for the webhook, that is, whether `ilmenite_ddl_webhook_url` is set.
     pub announces: bool,
-    /// `ilmenite_ddl_window`: when it may build, see `Window`; empty: always.
+    /// The time window in which the job may build (`ilmenite_ddl_window`), in the syntax of `Window`. Empty
+    /// means any time.
     pub window: String,
-    /// `ilmenite_ddl_manual_recovery`: a build that cannot go on keeps its work and pauses.
+    /// Whether a build that cannot continue pauses and keeps its progress, instead of rolling back
+    /// (`ilmenite_ddl_manual_recovery`).
     pub manual_recovery: bool,
-    /// `ilmenite_ddl_shuffle`: entries that fit in the nodes' memory are sorted there.
+    /// Whether index entries that fit in the nodes' memory are sorted there (`ilmenite_ddl_shuffle`).
     pub shuffles: bool,
-    /// `ilmenite_ddl_undo_hours`, in seconds: how long it can be undone, and dropped indexes are kept for that; 0: not at all.
+    /// The length of the undo window, in seconds (from `ilmenite_ddl_undo_hours`). Dropped objects are
+    /// retained for that long. 0 disables undo.
     pub undo_seconds: u64,
 }
 
@@ -559,12 +590,12 @@ impl Default for JobSettings {
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobRequest {
     pub statement: DdlStatement,
-    /// The statement's text, for people. Passwords in it must have been masked.
+    /// The SQL text, for display. The caller must have masked any passwords in it.
     pub query: String,
     pub settings: JobSettings,
 }
 
-/// What `ADMIN ALTER DDL JOBS` changes of a running job.
+/// The settings of a running job that `ADMIN ALTER DDL JOBS` changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct JobChange {
     pub concurrency: Option<u32>,
@@ -572,10 +603,10 @@ pub struct JobChange {
     pub max_write_speed_bytes: Option<u64>,
 }
 
-/// A note the statement ends with (IF EXISTS of what is not there).
+/// A note returned with the statement's result, for example for DROP TABLE IF EXISTS on a missing table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobWarning {
-    /// MySQL's number of the error it would have been.
+    /// The MySQL error code of the condition.
     pub code: u16,
     pub message: String,
 }
@@ -589,11 +620,11 @@ impl JobWarning {
     }
 }
 
-/// How a job ended, when it ended well.
+/// The result of a successful job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobOutcome {
     pub job_id: JobId,
-    /// Level: Note.
+    /// The diagnostics to return to the client, all at level Note.
     pub warnings: Vec<JobWarning>,
     /// The schema version at which the change is visible.
     pub schema_version: ilmenite_catalog::SchemaVersion,

@@ -1,4 +1,4 @@
-//! Jobs as people look at them: ADMIN SHOW DDL JOBS, information_schema, the status port.
+//! Presents jobs for ADMIN SHOW DDL JOBS, `information_schema` and the status port.
 
 mod comments;
 
@@ -16,10 +16,11 @@ use crate::job::{BuildCost, Job, JobState, JobType, VerifiedIndex};
 use crate::progress::JobProgress;
 use comments::{comments, public_comments};
 
-/// Of a job that has dropped more tables only so many are looked at: each takes requests to the store.
+/// The maximum number of a job's dropped tables that are inspected for its comment, because each table costs
+/// requests to the store.
 const KEPT_TABLES_LOOKED_AT: usize = 16;
 
-/// One row of ADMIN SHOW DDL JOBS. Times are store timestamps; `None`: not yet.
+/// One row of ADMIN SHOW DDL JOBS. Times are store timestamps, and are `None` until the event has happened.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobRow {
     pub job_id: JobId,
@@ -35,26 +36,26 @@ pub struct JobRow {
     pub end_time: Option<Timestamp>,
     pub state: String,
     pub comments: String,
-    /// The same without errors, which may have values of rows, and without others' statements.
+    /// `comments` without error messages, which may contain row values, and without other users' statements.
     pub public_comments: String,
     pub query: String,
-    /// Of running builds.
+    /// The progress of a running build.
     pub progress: Option<JobProgress>,
-    /// Why such a one is not faster.
+    /// The factor that limits the speed of a running build.
     pub bottleneck: Option<&'static str>,
     /// Why the job failed, or is being rolled back.
     pub error: Option<String>,
     pub error_class: Option<ErrorClass>,
-    /// What a running job waits to try again.
+    /// The error that a running job is waiting to retry.
     pub retry: Option<RetryStatus>,
-    /// An action of an ALTER TABLE with several.
+    /// Whether the row describes one action of a multi-action ALTER TABLE.
     pub is_subjob: bool,
-    /// What building its indexes was thought to take, and what it took.
+    /// The estimated cost of the job's index build. `taken` is the measured cost.
     pub estimated: Option<BuildCost>,
     pub taken: Option<BuildCost>,
     pub verified: Vec<VerifiedIndex>,
     pub undone_by: Option<JobId>,
-    /// What can be done with it now: `complete`, `undo` or `recover`.
+    /// The follow-up action that is currently available for the job: `complete`, `undo` or `recover`.
     pub offers: Option<&'static str>,
 }
 
@@ -65,7 +66,7 @@ pub struct BlockerRow {
     pub blocker: Blocker,
 }
 
-/// Of so many conflicts of a job the rows are shown.
+/// The maximum number of conflicts per job for which the conflicting rows are displayed.
 const CONFLICTS_WITH_ROWS: usize = 20;
 
 /// One row of information_schema.ddl_conflicts.
@@ -78,7 +79,7 @@ pub struct ConflictRow {
     pub entry: String,
     pub handles: String,
     pub table_id: i64,
-    /// Of its rows, or none.
+    /// The storage keys of the conflicting rows. The list is empty if the rows are not displayed.
     pub keys: Vec<Vec<u8>>,
 }
 
@@ -92,9 +93,10 @@ pub struct SubtaskRow {
 }
 
 impl Ddl {
-    /// All live jobs, newest first, then the newest `history_limit` of the history; sub-jobs behind their parents.
+    /// Returns all active jobs, newest first, followed by the newest `history_limit` finished jobs. Sub-jobs
+    /// follow their parent.
     pub async fn jobs(&self, history_limit: usize) -> Result<Vec<JobRow>> {
-        // Before the jobs, as in `rows_of`.
+        // Blockers must be read before jobs. See `rows_of` for the reason.
         let blockers = self.blockers().await?;
         let live = self.worker.rows.jobs().await?;
         let view = self.worker.catalog.view();
@@ -110,14 +112,16 @@ impl Ddl {
         Ok(rows)
     }
 
-    /// One job's row (without those of sub-jobs), live or finished.
+    /// Returns the row of an active or finished job, without its sub-jobs.
     pub async fn job(&self, id: JobId) -> Result<Option<JobRow>> {
         Ok(self.rows_of(id).await?.into_iter().next())
     }
 
-    /// The same, and behind it those of its sub-jobs; none where there is no such job.
+    /// Returns a job's row followed by the rows of its sub-jobs. The result is empty if the job does not
+    /// exist.
     pub async fn rows_of(&self, id: JobId) -> Result<Vec<JobRow>> {
-        // A job waits after it has written its step. Read first, it could be shown as queueing and as waiting for a transaction.
+        // Blockers are read first, because a job starts waiting only after it has written its step. In the
+        // opposite order, a job could be shown as both queueing and waiting for a transaction.
         let blockers = self.blockers().await?;
         let Some(job) = self.job_details(id).await? else {
             return Ok(Vec::new());
@@ -132,7 +136,7 @@ impl Ddl {
         Ok(rows)
     }
 
-    /// The whole of a job as it is stored. Holds no secret.
+    /// Returns a job's complete stored record, which contains no credentials.
     pub async fn job_details(&self, id: JobId) -> Result<Option<Job>> {
         match self.worker.rows.job(id).await? {
             Some(stored) => Ok(Some(stored.value)),
@@ -140,7 +144,7 @@ impl Ddl {
         }
     }
 
-    /// The statements of jobs, by id: ADMIN SHOW DDL JOB QUERIES.
+    /// Returns the SQL text of the given jobs, for ADMIN SHOW DDL JOB QUERIES.
     pub async fn queries(&self, ids: &[JobId]) -> Result<Vec<(JobId, String)>> {
         let mut queries = Vec::new();
         for &id in ids {
@@ -149,13 +153,14 @@ impl Ddl {
         Ok(queries)
     }
 
-    /// How many jobs are not in the history yet.
+    /// Returns the number of jobs that are not in the history yet.
     pub async fn running(&self) -> Result<usize> {
         Ok(self.worker.rows.jobs().await?.len())
     }
 
-    /// Whom jobs wait for. Of transactions the owner knows, and others read what nodes have reported to it; locks of tables
-    /// are in the schema.
+    /// Returns the transactions and lock holders that block jobs. The owner has the blocking transactions in
+    /// memory, and other nodes read the reports that nodes have sent to the owner. Table locks are read from
+    /// the schema.
     pub async fn blockers(&self) -> Result<Vec<BlockerRow>> {
         let mut rows = Vec::new();
         if self.worker.catalog.owner_term().is_none() {
@@ -185,7 +190,8 @@ impl Ddl {
         Ok(rows)
     }
 
-    /// Values that made builds of unique indexes fail: of live jobs and of the newest finished ones.
+    /// Returns the duplicate values that made unique index builds fail, for active jobs and the newest
+    /// `history_limit` finished jobs.
     pub async fn conflicts(&self, history_limit: usize) -> Result<Vec<ConflictRow>> {
         let mut jobs: Vec<Job> = self
             .worker
@@ -199,13 +205,13 @@ impl Ddl {
         Ok(jobs.iter().flat_map(conflict_rows).collect())
     }
 
-    /// Those of one job, however old it is.
+    /// Returns the duplicate values that one job found, regardless of the job's age.
     pub async fn conflicts_of(&self, id: JobId) -> Result<Vec<ConflictRow>> {
         let job = self.job_details(id).await?;
         Ok(job.iter().flat_map(conflict_rows).collect())
     }
 
-    /// The subtasks of live builds.
+    /// Returns the subtasks of all active builds.
     pub async fn subtasks(&self) -> Result<Vec<SubtaskRow>> {
         let mut rows = Vec::new();
         for stored in self.worker.rows.jobs().await? {
@@ -278,7 +284,8 @@ impl Ddl {
             (Some(_), JobState::Running) => {
                 let of_tasks = tasks.iter().find_map(|task| task.bottleneck);
                 match self.worker.pacer.reason().await {
-                    // Whatever else it waits for is held back as it is.
+                    // Throttling is reported in preference to other bottlenecks, because they are slowed by
+                    // the throttling too.
                     Some(reason) => {
                         comments.push(reason);
                         Some("pacing")
@@ -326,7 +333,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// How long the job can be undone, and what is kept for that.
+    /// Returns a comment that states how long the job can still be undone, and which data is retained for the
+    /// undo.
     async fn undo_comment(&self, job: &Job, now: Timestamp) -> Result<Option<String>> {
         if let Some(id) = undone_by(job) {
             return Ok(Some(format!("undone by job {id}")));
@@ -368,14 +376,16 @@ impl Ddl {
         Ok(Some(text))
     }
 
-    /// How long the tables that it dropped can come back, and what they take. Without names: who sees the job need not see them all.
+    /// Returns a comment that states how long the job's dropped tables can still be recovered, and their
+    /// size. It omits table names, because a user with access to the job may lack privileges on some of the
+    /// tables.
     async fn recovery_comment(&self, job: &Job, now: Timestamp) -> Result<Option<String>> {
         if now.millis() > job.end_ts.millis() + job.undo_seconds * 1000 {
             return Ok(None);
         }
         let (mut tables, mut bytes, mut until_ms) = (0_usize, 0_u64, 0_u64);
         for &id in job.kept_tables.iter().take(KEPT_TABLES_LOOKED_AT) {
-            // It may have come back, and have been dropped again since.
+            // The table may have been recovered and then dropped again by another job.
             let dropped = self.worker.rows.dropped_table(id).await?;
             if let Some(dropped) = dropped.filter(|kept| kept.job == job.id && kept.until_ms > now.millis()) {
                 tables += 1;
@@ -461,7 +471,7 @@ fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
         entry: conflict.entry.clone(),
         handles: conflict.handles.join(", "),
         table_id: job.table_id,
-        // The rows of an import never came into the table: what has their keys is another.
+        // The rows of a failed import never entered the table, so their keys would identify different rows.
         keys: match at < CONFLICTS_WITH_ROWS && !job.statement.imports() {
             true => conflict.keys.clone(),
             false => Vec::new(),
@@ -474,7 +484,7 @@ fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {
     Some(format!("waits while the server is {}", job.kept_still_by(view)?))
 }
 
-/// Jobs that must have ended before this one begins.
+/// Returns the jobs that must finish before `job` can start.
 fn jobs_in_the_way<'a>(job: &Job, all: impl Iterator<Item = &'a Job>, view: &SchemaView) -> Vec<JobId> {
     if job.state != JobState::Queueing {
         return Vec::new();

@@ -1,23 +1,26 @@
-//! When builds may be at work: `01:00-05:00`, `Mon-Fri 22:00-05:00`, `Sat,Sun 00:00-23:59 Europe/Berlin`.
+//! Parses and evaluates the time window in which builds may run, such as `01:00-05:00`, `Mon-Fri 22:00-05:00`
+//! or `Sat,Sun 00:00-23:59 Europe/Berlin`.
 
 use ilmenite_types::{DateFlags, Time, TimeKind, time_zone};
 
 const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 const DAY_MS: u64 = 86_400_000;
 
-/// See the module.
+/// A recurring time window in which builds may run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Window {
-    /// On which it opens, Monday first.
+    /// The weekdays on which the window opens, starting with Monday.
     days: [bool; 7],
-    /// Seconds of the day. Where it closes before it opens, it does on the next day.
+    /// The opening time, in seconds since midnight. If `closes` is earlier, the window closes on the next
+    /// day.
     opens: u32,
     closes: u32,
     zone: String,
 }
 
 impl Window {
-    /// `zone`: where the text names none. `None`: it is no window, or one that is never open.
+    /// Parses a window. `zone` is the time zone to use if the text names none. Returns `None` if the text is
+    /// invalid or the window would never be open.
     pub fn parse(text: &str, zone: &str) -> Option<Window> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let at = words
@@ -44,18 +47,19 @@ impl Window {
         })
     }
 
-    /// When it is open next: a time in milliseconds since 1970, which is `now_ms` while it is open.
+    /// Returns the next time at which the window is open, in Unix milliseconds. The result is `now_ms` if the
+    /// window is already open.
     pub fn opens_at(&self, now_ms: u64) -> u64 {
         if self.is_open(now_ms) {
             return now_ms;
         }
-        // A week and a day: clocks may skip the hour of one day.
+        // Searches two weeks ahead, because a daylight saving change can skip the opening hour on one day.
         let days = (0..=15).map(|day| now_ms + day * DAY_MS);
         let openings = days.filter_map(|day| self.opening(day)).filter(|at| *at > now_ms);
         openings.min().unwrap_or(now_ms)
     }
 
-    /// `2026-12-24 01:00:00 (Europe/Berlin)`
+    /// Formats a time in the window's time zone, as in `2026-12-24 01:00:00 (Europe/Berlin)`.
     pub fn local(&self, at_ms: u64) -> String {
         match self.clock(at_ms) {
             Some(time) => format!("{time} ({})", self.zone),
@@ -79,7 +83,8 @@ impl Window {
         }
     }
 
-    /// On the day that clocks show then; `None`: it does not open on that day.
+    /// Returns the opening time on the local day that contains `day_ms`, or `None` if the window does not
+    /// open on that day.
     fn opening(&self, day_ms: u64) -> Option<u64> {
         let day = self.clock(day_ms)?;
         if !self.days[weekday(&day)] {
@@ -100,18 +105,18 @@ impl Window {
         u64::try_from(opening.to_unix_micros(&zone).ok()? / 1000).ok()
     }
 
-    /// What clocks show there.
+    /// Converts Unix milliseconds to local time in the window's time zone.
     fn clock(&self, at_ms: u64) -> Option<Time> {
         let micros = i64::try_from(at_ms).ok()?.checked_mul(1000)?;
         Time::from_unix_micros(micros, &time_zone(&self.zone)?, TimeKind::DateTime, 0).ok()
     }
 }
 
-/// From Monday, 0.
+/// Returns the day of the week, with 0 for Monday.
 fn weekday(day: &Time) -> usize {
     let micros = time_zone("+00:00").and_then(|utc| day.to_unix_micros(&utc).ok());
     let days = micros.unwrap_or_default().div_euclid(DAY_MS as i64 * 1000);
-    // 1970 began on a Thursday.
+    // 1970-01-01 was a Thursday.
     (days + 3).rem_euclid(7) as usize
 }
 
@@ -130,7 +135,7 @@ fn parse_days(text: &str) -> Option<[bool; 7]> {
     Some(days)
 }
 
-/// `HH:MM`, `HH:MM:SS`
+/// Parses `HH:MM` or `HH:MM:SS` into seconds since midnight.
 fn seconds_of_day(text: &str) -> Option<u32> {
     let mut parts = text.split(':').map(|part| {
         let is_number = (1..=2).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit());
@@ -169,10 +174,10 @@ mod tests {
             ("22:00-05:00", "2026-12-24 12:00", "2026-12-24 22:00"),
             ("Sat,Sun 03:00-04:00", "2026-12-24 03:30", "2026-12-26 03:00"),
             ("Fri-Mon 03:00-04:00", "2026-12-29 03:30", "2027-01-01 03:00"),
-            // Into the morning after the day it names.
+            // An overnight window extends into the morning after the named day.
             ("Wed 22:00-05:00", "2026-12-24 01:00", "2026-12-24 01:00"),
             ("Wed 22:00-05:00", "2026-12-24 23:00", "2026-12-30 22:00"),
-            // The night in which clocks go from 2:00 to 3:00.
+            // Daylight saving time starts in this night, so clocks jump from 2:00 to 3:00.
             ("02:30-05:00", "2027-03-28 01:30", "2027-03-28 03:00"),
         ];
         for (window, now, opens) in cases {

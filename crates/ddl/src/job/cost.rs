@@ -1,52 +1,57 @@
-//! What building indexes takes.
+//! The estimated and measured cost of an index build.
 
 use serde::{Deserialize, Serialize};
 
-/// The steps of a build, in their order.
+/// The names of a build's steps, in execution order.
 pub(crate) const BUILD_STEPS: [&str; 5] = ["read-index", "merge-sort", "write&ingest", "reconcile", "verify"];
 
-/// In figures: as it was reckoned when a build began, or as it was.
+/// The size, duration and resource use of a build, either estimated at its start or measured.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BuildCost {
-    /// Rows read, and their bytes.
+    /// The number of rows scanned. `row_bytes` is their total size.
     pub rows: u64,
     pub row_bytes: u64,
-    /// Of all its indexes: entries, and the bytes of their keys and values.
+    /// The number of entries in all the built indexes. `bytes` is the total size of their keys and values.
     pub entries: u64,
     pub bytes: u64,
-    /// On object storage; what is sorted on a disk of the node's own has none.
+    /// The number of objects written to object storage. It is 0 for a sort on local disk.
     pub objects: u64,
     /// Sorted runs that the scan wrote, to object storage or to a local disk.
     pub runs: u64,
     pub requests: u64,
-    /// To it and from it.
+    /// The bytes uploaded to and downloaded from object storage.
     pub object_bytes: u64,
-    /// Entries go straight to the nodes that sort them, and not through runs.
+    /// Whether entries are sent directly to the nodes that sort them, instead of being written to sorted
+    /// runs.
     pub is_shuffled: bool,
-    /// What the work of each step would take on some machine, with the threads that it can keep busy and at this load and share: by it
-    /// builds of different kind and size are compared. 0: the step will have nothing to do.
+    /// The modelled duration of each step on a reference machine, given the step's parallelism, `load` and
+    /// `share`. It makes builds of different kinds and sizes comparable. 0 means that the step has no work.
     pub supposed_seconds: [f64; BUILD_STEPS.len()],
-    /// What statements and their clients took of the processors before it began, from 0 to 1.
+    /// The CPU utilization of statements and their clients before the build started, from 0 to 1.
     pub load: f64,
-    /// What its threads were to have of the time as it began, above 0 and up to 1.
+    /// The fraction of time for which throttling let build threads run when the build started, above 0 and at
+    /// most 1.
     pub share: f64,
-    /// To so many processors of each node its threads were to keep, since many statements came; 0: to none in particular.
+    /// The number of CPUs per node to which build threads were restricted because the statement rate was
+    /// high. 0 means no restriction.
     pub processors: u32,
-    /// What the work of each step was to take here without a limit of speed. Writing counts for write&ingest, also where read-index
-    /// does it.
+    /// The estimated duration of each step on this cluster without a write speed limit. Ingestion is
+    /// attributed to write&ingest, even if read-index performs it.
     pub free_seconds: [f64; BUILD_STEPS.len()],
-    /// The limit as it began, in bytes a second for each of the nodes that were to write; 0: none.
+    /// The write speed limit when the build started, in bytes per second for each of the `writing_nodes`. 0
+    /// means no limit.
     pub write_speed: u64,
     pub writing_nodes: u32,
-    /// During which subtasks of each step were at work; as reckoned, without the waits that any build has. All of them 0: not known.
+    /// The time during which subtasks of each step were running. An estimate excludes the fixed overhead of
+    /// every build. All zeros mean unknown.
     pub step_seconds: [f64; BUILD_STEPS.len()],
-    /// Of the whole change, without waiting for its turn; 0: not known.
+    /// The duration of the whole schema change, excluding time in the queue. 0 means unknown.
     pub seconds: f64,
 }
 
 impl BuildCost {
-    /// Writing takes so long at least under a limit; 0 without one.
+    /// Returns the minimum ingestion time under a write speed limit, or 0 if there is no limit.
     pub(crate) fn least_writing_seconds(&self, write_speed: u64) -> f64 {
         match write_speed {
             0 => 0.0,
@@ -54,7 +59,7 @@ impl BuildCost {
         }
     }
 
-    /// `free_seconds` under the limit with which it began.
+    /// Returns `free_seconds` adjusted for the write speed limit with which the build started.
     pub(crate) fn planned_seconds(&self) -> [f64; BUILD_STEPS.len()] {
         let [reading, merging, writing, reconciling, verifying] = self.free_seconds;
         let writing = writing.max(self.least_writing_seconds(self.write_speed));

@@ -1,5 +1,5 @@
-//! What a webhook is to be told of a job. The row is written with the change that it tells of, and removed when it was delivered:
-//! no node that stops loses one.
+//! Job events for the webhook. An event is written in the same transaction as the change that it reports and
+//! is deleted after delivery, so a node failure loses no events.
 
 use bytes::Bytes;
 use ilmenite_store::rows::encode;
@@ -19,20 +19,20 @@ pub enum EventKind {
     Blocked,
     Throttled,
     Paused,
-    /// Built, and waiting for `ADMIN COMPLETE DDL JOBS`.
+    /// The indexes are built, and the job waits for `ADMIN COMPLETE DDL JOBS`.
     Postponed,
-    /// Or cancelled.
+    /// The job failed or was cancelled.
     Failed,
     Done,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct JobEvent {
-    /// Of the transaction that wrote it: no other event has the same.
+    /// The start timestamp of the transaction that wrote the event. It identifies the event uniquely.
     pub at: Timestamp,
     pub job_id: JobId,
     pub kind: EventKind,
-    /// Why, for people.
+    /// A human-readable reason for the event.
     pub reason: Option<String>,
 }
 
@@ -43,7 +43,7 @@ impl JobEvent {
 }
 
 impl Job {
-    /// Adds an event to the transaction, if a webhook is told of this job.
+    /// Adds an event to the transaction if webhook events are enabled for this job.
     pub(crate) fn announce(
         &self,
         txn: &mut Transaction,

@@ -1,4 +1,5 @@
-//! What kinds of jobs there are: TiDB's names and numbers.
+//! Job types, with TiDB's names and numbers, and the properties of statements that determine how their jobs
+//! are scheduled.
 
 use ilmenite_catalog::{LockMode, ReadOnly};
 use ilmenite_types::FieldFlags;
@@ -11,14 +12,15 @@ use crate::statement::{AlterAction, DdlStatement, PartitionChange, Reversible, T
 
 macro_rules! job_types {
     ($($variant:ident = $number:literal, $text:literal;)*) => {
-        /// What a job does. Numbers and texts are TiDB's.
+        /// The type of a job. The numbers and names are TiDB's.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(try_from = "u8", into = "u8")]
         #[repr(u8)]
         pub enum JobType { $($variant = $number,)* }
 
         impl JobType {
-            /// As ADMIN SHOW DDL JOBS prints it, without what it adds for index builds.
+            /// Returns the name that ADMIN SHOW DDL JOBS prints, without the suffix that it adds for index
+            /// builds.
             pub fn as_str(self) -> &'static str {
                 match self { $(JobType::$variant => $text,)* }
             }
@@ -79,7 +81,7 @@ job_types! {
     ReorganizePartition = 64, "alter table reorganize partition";
     PartitionBy = 71, "alter table partition by";
     RemovePartitioning = 72, "alter table remove partitioning";
-    // Ours.
+    // These types are specific to Ilmenite.
     SetReadOnly = 200, "set read only";
     ImportInto = 201, "import into";
 }
@@ -183,7 +185,8 @@ impl DdlStatement {
             if actions.iter().any(|a| matches!(a, AlterAction::AddIndex(_))))
     }
 
-    /// The job that it takes back. It is not to be taken back itself: its statement says how that is done.
+    /// Returns the job that this statement undoes, if any. An undo job cannot itself be undone; the original
+    /// statement can be run again instead.
     pub(crate) fn undoes(&self) -> Option<JobId> {
         let DdlStatement::AlterTable { actions, .. } = self else {
             return None;
@@ -194,7 +197,8 @@ impl DdlStatement {
         })
     }
 
-    /// May it build an index? That is known at its first step: a MODIFY may, too.
+    /// Returns whether the statement may need a build. The job's first step decides whether it does, because
+    /// MODIFY COLUMN can also rebuild indexes.
     pub(crate) fn may_build(&self) -> bool {
         matches!(
             self,
@@ -215,7 +219,8 @@ impl DdlStatement {
         }
     }
 
-    /// For who knows that it is one.
+    /// Returns the import, for callers that know that the statement is IMPORT INTO. Any other statement is
+    /// reported as a bug.
     pub fn as_import(&self) -> Result<&crate::ImportInto> {
         self.import()
             .ok_or_else(|| DdlError::bug("an import that is none"))
@@ -228,8 +233,9 @@ impl DdlStatement {
         }
     }
 
-    /// May a step of it need tables for itself? Names that stand for other tables afterwards, or for none, do, counters that
-    /// are set, and new members of an ENUM or a SET.
+    /// Returns whether a step may need table locks. Locks are needed, among other cases, when a name will
+    /// refer to another table or to none, when an AUTO_INCREMENT counter is set, and when an ENUM or SET
+    /// gains members.
     pub(crate) fn needs_locks(&self) -> bool {
         match self {
             DdlStatement::DropDatabase { .. }
@@ -252,12 +258,12 @@ impl DdlStatement {
         }
     }
 
-    /// Is its first step to lock what it is about?
+    /// Returns whether the job's first step locks the tables that the statement names.
     pub(crate) fn begins_with_locks(&self) -> bool {
         self.needs_locks() && !matches!(self, DdlStatement::AlterTable { .. })
     }
 
-    /// It changes no table, only who may use which.
+    /// Returns whether the statement changes only table locks or the read-only mode, and no table definition.
     pub fn is_about_locks(&self) -> bool {
         matches!(
             self,
@@ -272,7 +278,7 @@ impl DdlStatement {
         matches!(self, DdlStatement::UnlockTables { .. })
     }
 
-    /// Does it lock, and nothing but to read? Such locks bear each other.
+    /// Returns whether the statement takes only read locks, which are compatible with each other.
     pub(crate) fn locks_to_read(&self) -> bool {
         match self {
             DdlStatement::LockTables { tables } => tables.iter().all(|(_, mode)| *mode == LockMode::Read),
@@ -281,7 +287,8 @@ impl DdlStatement {
         }
     }
 
-    /// Every name the statement is about: what orders jobs in the queue.
+    /// Returns every database and table that the statement names. Jobs that share one of them run in queue
+    /// order.
     pub fn involving(&self) -> Vec<Involved> {
         let database = |name: &ilmenite_catalog::Name| Involved {
             schema: name.lower.clone(),
@@ -372,7 +379,8 @@ impl DdlStatement {
         }
     }
 
-    /// May it change tables that foreign keys tie to those it names?
+    /// Returns whether the statement may also change tables that are related by foreign keys to the tables
+    /// that it names.
     pub(crate) fn changes_relatives(&self) -> bool {
         match self {
             DdlStatement::CreateTable(_)
@@ -403,7 +411,7 @@ impl DdlStatement {
         }
     }
 
-    /// Database and table for people to recognise the job by.
+    /// Returns the database and table names under which the job is displayed.
     pub(crate) fn subject(&self) -> (String, String) {
         let of = |name: &TableName| (name.schema.original.clone(), name.table.original.clone());
         match self {

@@ -1,15 +1,15 @@
-//! The state of a copy of rows that is made while their tables are locked against writers.
+//! The state of a row copy that runs while the source tables are locked against writers.
 
 use ilmenite_catalog::TableId;
 use serde::{Deserialize, Serialize};
 
-/// See `worker::locked_copy`.
+/// The persistent state of the copy that `worker::locked_copy` performs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LockedCopy {
     /// The tables that must not be written during the copy.
     pub locked: Vec<TableId>,
     /// The new table and partition ids that receive the rows.
     pub targets: Vec<TableId>,
-    /// The copy is complete and verified, and the locks have been held since it began.
+    /// Whether the copy is complete and verified, and the locks have been held since it began.
     pub is_complete: bool,
 }

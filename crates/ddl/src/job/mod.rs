@@ -1,4 +1,5 @@
-//! DDL jobs: the durable row of one schema change, its words and its numbers (TiDB's), and where the rows stand.
+//! The durable record of one schema change, with TiDB's state names and numbers, and its location in the
+//! store.
 
 mod cost;
 mod event;
@@ -34,9 +35,13 @@ use crate::schema::SubJob;
 use crate::statement::{DdlStatement, JobSettings, JobWarning};
 use crate::window::Window;
 
-/// Where a job is. The numbers are TiDB's, and so is the flow: queueing → running → done → synced → history;
-/// on an error running → rollingback → rollback done → history; ADMIN CANCEL: → cancelling → rollingback | cancelled;
-/// ADMIN PAUSE: → pausing → paused; ADMIN RESUME: → queueing.
+/// The state of a job. The numbers and the transitions are TiDB's:
+///
+/// - Success: queueing → running → done → synced → history.
+/// - Error: running → rollingback → rollback done → history.
+/// - ADMIN CANCEL: → cancelling → rollingback or cancelled.
+/// - ADMIN PAUSE: → pausing → paused.
+/// - ADMIN RESUME: → queueing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]
@@ -70,7 +75,7 @@ impl JobState {
         JobState::Pausing,
     ];
 
-    /// As ADMIN SHOW DDL JOBS prints it.
+    /// Returns the name that ADMIN SHOW DDL JOBS prints.
     pub fn as_str(self) -> &'static str {
         match self {
             JobState::None => "none",
@@ -87,7 +92,7 @@ impl JobState {
         }
     }
 
-    /// Nothing is left to do but to move the row to the history.
+    /// Returns whether the job only remains to be moved to the history.
     pub fn is_finished(self) -> bool {
         matches!(
             self,
@@ -113,68 +118,74 @@ impl From<JobState> for u8 {
     }
 }
 
-/// How far a job has come: which step is next. Each step is one transaction.
+/// The next step of a job. Each step is one transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
-    /// Resolve names, check, and make the first change.
+    /// Resolves names, checks the statement and makes the first schema change.
     #[default]
     Begin,
-    /// Tables whose names go are locked: once whoever used them before is through, make the first change.
+    /// The tables that the first change needs, such as those being dropped or renamed, are locked. Waits for
+    /// the transactions that already use them, then makes the change.
     Locked,
-    /// Rules that are new to the table hold for whatever is written: take a snapshot, submit the look at its rows. Who builds
-    /// indexes looks at them while reading them for that.
+    /// New constraints are enforced for all writes. Takes a snapshot and submits the task that validates the
+    /// existing rows. A job that builds indexes validates the rows during its table scan instead.
     Validate,
-    /// The rows are being looked at.
+    /// The validation task is running.
     Validating,
-    /// New indexes are delete-only: to write-only.
+    /// New indexes are delete-only. Moves them to write-only.
     DeleteOnly,
-    /// New indexes are write-only: take the snapshot, to write-reorganization, submit the build.
+    /// New indexes are write-only. Takes the snapshot, moves them to write-reorganization and submits the
+    /// backfill task.
     WriteOnly,
-    /// The build's task is at work.
+    /// The backfill task is running.
     Backfill,
-    /// Entries are ingested: wait out every transaction that checked a unique key before they were.
+    /// All index entries are ingested. Waits for every transaction that checked a unique key before the
+    /// ingestion finished.
     Barrier,
-    /// Submit reconciling and verification.
+    /// Submits the task that reconciles unique keys and verifies the indexes.
     Reconcile,
-    /// Reconciling and verification are at work.
+    /// The reconciliation and verification task is running.
     Verify,
-    /// Built and verified: `ADMIN COMPLETE DDL JOBS` has it verified again, and published.
+    /// The indexes are built and verified. The job waits for `ADMIN COMPLETE DDL JOBS`, which verifies them
+    /// again and publishes them.
     Postponed,
-    /// Make everything visible.
+    /// Makes the whole change visible.
     Publish,
-    /// What the statement drops walks out.
+    /// Removes the objects that the statement drops, one schema state per step.
     Dropping,
-    /// After an error or a cancel: what the statement added walks out.
+    /// Removes the objects that the statement added, one schema state per step, after an error or a
+    /// cancellation.
     RollingBack,
-    /// To the history.
+    /// Moves the job to the history.
     Finish,
 }
 
-/// How the index is built.
+/// The settings and counters of a job's index build.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReorgMeta {
     pub concurrency: u32,
     pub batch_size: u32,
     pub max_write_speed: u64,
-    /// Sorted through object storage. The URI itself, secrets and all, is in a row of its own that nobody shows.
+    /// Whether the sort uses object storage. The URI contains credentials, so it is stored in a separate row
+    /// that is never displayed.
     pub use_cloud_storage: bool,
     pub target_scope: String,
     pub verify: crate::Verify,
-    /// When it may be at work; empty: always. See `Window`.
+    /// The time window in which the build may run, in the syntax of `Window`. Empty means any time.
     pub window: String,
-    /// `ilmenite_ddl_manual_recovery`
+    /// Whether a build that cannot continue pauses instead of rolling back (`ilmenite_ddl_manual_recovery`).
     pub manual_recovery: bool,
-    /// `ilmenite_ddl_shuffle`
+    /// Whether index entries may be shuffled between nodes and sorted in memory (`ilmenite_ddl_shuffle`).
     pub shuffles: bool,
-    /// How often the build was started: a pause too long, or a lost snapshot, starts it anew.
+    /// The build's attempt number, from 0. A long pause or a lost snapshot restarts the build in a new round.
     pub round: u32,
-    /// Entries the build ingested, of all its indexes.
+    /// The number of entries that the build ingested, over all its indexes.
     pub ingested: u64,
 }
 
-/// A schema change, from submission to history.
+/// The durable record of a schema change, from submission until it is archived in the history.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Job {
     pub id: JobId,
@@ -182,7 +193,7 @@ pub struct Job {
     pub kind: JobType,
     pub state: JobState,
     pub stage: Stage,
-    /// Of the objects that are being added or dropped.
+    /// The schema state of the objects that are being added or dropped.
     pub schema_state: SchemaState,
     pub schema_id: SchemaId,
     pub table_id: TableId,
@@ -190,10 +201,11 @@ pub struct Job {
     pub table_name: String,
     #[serde(rename = "raw_args")]
     pub statement: DdlStatement,
-    /// The actions of an ALTER TABLE, resolved, once the first step is done.
+    /// The resolved actions of an ALTER TABLE. The first step fills them in.
     #[serde(rename = "multi_schema_info", default)]
     pub subjobs: Vec<SubJob>,
-    /// For the owner's queue: jobs that name the same objects run one after another.
+    /// The databases and tables that the job involves. The owner runs jobs that involve the same object
+    /// serially.
     #[serde(rename = "involving_schema_info")]
     pub involving: Vec<Involved>,
     pub query: String,
@@ -201,113 +213,123 @@ pub struct Job {
     pub reorg: ReorgMeta,
     #[serde(rename = "warning", default)]
     pub warnings: Vec<JobWarning>,
-    /// Why it is rolled back, or was.
+    /// The error that caused the job's rollback.
     #[serde(rename = "err", default)]
     pub error: Option<DdlError>,
-    /// All rows have to be looked at before it can become visible.
+    /// Whether all existing rows must be validated before the change becomes visible.
     #[serde(default)]
     pub validates: bool,
-    /// Its rows get other places, and are copied there.
+    /// Whether the job repartitions the table by copying its rows.
     #[serde(default)]
     pub copies_rows: bool,
-    /// The table that it fills, which is to take the place of the one there is.
+    /// The shadow table that an import fills and that will replace the existing table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<Box<TableInfo>>,
-    /// The table's clustered primary key goes, and rows keep their keys as row ids.
+    /// Whether the job drops a clustered primary key. Existing rows keep their keys, which become row ids.
     #[serde(default)]
     pub leaves_key: bool,
-    /// Its foreign keys are not in the table yet, because they wait for the indexes that it builds.
+    /// Whether the job's foreign keys are still to be added to the table, because they need indexes that the
+    /// job is building.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub foreign_keys_wait: bool,
-    /// The rows that it copies under a table lock before its publish.
+    /// The state of the row copy that the job makes under a table lock before it publishes the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) locked_copy: Option<LockedCopy>,
-    /// What the next attempt of the current step waits for.
+    /// The last error of the current step, and the time of the next attempt.
     #[serde(default)]
     pub retry: Option<RetryStatus>,
     #[serde(rename = "err_count", default)]
     pub error_count: u32,
     #[serde(default)]
     pub row_count: u64,
-    /// What its build was thought to take when it began, and what it took.
+    /// The cost estimated when the build started. `taken` is the measured cost.
     #[serde(default)]
     pub estimated: Option<BuildCost>,
     #[serde(default)]
     pub taken: Option<BuildCost>,
-    /// From the estimate to the task, whose row keeps it.
+    /// The shuffle layout, passed in memory from the estimate to the backfill task. It is persisted in the
+    /// task's row.
     #[serde(skip)]
     pub(crate) layout: Option<crate::backfill::shuffle::Layout>,
-    /// What was found equal in the table and in each new index.
+    /// The entry count and checksum with which each new index passed verification.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedIndex>,
-    /// The snapshot the build reads and ingests at; 0: not taken, or given up.
+    /// The timestamp at which the build scans rows and ingests entries. Zero if the snapshot has not been
+    /// taken or was released.
     #[serde(rename = "snapshot_ver", default)]
     pub snapshot: Timestamp,
-    /// Submission.
+    /// The time of submission.
     pub start_ts: Timestamp,
-    /// First step.
+    /// The time of the first step.
     #[serde(default)]
     pub real_start_ts: Timestamp,
     #[serde(rename = "finish_ts", default)]
     pub end_ts: Timestamp,
-    /// The last schema version this job wrote; a new owner waits for it before it does anything else.
+    /// The last schema version that this job wrote. A new owner waits until all nodes have this version
+    /// before it continues the job.
     #[serde(default)]
     pub last_schema_version: SchemaVersion,
-    /// The tables changed by that version.
+    /// The tables changed by `last_schema_version`.
     #[serde(default)]
     pub changed_tables: Vec<TableId>,
-    /// Nobody has to be waited for: that version is what was before the job.
+    /// Whether the wait for `last_schema_version` can be skipped, because that version restores the schema
+    /// from before the job.
     #[serde(default)]
     pub skip_wait: bool,
-    /// `lock_wait_timeout`, in seconds: how long each wait for transactions may last.
+    /// The time limit for each wait for transactions, in seconds (`lock_wait_timeout`).
     #[serde(default)]
     pub lock_wait_seconds: Option<u64>,
-    /// Whose statement it is.
+    /// The session that submitted the job.
     #[serde(default)]
     pub session: Option<SessionId>,
     #[serde(default)]
     pub by_administrator: bool,
-    /// `foreign_key_checks` is off: tables may be tied to others that are not there, and go from under them.
+    /// Whether `foreign_key_checks` is off. Foreign keys may then reference missing tables, and referenced
+    /// tables may be dropped.
     #[serde(default)]
     pub loose_foreign_keys: bool,
-    /// Of the session, by name.
+    /// The name of the submitting session's time zone.
     #[serde(default = "utc")]
     pub time_zone: String,
-    /// Ranges that its steps have put down for deletion so far.
+    /// The number of key ranges that the job has scheduled for deletion so far.
     #[serde(default)]
     pub delete_ranges: u32,
-    /// Partitions that it took away, and whose entries have still to go out of the indexes over all partitions.
+    /// The dropped or truncated partitions whose entries must still be removed from global indexes.
     #[serde(default)]
     pub gone_partitions: Vec<TableId>,
-    /// How it ends is certain, and its client may be told so, though transactions hold up the rest.
+    /// Whether the outcome may be reported to the client before the job finishes. It is set when the outcome
+    /// is certain but transactions delay the remaining steps, and when the job is postponed.
     #[serde(default)]
     pub told: bool,
     #[serde(default)]
     pub pause_reason: String,
     #[serde(default)]
     pub paused_ts: Timestamp,
-    /// The last that are over: its speed is of the time between them.
+    /// The most recent completed pauses, which are excluded when the job's speed is computed.
     #[serde(default, skip_serializing_if = "Pauses::is_empty")]
     pub(crate) pauses: Pauses,
-    /// It goes on then by itself, in milliseconds since 1970 of the store's time; 0: when somebody says so.
+    /// The time at which a paused job resumes automatically, in Unix milliseconds on the store's clock. 0
+    /// means that it must be resumed manually.
     #[serde(default)]
     pub goes_on_at_ms: u64,
-    /// `ilmenite_ddl_postpone_publish`: what it builds is to wait for its publish.
+    /// Whether the built indexes stay invisible until `ADMIN COMPLETE DDL JOBS`
+    /// (`ilmenite_ddl_postpone_publish`).
     #[serde(default)]
     pub postpones: bool,
-    /// A webhook is told what becomes of it.
+    /// Whether the job's events are sent to a webhook.
     #[serde(default)]
     pub announces: bool,
-    /// `ilmenite_ddl_undo_hours`, in seconds: how long what it did is to stay undoable.
+    /// The length of the undo window, in seconds (from `ilmenite_ddl_undo_hours`).
     #[serde(default)]
     pub undo_seconds: u64,
-    /// What it did, where that can be undone.
+    /// The information needed to undo the job, if it can be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<Undoable>,
-    /// Those that it dropped, and that were kept for a recovery.
+    /// The tables that the job dropped and that were retained for recovery.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_tables: Vec<TableId>,
-    /// True values that contradict a unique key, and the like: what a failed build leaves for people to look at.
+    /// The conflicts that made the build fail, such as duplicate values of a unique key, recorded for
+    /// diagnosis.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
 }
@@ -316,7 +338,8 @@ fn utc() -> String {
     "+00:00".into()
 }
 
-/// The count and the sum of hashes of its entries, which the table's rows call for and the index has.
+/// The entry count and checksum (a sum of hashes) of an index. Verification found that both match the table's
+/// rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifiedIndex {
     pub name: String,
@@ -324,20 +347,21 @@ pub struct VerifiedIndex {
     pub hash: String,
 }
 
-/// A value that two rows have under a unique key.
+/// A value that occurs in more than one row of a unique key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conflict {
     pub index: String,
-    /// `v1-v2`, decoded.
+    /// The decoded key value, formatted as `v1-v2`.
     pub entry: String,
-    /// The handles of the rows, as text.
+    /// The handles of the conflicting rows, as text.
     pub handles: Vec<String>,
-    /// Where the first two of them are stored.
+    /// The storage keys of the first two conflicting rows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<Vec<u8>>,
 }
 
-/// A name that a job is about. `table == None`: the whole database; no name of a database: all of them.
+/// A database or table that a job involves. A `table` of `None` means the whole database, and an empty
+/// `schema` means all databases.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Involved {
     pub schema: String,
@@ -448,12 +472,14 @@ impl Job {
         }
     }
 
-    /// Does it go through a table's rows? Such jobs have a pool of their own, and tasks.
+    /// Returns whether the job scans or writes a table's rows. Such jobs run distributed tasks and have a
+    /// separate concurrency limit.
     pub fn is_reorg(&self) -> bool {
         self.adds_index() || self.validates || self.copies_rows || self.statement.imports()
     }
 
-    /// Does it build an index, be it in place of one that there is?
+    /// Returns whether the build must write sorted runs to object storage even if its entries would fit in
+    /// memory.
     pub(crate) fn always_writes_runs(&self) -> bool {
         self.reorg.use_cloud_storage && !self.reorg.shuffles && !self.statement.imports()
     }
@@ -462,36 +488,38 @@ impl Job {
         self.statement.adds_index() || self.builds_indexes()
     }
 
-    /// An ADD INDEX clause may build nothing: it can be skipped, or become the clustered key.
+    /// Returns whether the job builds an index, including a replacement for an existing index. An ADD INDEX
+    /// clause may build nothing, because it can be skipped or become the clustered key.
     pub(crate) fn builds_indexes(&self) -> bool {
         self.subjobs.iter().any(|s| s.added_index().is_some())
     }
 
-    /// Does it make an index or a column?
+    /// Returns whether the job adds an index or a column.
     pub(crate) fn adds(&self) -> bool {
         let mut subjobs = self.subjobs.iter();
         subjobs.any(|s| s.added_index().is_some() || s.added_column().is_some())
     }
 
-    /// Do copies take over at its publish, or do row ids? Then nobody else may use the table at that moment.
+    /// Returns whether publishing switches to copies of columns, indexes or rows, or changes the meaning of
+    /// row keys. Such a job needs an exclusive table lock while it publishes.
     pub(crate) fn replaces(&self) -> bool {
         let replaces = |s: &SubJob| s.stands_in_for.is_some() || s.numbered_column().is_some();
         self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
     }
 
-    /// Is it an import that adds rows to the table itself?
+    /// Returns whether the job is an import that ingests into the existing table instead of a shadow table.
     pub(crate) fn imports_in_place(&self) -> bool {
         self.statement
             .import()
             .is_some_and(|import| import.found.in_place)
     }
 
-    /// See `Found::pending_ts`.
+    /// Returns the timestamp of an in-place import's unpublished ingestion. See `Found::pending_ts`.
     pub(crate) fn pending_ts(&self) -> Option<Timestamp> {
         self.statement.import()?.found.pending_ts
     }
 
-    /// May a step of it need tables for itself?
+    /// Returns whether a step of this job may need table locks.
     pub(crate) fn needs_locks(&self) -> bool {
         self.statement.needs_locks() || self.replaces()
     }
@@ -502,7 +530,7 @@ impl Job {
             .any(|a| other.involving.iter().any(|b| a.conflicts_with(b)))
     }
 
-    /// The tasks of this round, in the order of their work.
+    /// Returns the keys of the current round's tasks, in execution order.
     pub(crate) fn task_keys(&self) -> [String; 3] {
         [self.validate_key(), self.backfill_key(), self.finish_key()]
     }
@@ -511,7 +539,8 @@ impl Job {
         format!("ddl/validate/{}/{}", self.id, self.reorg.round)
     }
 
-    /// `ddl/backfill/<job>/<round>`: the build's task. Reconciling and verification: `…/finish`.
+    /// Returns the key of the backfill task, `ddl/backfill/<job>/<round>`. The key of the reconciliation and
+    /// verification task appends `/finish`.
     pub fn backfill_key(&self) -> String {
         format!("ddl/backfill/{}/{}", self.id, self.reorg.round)
     }
@@ -520,8 +549,8 @@ impl Job {
         format!("ddl/backfill/{}/{}/finish", self.id, self.reorg.round)
     }
 
-    /// What was built so far is dropped: the next step takes a new snapshot. What is in the index already does no harm,
-    /// since that snapshot is newer than all of it.
+    /// Restarts the build in a new round, whose first step takes a new snapshot. Entries that were already
+    /// ingested are harmless, because the new snapshot is newer than all of them.
     pub(crate) fn begin_anew(&mut self) {
         self.snapshot = Timestamp::ZERO;
         self.reorg.round += 1;
@@ -533,7 +562,7 @@ impl Job {
         self.row_count = 0;
     }
 
-    /// After a pause.
+    /// Resumes a paused job by queueing it again.
     pub(crate) fn go_on(&mut self, now: Timestamp) {
         self.state = JobState::Queueing;
         self.pause_reason.clear();
@@ -544,7 +573,7 @@ impl Job {
         self.goes_on_at_ms = 0;
     }
 
-    /// Has it pause if it is to. Returns whether.
+    /// Starts pausing the job if it is outside its time window, and returns whether it did.
     pub(crate) fn pause_outside_window(&mut self, now: Timestamp) -> bool {
         let Some((window, opens_ms)) = self.waits_for_window(now) else {
             return false;
@@ -556,7 +585,8 @@ impl Job {
         true
     }
 
-    /// Its window and when that opens, if it is closed, and the job at something that goes through rows.
+    /// Returns the job's time window and its next opening in Unix milliseconds, if the window is closed and
+    /// the job is building or validating.
     pub(crate) fn waits_for_window(&self, now: Timestamp) -> Option<(Window, u64)> {
         use Stage::*;
         let builds = matches!(
@@ -571,19 +601,20 @@ impl Job {
         (opens > now.millis()).then_some((window, opens))
     }
 
-    /// The id under which garbage collection is held at its snapshot. Each snapshot has a hold of its own: one that moved
-    /// with the next snapshot would leave the one before unheld, and a commit that took that one may still arrive.
+    /// Returns the id of the garbage collection hold on the job's snapshot. Each snapshot has a separate
+    /// hold, because moving a single hold would leave the previous snapshot unprotected, and a delayed commit
+    /// that records that snapshot may still succeed.
     pub fn hold_id(&self) -> String {
         format!("{}{}", hold_prefix(self.id), self.snapshot)
     }
 }
 
-/// What the ids of all of a job's holds begin with.
+/// Returns the id prefix of all garbage collection holds of a job.
 pub(crate) fn hold_prefix(job: JobId) -> String {
     format!("ddl/{job}/")
 }
 
-/// The job of a hold; `None`: it is none of a job's.
+/// Returns the job that owns a garbage collection hold, or `None` if the hold does not belong to a job.
 pub(crate) fn hold_job(hold_id: &str) -> Option<JobId> {
     hold_id.strip_prefix("ddl/")?.split('/').next()?.parse().ok()
 }

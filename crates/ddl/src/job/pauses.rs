@@ -1,13 +1,14 @@
-//! When a job stood still: a build that works four hours a night is not six times slower for it.
+//! Records when a job was paused, so that its speed and ETA count only running time. Otherwise a build that
+//! runs four hours a night would appear six times slower.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// Older ones are forgotten, and count as work then.
+/// The maximum number of pauses recorded. Older pauses are discarded and then count as running time.
 const KEPT: usize = 64;
 
-/// In milliseconds since 1970 of the store's time, the oldest first.
+/// A job's pauses, oldest first, in Unix milliseconds on the store's clock.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Pauses(Vec<Range<u64>>);
 
@@ -21,7 +22,7 @@ impl Pauses {
         self.0.drain(..self.0.len().saturating_sub(KEPT));
     }
 
-    /// How much of that while is not in any of them.
+    /// Returns the number of seconds in `while_ms` during which the job was not paused.
     pub(crate) fn worked_seconds(&self, while_ms: Range<u64>) -> f64 {
         let within = |other: &Range<u64>| {
             other

@@ -1,17 +1,20 @@
-//! Where jobs stand in the store.
+//! Reads and writes jobs and their related rows in the store.
 //!
-//! `i/ddl/job/<id>`               a live `Job`, JSON
-//! `i/ddl/history/<id>`           a finished one
-//! `i/ddl/storage/<id>`           the object storage's URI of a live job, secrets and all: shown nowhere
-//! `i/ddl/source/<id>`            the same of the files that it imports
-//! `i/ddl/delete_range/<id>/<n>`  a range to be deleted once the job is in the history
-//! `i/ddl/dropped/<table id>`      a dropped table that can be recovered
-//! `i/ddl/sweep/<task id>`        where a finished task may yet leave objects; with the URI, so shown nowhere either
-//! `i/ddl/samples/<id>`           how fast a build was, over time
-//! `i/ddl/event/<timestamp>`      what a webhook has yet to be told
+//! | Key | Value |
+//! |---|---|
+//! | `i/ddl/job/<id>` | An active `Job`, as JSON |
+//! | `i/ddl/history/<id>` | A finished job |
+//! | `i/ddl/storage/<id>` | An active job's object storage URI, with credentials; never displayed |
+//! | `i/ddl/source/<id>` | The URI of an import's files, with credentials; never displayed |
+//! | `i/ddl/delete_range/<id>/<n>` | A key range to delete once the job is in the history |
+//! | `i/ddl/dropped/<table id>` | A dropped table that can be recovered |
+//! | `i/ddl/sweep/<task id>` | A finished task's pending object cleanup, with the URI; never displayed |
+//! | `i/ddl/samples/<id>` | A build's throughput history |
+//! | `i/ddl/event/<timestamp>` | An undelivered webhook event |
 //!
-//! (Numbers big-endian.) Everybody who changes a live job's row names the bytes it read of it, so that the worker, an
-//! administrator's command and a late owner never overwrite each other.
+//! Numbers in keys are big-endian. Every update of an active job's row is a compare-and-swap against the
+//! bytes that were read, so the worker, an ADMIN command and a former owner never overwrite each other's
+//! changes.
 
 use bytes::Bytes;
 use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
@@ -57,30 +60,31 @@ pub(crate) fn source_key(id: JobId) -> Bytes {
     key_of(SOURCE_PREFIX, id)
 }
 
-/// A range that nobody can reach any more once its job is in the history.
+/// A key range that is unreachable, and can be deleted, once its job is in the history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRange {
-    /// For people: `table 57`, `index 2 of table 57`.
+    /// A human-readable description, such as `table 57` or `index 2 of table 57`.
     pub what: String,
     pub range: KeyRange,
 }
 
-/// A table that is gone for everybody, while its keys are all there.
+/// A table that has been removed from the schema, but whose data is retained for recovery.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DroppedTable {
-    /// The job that dropped it.
+    /// The job that dropped the table.
     pub job: JobId,
     pub schema: Name,
-    /// Where that went with it.
+    /// The definition of the table's database, if the table was dropped by DROP DATABASE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_schema: Option<SchemaInfo>,
-    /// Another database has been created under the name `schema` since, so privileges on that name say nothing about it.
+    /// Whether another database named `schema` has been created since the drop. Privileges on that name then
+    /// do not apply to this table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub name_reused: bool,
     pub table: TableInfo,
-    /// The last AUTO_INCREMENT value it has given.
+    /// The last AUTO_INCREMENT value allocated for the table.
     pub last_auto_id: u64,
-    /// When its keys go, in milliseconds since 1970 of the store's time.
+    /// The time at which the data is deleted, in Unix milliseconds on the store's clock.
     pub until_ms: u64,
 }
 
@@ -99,20 +103,22 @@ pub(crate) fn delete_range_key(id: JobId, n: u32) -> Bytes {
     .into()
 }
 
-/// A task is over, and its objects are deleted. Yet more may turn up: one that was not listed then, one that a node put
-/// which had slept, one whose deletion was refused. So its prefix is looked at again, at growing intervals.
+/// The schedule for cleaning up a finished task's prefix in object storage again, at growing intervals.
+/// Objects can remain after the first cleanup if the listing missed them, a stalled node uploaded them late,
+/// or their deletion failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sweep {
     pub task_id: TaskId,
     pub uri: String,
-    /// Looks so far.
+    /// The number of cleanup passes made so far.
     pub looks: u32,
-    /// Milliseconds since 1970, in store time.
+    /// The time of the next pass, in Unix milliseconds on the store's clock.
     pub next_look_ms: u64,
 }
 
 impl Sweep {
-    /// From each look to the next, in seconds: a minute after the end, a day after it for the last time.
+    /// The delay before each cleanup pass, in seconds. The second pass runs a minute after the task ends, and
+    /// the last pass a day after it ends.
     const PAUSES_SECONDS: [u64; 6] = [20, 40, 240, 3_300, 18_000, 64_800];
 
     pub(crate) fn new(task_id: TaskId, uri: String, now_ms: u64) -> Self {
@@ -124,7 +130,7 @@ impl Sweep {
         }
     }
 
-    /// After another look; `None`: it was the last.
+    /// Returns the schedule after one more cleanup pass, or `None` if that pass was the last.
     pub(crate) fn looked(&self, now_ms: u64) -> Option<Self> {
         let pause = Self::PAUSES_SECONDS.get(self.looks as usize + 1)?;
         Some(Sweep {
@@ -167,12 +173,12 @@ impl Rows {
         Ok(row.map(|row| row.value))
     }
 
-    /// All live jobs, in order of their ids.
+    /// Returns all active jobs in id order.
     pub(crate) async fn jobs(&self) -> Result<Vec<Stored<Job>>> {
         Ok(self.queue.rows(&self.store).await?)
     }
 
-    /// The newest finished jobs, newest first.
+    /// Returns up to `limit` finished jobs, newest first.
     pub(crate) async fn newest_history(&self, limit: usize) -> Result<Vec<Job>> {
         let options = ScanOptions {
             reverse: true,
@@ -193,7 +199,8 @@ impl Rows {
         Ok(row.map(|row| row.value))
     }
 
-    /// Those under the id of one job, or of a dropped table that was given up.
+    /// Returns the ranges scheduled for deletion under `id`, which identifies a job or a dropped table that
+    /// is no longer retained.
     pub(crate) async fn delete_ranges_of(&self, id: JobId) -> Result<Vec<Stored<DeleteRange>>> {
         self.all(&key_of(DELETE_RANGE_PREFIX, id)).await
     }
@@ -224,14 +231,16 @@ impl Rows {
         Ok(raw.map(|raw| String::from_utf8_lossy(&raw).into_owned()))
     }
 
-    /// Writes the changed job, if its row is still as read. `false`: it is not.
+    /// Writes the updated job if its row is unchanged since it was read. Returns `false` if the row has
+    /// changed.
     pub(crate) async fn replace(&self, old: &Stored<Job>, new: &Job, options: CommitOptions) -> Result<bool> {
         let mut change = Change::default();
         change.replace(old, new)?;
         Ok(change.commit(&self.store, options).await? == Outcome::Written)
     }
 
-    /// Puts down what a look has left of a sweep: nothing after the last. Lost to another owner's, it does not matter.
+    /// Stores a sweep's schedule after a cleanup pass, or deletes it after the last pass. Losing a race with
+    /// another owner's update is harmless.
     pub(crate) async fn swept(&self, old: &Stored<Sweep>, next: Option<&Sweep>) -> Result<()> {
         let mut change = Change::default();
         match next {
@@ -242,7 +251,8 @@ impl Rows {
         Ok(())
     }
 
-    /// The range is gone. Its row is written by nobody else.
+    /// Removes the record of a range whose data has been deleted. The record has no other writer, so no
+    /// precondition is needed.
     pub(crate) async fn range_deleted(&self, range: &Stored<DeleteRange>) -> Result<()> {
         let mut change = Change::default();
         change.delete(range.key.clone());

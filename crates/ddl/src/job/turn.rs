@@ -1,4 +1,5 @@
-//! Whose turn it is: which jobs must have ended, and which locks of sessions must have gone, before a job begins.
+//! The scheduling rules of the job queue: which jobs must finish, and which session locks must be released,
+//! before a job can start.
 
 use std::time::Duration;
 
@@ -11,8 +12,9 @@ use super::{Involved, Job, JobState, Stage};
 use crate::statement::DdlStatement;
 
 impl Job {
-    /// Tables that foreign keys tie to those it names are changed with them: their jobs are to wait for each other. Should one
-    /// be tied only after this look, steps of both still find each other in the store.
+    /// Adds the tables related by foreign keys to `involving`. They are changed together with the named
+    /// tables, so jobs on them must run serially. If a foreign key is added after this call, the steps of the
+    /// two jobs still see each other's changes in the store.
     pub(crate) fn involve_relatives(&mut self, view: &SchemaView) {
         if !self.statement.changes_relatives() {
             return;
@@ -43,7 +45,7 @@ impl Job {
         }
     }
 
-    /// Have others kept it from beginning for longer than `lock_wait_timeout`?
+    /// Returns whether the job has waited to start for longer than `lock_wait_timeout`.
     pub(crate) fn has_queued_too_long(&self, now: Timestamp) -> bool {
         let limit = self.lock_wait_seconds.map(Duration::from_secs);
         self.state == JobState::Queueing
@@ -51,12 +53,12 @@ impl Job {
             && limit.is_some_and(|limit| self.start_ts.plus(limit) < now)
     }
 
-    /// Is it built, and waits for ADMIN COMPLETE DDL JOBS?
+    /// Returns whether the job has built its indexes and waits for ADMIN COMPLETE DDL JOBS.
     pub(crate) fn is_postponed(&self) -> bool {
         self.state == JobState::Running && self.stage == Stage::Postponed
     }
 
-    /// The option of the server by which it may change nothing now, if there is one.
+    /// Returns the name of the server's read-only option that forbids this job, if any.
     pub(crate) fn forbidden_by(&self, read_only: ReadOnly) -> Option<&'static str> {
         match read_only {
             _ if self.statement.is_about_locks() => None,
@@ -67,13 +69,16 @@ impl Job {
         }
     }
 
-    /// The same, of one that has stood still while the server became read-only: it goes on when that is over.
+    /// Returns the name of the read-only option that keeps a resumed job queued, if any. This happens when
+    /// the server became read-only while the job was paused or postponed. The job continues once the server
+    /// is writable.
     pub(crate) fn kept_still_by(&self, view: &SchemaView) -> Option<&'static str> {
         let is_resumed = self.state == JobState::Queueing && self.stage != Stage::Begin;
         self.forbidden_by(view.read_only()).filter(|_| is_resumed)
     }
 
-    /// Must the other one have ended first? Of two that are about the same, who has begun goes on, else who was first.
+    /// Returns whether `other` must finish before this job can run. Of two conflicting jobs, a job that has
+    /// already started goes first, and otherwise the job that was submitted first.
     pub(crate) fn waits_for(&self, other: &Job, view: &SchemaView) -> bool {
         let begun = |job: &Job| job.stage != Stage::Begin;
         let is_first = match (begun(self), begun(other)) {
@@ -81,18 +86,21 @@ impl Job {
             (false, true) => true,
             _ => other.id < self.id,
         };
-        // What stands still changes nothing, and begins to again behind whoever has locked its tables.
+        // A job that is not running changes nothing, and before it continues it waits for any session that
+        // has locked its tables.
         let is_still = other.is_postponed()
             || other.state == JobState::Paused
             || (other.state == JobState::Queueing && !other.statement.is_about_locks());
-        // A dump need not wait for somebody's word.
+        // Read locks, such as a dump takes, do not wait for a job that only an operator's action can
+        // continue.
         let is_passed =
             self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
         let sleeps = is_passed || (is_still && self.involving == [Involved::everything()]);
         is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
     }
 
-    /// A session that holds locks does not wait for jobs that wait for these locks: it would never come to let go of them.
+    /// Returns whether this job may run ahead of `other`. A session that holds table locks must not wait for
+    /// jobs that are blocked by table locks, because that could deadlock.
     fn overtakes(&self, other: &Job, view: &SchemaView) -> bool {
         let Some(session) = &self.session else {
             return false;
@@ -102,7 +110,7 @@ impl Job {
             && !other.lockers(view).is_empty()
     }
 
-    /// Sessions whose locks keep the job from its turn.
+    /// Returns the sessions whose table locks keep this job in the queue.
     pub(crate) fn lockers(&self, view: &SchemaView) -> Vec<Blocker> {
         if self.state != JobState::Queueing || self.statement.unlocks() {
             return Vec::new();
@@ -134,7 +142,7 @@ impl Job {
         lockers
     }
 
-    /// Does it want no more of what is locked than to read it, like those who hold it?
+    /// Returns whether `lock` is a read lock and this job also needs only read access to the locked table.
     fn shares(&self, lock: &TableLock, view: &SchemaView) -> bool {
         let only_reads = match &self.statement {
             DdlStatement::LockTables { tables } if lock.table_id != ALL_TABLES => {
@@ -153,7 +161,7 @@ impl Job {
         only_reads && lock.mode == LockMode::Read
     }
 
-    /// Is it about a table that is locked?
+    /// Returns whether `lock` covers a table that this job involves.
     fn concerns(&self, lock: &TableLock, view: &SchemaView) -> bool {
         if lock.table_id == ALL_TABLES {
             return true;

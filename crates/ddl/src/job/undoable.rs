@@ -1,4 +1,4 @@
-//! The record in a job's row from which `ADMIN UNDO DDL JOBS` works.
+//! The record in a job's row that `ADMIN UNDO DDL JOBS` uses to undo the job.
 
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -8,11 +8,11 @@ use crate::statement::Reversible;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Undoable {
-    /// Milliseconds since 1970, in store time.
+    /// The end of the undo window, in Unix milliseconds on the store's clock.
     pub until_ms: u64,
-    /// In the order in which it was done.
+    /// The job's changes, in the order in which they were made.
     pub changes: Vec<Reversible>,
-    /// The job that has undone it.
+    /// The job that has undone these changes, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<JobId>,
 }

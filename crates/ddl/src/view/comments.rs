@@ -1,4 +1,4 @@
-//! The COMMENTS column of a job.
+//! Builds the COMMENTS column of ADMIN SHOW DDL JOBS.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_store::Timestamp;
@@ -31,7 +31,8 @@ fn how_sorted(taken: &BuildCost) -> String {
     }
 }
 
-/// Returns TiDB's tokens first, then the job's progress, waits and errors.
+/// Returns the parts of a job's comment: first the tokens that TiDB also prints, then the job's progress,
+/// waits and errors.
 pub(super) fn comments(
     job: &Job,
     progress: Option<&JobProgress>,
@@ -83,7 +84,7 @@ pub(super) fn comments(
             retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
         ));
     }
-    // They were read before the job, which may have ended since.
+    // The blockers were read before the job, which may have finished in between.
     let waits = job.state != JobState::Synced;
     for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
         let b = &row.blocker;

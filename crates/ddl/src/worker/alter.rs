@@ -1,4 +1,4 @@
-//! The first step of an ALTER TABLE, and its publish.
+//! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
 
@@ -12,7 +12,8 @@ use crate::schema::{
 use crate::statement::{AlterAction, TableName};
 
 impl Step<'_> {
-    /// Validates the whole ALTER and creates its new objects. An ALTER without new objects is published in the same step.
+    /// Validates the whole ALTER TABLE and creates its new objects. An ALTER TABLE without new objects is
+    /// published in the same step.
     pub(super) async fn begin_alter(&mut self, name: &TableName, actions: &[AlterAction]) -> Result<()> {
         let (schema, mut table) = self.known_base_table(name).await?;
         self.job.schema_id = schema.id;
@@ -42,7 +43,8 @@ impl Step<'_> {
             .warnings
             .extend(duplicate_indexes(&schema.name, &preview, is_new));
         self.plan_numbering(&before).await?;
-        // Without `foreign_key_checks` the rows are taken as they are, and the publish adds the keys.
+        // With `foreign_key_checks` off, existing rows are not validated, and the publish step adds the
+        // foreign keys.
         if adds_foreign_key && !self.job.loose_foreign_keys {
             match adds_index {
                 true => self.job.foreign_keys_wait = true,
@@ -73,7 +75,8 @@ impl Step<'_> {
         published?;
         self.settle_built(&mut table)?;
         let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
-        // An older snapshot may have rows that lack the new values, or that the new definition forbids or misreads.
+        // Snapshots older than this step must not read the table, because their rows may lack the new stored
+        // values, or may be invalid or misread under the new definition.
         let narrows = before.columns.iter().any(|column| column.changing_type.is_some());
         if narrows || self.job.subjobs.iter().any(writes_rows) {
             table.rows_since = self.txn.start_ts().0;
@@ -94,7 +97,8 @@ impl Step<'_> {
             table.rows_since = self.txn.start_ts().0;
             ilmenite_stats::written::begin_with(self.txn, table.id, self.job.row_count, Some(old.id)).await?;
         }
-        // Outside of the table: its allocator and its name.
+        // Updates the state kept outside the table definition: the auto-increment counter and the name
+        // mapping.
         let subjobs = &self.job.subjobs;
         self.names
             .alter_auto_ids(self.txn, &schema, (&before, &mut table), subjobs)
@@ -134,7 +138,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Removes dropped and replaced objects in one step, which is safe because the job holds the table exclusively.
+    /// Removes dropped and replaced objects in one step, which is safe because the job holds an exclusive
+    /// lock on the table.
     fn replace(&mut self, table: &mut TableInfo) -> Result<()> {
         self.names.locks.need(table.id, LockMode::Write);
         while !matches!(

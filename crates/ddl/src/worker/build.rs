@@ -1,4 +1,4 @@
-//! The worker's side of an index build: its tasks put down, watched, stopped and forgotten.
+//! Submits, monitors, stops and cleans up the tasks of an index build on behalf of its job.
 
 use std::time::Duration;
 
@@ -25,12 +25,13 @@ use crate::error::DdlError;
 use crate::job::{Conflict, Job, JobState, Stage, Sweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 use crate::statement::{DdlStatement, Verify};
 
-/// How often to look whether the node a task depends on is still there.
+/// The interval at which to check that the node to which a task is pinned is still alive.
 const LOOK_AT_NODES: Duration = Duration::from_secs(1);
 
 impl Worker {
-    /// The timestamp the build reads and ingests at. Write-only holds everywhere, so every later commit keeps the
-    /// index up by itself. Versions are held from now on: what DML deletes meanwhile must stay to hide what is ingested.
+    /// Takes the timestamp at which the build scans rows and ingests entries. The index is write-only on
+    /// every node by now, so every later commit maintains it. Garbage collection is held at this timestamp,
+    /// because the tombstones that concurrent DML writes must survive to hide the ingested entries.
     pub(super) async fn take_snapshot(&self, job: &mut Job) -> StepResult<()> {
         job.snapshot = match self.store.pending_ingests().filter(|_| job.imports_in_place()) {
             Some(pending) => pending.timestamp().await?,
@@ -40,7 +41,8 @@ impl Worker {
         let held = self.store.set_gc_hold(GcHold { id, ts }).await;
         let safe_point = self.store.gc_safe_point().await?;
         match held {
-            // A long sleep in between: the hold came too late. The next attempt takes another snapshot.
+            // The node stalled after taking the timestamp, and the safe point passed it before the hold was
+            // set. The next attempt takes a new snapshot.
             Ok(()) | Err(ilmenite_store::Error::SnapshotTooOld { .. }) if safe_point > ts => {
                 let message = format!("garbage collection got ahead of the snapshot {ts}, to {safe_point}");
                 let class = ErrorClass::Transient;
@@ -50,7 +52,7 @@ impl Worker {
         }
     }
 
-    /// Lets garbage collection go on from every snapshot of the job, but the one at `kept`.
+    /// Releases all of the job's garbage collection holds, except the hold on the snapshot `kept`.
     pub(super) async fn release_holds(&self, job: &Job, kept: Option<Timestamp>) -> StepResult<()> {
         let kept = kept.map(|snapshot| format!("{}{snapshot}", hold_prefix(job.id)));
         for hold in self.store.gc_holds().await? {
@@ -76,7 +78,8 @@ impl Worker {
             import,
             rows: job.estimated.map_or(0, |cost| cost.rows),
             layout: job.layout.clone(),
-            // A job that builds indexes validates everything else during the build.
+            // A job that builds indexes validates all other constraints during the build, so only its foreign
+            // keys remain.
             only_foreign_keys: job.stage == Stage::Validating && job.builds_indexes(),
             partition: None,
         };
@@ -89,7 +92,8 @@ impl Worker {
         job: &mut Job,
         table: TableInfo,
     ) -> StepResult<()> {
-        // Runs on a disk of this node are out of the others' reach.
+        // Other nodes cannot read sorted runs on this node's disk, so a local sort pins the task to this
+        // node.
         let here = || Some(self.catalog.local_id().to_owned());
         let only_at = match &job.statement {
             DdlStatement::ImportInto(import) if import.only_at.is_some() => import.only_at.clone(),
@@ -138,7 +142,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Ends what an earlier round of the build has left.
+    /// Stops the tasks, and abandons the unpublished ingestion, of the build's earlier rounds.
     pub(super) async fn stop_earlier_rounds(
         &self,
         job: &Job,
@@ -156,7 +160,7 @@ impl Worker {
         self.abandon_pending(job).await
     }
 
-    /// The job's tasks of all rounds that still have rows.
+    /// Returns the job's tasks that still exist in the store, from all rounds.
     pub(super) async fn job_tasks(&self, job: &Job) -> StepResult<Vec<TaskStatus>> {
         let mut tasks = Vec::new();
         for round in 0..=job.reorg.round {
@@ -169,8 +173,9 @@ impl Worker {
         Ok(tasks)
     }
 
-    /// Ends the job's tasks, and waits until nothing of them is at work any more, anywhere. They keep `why`: should the
-    /// job's row not get to know of it, it ends for the same reason as soon as it looks for them.
+    /// Cancels the job's tasks and waits until none of their subtasks is running on any node. The tasks
+    /// record `why`, so that if the job's row cannot be updated, the job fails with the same error when it
+    /// next checks its tasks.
     pub(super) async fn stop_tasks(
         &self,
         job: &Job,
@@ -190,7 +195,7 @@ impl Worker {
             while let Some(task) = id {
                 match self.tasks.watch(task, interrupt, |_| {}).await {
                     Ok(task) if task.state.is_final() => id = None,
-                    // Paused a moment before it was cancelled.
+                    // The task was paused just before it was cancelled. Keep waiting for its final state.
                     Ok(_) => self.notify(),
                     Err(ilmenite_task::Error::NotFound(_)) => id = None,
                     Err(_) if interrupt.is_cancelled() => return Err(StepError::Interrupted),
@@ -224,7 +229,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Waits for the task of the current stage. `None`: it is paused for want of something, and the job with it.
+    /// Waits for the task of the current stage. Returns `None` if the task paused, for example for lack of a
+    /// resource, in which case the job is marked as paused too.
     pub(super) async fn watch_task(
         &self,
         job: &mut Job,
@@ -267,7 +273,7 @@ impl Worker {
         }
     }
 
-    /// Completes when the one node that can work on the task has left, or its lease has ended.
+    /// Completes when the node to which the task is pinned has left the cluster or lost its lease.
     async fn its_node_is_gone(&self, key: &str) -> StepResult<()> {
         loop {
             tokio::time::sleep(LOOK_AT_NODES).await;
@@ -282,7 +288,7 @@ impl Worker {
         }
     }
 
-    /// Waits for the build. What comes next depends on what it found.
+    /// Waits for the backfill task, checks its results and returns the job's next action.
     pub(super) async fn watch_backfill(
         &self,
         stored: &Stored<Job>,
@@ -310,15 +316,16 @@ impl Worker {
                 job = next.id,
                 "the node that sorted for the build is gone: it begins anew on another"
             );
-            // The old snapshot's hold goes with the job's others, at its end: the write to come may still be refused. So
-            // does the task, before the next one begins.
+            // The old snapshot's garbage collection hold is released only when the job ends, because the
+            // write that records this restart may still fail. For the same reason, the old task is stopped
+            // only before the next one starts.
             next.begin_anew();
             return Ok(Action::JobOnly);
         };
         let task = match watched {
             Ok(Some(task)) => task,
             Ok(None) => return Ok(Action::JobOnly),
-            // What `MakeRows` says of rows that cannot be added so.
+            // `MakeRows` returns this error for rows that cannot be imported in place.
             Err(StepError::Final(why))
                 if next.imports_in_place() && why.code() == code::import_precheck_failed =>
             {
@@ -351,7 +358,8 @@ impl Worker {
         }
         self.keep_distinct(&meta, next.row_count, &reads, &ingests).await;
         next.reorg.ingested = ingested;
-        // Of a table without rows there is nothing to learn, and nobody waits for that.
+        // The build of an empty table is useless for later estimates, so the client is not kept waiting for
+        // the measurement.
         if meta.import.is_none() && !reads.is_empty() {
             next.taken = Some(self.taken_by_backfill(&meta, &task, &reads, &ingests).await?);
         }
@@ -360,7 +368,8 @@ impl Worker {
             next.stage = Stage::Barrier;
             return Ok(Action::Touch(Stage::Reconcile));
         }
-        // Nothing was ingested under DML's feet: every check it made was exact.
+        // No unique entries were ingested concurrently with DML, so every uniqueness check was exact and no
+        // barrier is needed.
         if meta.verify == Verify::Full {
             Ok(Action::StartFinish)
         } else {
@@ -368,7 +377,8 @@ impl Worker {
         }
     }
 
-    /// Puts down how many different values the indexes have. Statistics are worth no failure.
+    /// Stores the distinct value counts of the new indexes as statistics. Errors are only logged, because
+    /// missing statistics must not fail the job.
     async fn keep_distinct(
         &self,
         meta: &BuildMeta,
@@ -403,7 +413,8 @@ impl Worker {
         }
     }
 
-    /// Waits for reconciling and verification, and compares.
+    /// Waits for the reconciliation and verification task, and compares the checksums of the table and each
+    /// index.
     pub(super) async fn watch_finish(
         &self,
         stored: &Stored<Job>,
@@ -452,7 +463,8 @@ impl Worker {
         Ok(Action::Publish)
     }
 
-    /// The snapshot that verification has read; now, if it found nothing to read.
+    /// Returns the snapshot timestamp that verification read at, or the current timestamp if it had nothing
+    /// to read.
     async fn verified_at(&self, task: &Task) -> StepResult<Timestamp> {
         let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
         Ok(
@@ -463,8 +475,9 @@ impl Worker {
         )
     }
 
-    /// The error of an index that was not equal to its table at `ts`, with the first row that shows it. Looked for in the same
-    /// snapshot: the row may have been written since, and where there is none it was the reading that went wrong.
+    /// Builds the error for an index that did not match its table at `ts`, including the first inconsistent
+    /// row. The search uses the same snapshot, because the row may have been modified since. If it finds no
+    /// such row, the verification's own reads were faulty.
     async fn inconsistency(
         &self,
         meta: &BuildMeta,
@@ -507,7 +520,7 @@ impl Worker {
         Ok(outputs)
     }
 
-    /// The contradicting values that a failed build left in its tasks.
+    /// Returns the conflicting values that a failed build recorded in its tasks.
     pub(super) async fn collect_conflicts(&self, job: &Job) -> Vec<Conflict> {
         let Ok(tasks) = self.job_tasks(job).await else {
             return Vec::new();
@@ -531,7 +544,7 @@ fn totals(id: i64, reads: &[ReadOutput], ingests: &[IngestOutput]) -> (EntryDige
     (read, written)
 }
 
-/// What a task failed with: the build's own error when it left one.
+/// Returns the cause of a task's failure, preferring the build's structured error if the task recorded one.
 fn task_failure(error: Option<TaskError>) -> BuildFailure {
     let Some(error) = error else {
         return BuildFailure {

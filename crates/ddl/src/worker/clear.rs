@@ -1,7 +1,8 @@
-//! Entries of partitions that are gone, out of the indexes over all partitions.
+//! Removes the entries of dropped or truncated partitions from global indexes.
 //!
-//! Since the partitions went nobody sees these entries, and whoever needs a key of theirs takes it over. So each is removed only as
-//! long as it speaks of such a partition, and what is written meanwhile stays.
+//! These entries have been invisible since their partitions were removed, and a writer that needs one of
+//! their keys overwrites it. An entry is therefore deleted only if it still points to a removed partition,
+//! which preserves concurrent writes.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,11 +21,12 @@ use super::outcome::{StepError, StepResult};
 use crate::error::{DdlError, Result};
 use crate::job::Job;
 
-/// Ranges of rows at once.
+/// The number of row ranges processed concurrently.
 const WORKERS: usize = 4;
-/// Entries removed in one transaction.
+/// The maximum number of entries removed in one transaction.
 const KEYS_AT_ONCE: usize = 1024;
-/// How long others may keep some of them from us, before all begins anew.
+/// The retry policy for a batch of entries that conflicts with concurrent writers. Once it is exhausted, the
+/// whole cleanup restarts.
 const KEYS: RetryPolicy = RetryPolicy {
     max_attempts: 10_000,
     max_elapsed: Duration::from_secs(60),
@@ -32,17 +34,18 @@ const KEYS: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_millis(160),
 };
 
-/// What is the same for all rows.
+/// The state shared by the workers of one global index cleanup.
 struct Clearing<'j> {
     table: TableRef,
     indexes: Vec<IndexId>,
     gone: &'j [TableId],
-    /// Of rows, still to be gone through.
+    /// The row ranges that remain to be scanned.
     ranges: Mutex<VecDeque<KeyRange>>,
 }
 
 impl Worker {
-    /// Goes through the rows of the partitions, which stay as they are until the job is over. Returns how many entries went.
+    /// Scans the rows of the removed partitions, which stay unchanged until the job ends, and deletes their
+    /// global index entries. Returns the number of deleted entries.
     pub(super) async fn clear_partitions(&self, job: &Job, interrupt: &CancellationToken) -> StepResult<u64> {
         if job.gone_partitions.is_empty() {
             return Ok(0);
@@ -50,7 +53,7 @@ impl Worker {
         let gone = || DdlError::bug(format!("table {} is gone while its job is at work", job.table_id));
         let view = self.catalog.view();
         let table = view.table_by_id(job.table_id).cloned().ok_or_else(gone)?;
-        // One whose definition cannot be read seems to have no indexes.
+        // A table whose definition cannot be decoded would appear to have no indexes.
         view.check_usable(&table)?;
         let global = table.maintained_indexes().filter(|index| index.is_global());
         let indexes = global.map(|index| index.id).collect();
@@ -127,7 +130,8 @@ impl Worker {
         Ok(cleared)
     }
 
-    /// Again and again while others write some of them, and nobody wants an end of it.
+    /// Deletes a batch of entries. Write conflicts are retried unless the job is interrupted or the worker
+    /// stops.
     async fn clear_entries(
         &self,
         entries: &[(Bytes, usize)],

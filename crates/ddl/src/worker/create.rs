@@ -1,4 +1,4 @@
-//! The steps in which a table comes to be, and those that refer to each other with it.
+//! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -41,7 +41,8 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         if self.ties_others(&schema, &table).await? {
-            // First all have to know who refers to the tables it refers to.
+            // The table is not public yet, because all nodes must first learn that its parent tables have a
+            // new child.
             table.state = SchemaState::WriteOnly;
             self.tie_new(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
@@ -55,7 +56,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Another table of the same definition takes the place of this one.
+    /// Truncates a table by replacing it with an empty table that has the same definition and new ids.
     pub(super) async fn truncate_table(&mut self, table: &TableName) -> Result<()> {
         let (schema, old) = self.known_table(table).await?;
         if old.kind() != "BASE TABLE" {
@@ -74,7 +75,8 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.delete_table(&schema, &old).await?;
         self.names.locks.table_gone(old.id, Some(new.id));
-        // Whoever writes to its relatives uses this table too, and was waited for.
+        // Transactions that write to tables related by foreign keys also use this table, so the job has
+        // already waited for them.
         self.update_ties(&schema, &old, &mut new).await?;
         self.adopt(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;
@@ -83,7 +85,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A table that was to be created, and that nobody has used yet.
+    /// Rolls back the creation of a table that has not become public.
     pub(super) async fn give_up_table(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         self.delete_table(schema, table).await?;
         self.end_rollback(table)

@@ -14,18 +14,18 @@ use crate::statement::{AlterAction, DdlStatement, PartitionChange, TableName};
 /// At most this many rows are counted for all tables of a statement together. Beyond that, estimates are used.
 const COUNTED: u64 = COUNTED_ON_REQUEST;
 
-/// Data that a change discards.
+/// Data that a schema change discards.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DataLoss {
-    /// A description, such as "the values of column x".
+    /// A description of the data, such as "the values of column x".
     pub what: String,
-    /// The rows affected.
+    /// The number of affected rows.
     pub rows: u64,
     /// The statement that restores the data during the undo window; `None` if the loss is permanent.
     pub undo: Option<&'static str>,
 }
 
-/// Describes what the clauses of an ALTER TABLE discard, and returns whether an undo can restore it.
+/// Describes the data that the clauses of an ALTER TABLE discard, and returns whether an undo can restore it.
 pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<(Vec<String>, bool)> {
     let (subjobs, after) = begin_alter(&mut table.clone(), 0, actions, "UTC")?;
     let dropped = subjobs.iter().filter_map(SubJob::dropped_column);
@@ -48,7 +48,7 @@ pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<
 }
 
 impl Worker {
-    /// The job's statement must be valid.
+    /// Returns the data that the job would discard. The job's statement must be valid.
     pub(super) async fn data_losses(&self, job: &Job) -> Result<Vec<DataLoss>> {
         let view = self.catalog.view();
         let table = |name: &TableName| {
@@ -57,7 +57,8 @@ impl Worker {
         };
         let retained = |statement| Some(statement).filter(|_| job.undo_seconds > 0);
         let all_rows = |table: &TableInfo| format!("all rows of table {}", table.name);
-        // What is lost, the table or the part of it that holds the rows, and the way back.
+        // Each item has a description of the loss, the table or partitions that hold the rows, and the
+        // statement that restores them.
         let mut lost: Vec<(String, TableInfo, Option<&'static str>)> = Vec::new();
         match &job.statement {
             DdlStatement::DropTables { tables, .. } => {
@@ -84,7 +85,8 @@ impl Worker {
                         of.definitions
                             .retain(|one| names.iter().any(|name| name.lower == one.name.lower));
                     }
-                    // The table's statistics do not apply to a part of it.
+                    // Clearing the id avoids using the whole table's statistics for a subset of its
+                    // partitions.
                     table.id = 0;
                     lost.push((what, table, None));
                 }

@@ -1,4 +1,4 @@
-//! One job from wherever it stands to the history.
+//! Drives one job from its current stage until it moves to the history.
 
 use std::time::Duration;
 
@@ -18,20 +18,22 @@ use crate::error::DdlError;
 use crate::ids::JobId;
 use crate::job::{EventKind, Job, JobState, Stage, history_key, job_key, source_key, storage_key};
 
-/// How often a step whose transaction met another one is made again before that counts as a failure.
+/// The retry policy for a step whose transaction conflicts with another. The step counts as failed only after
+/// these retries.
 const CONFLICT: RetryPolicy = RetryPolicy {
     max_attempts: 20,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
     max_delay: Duration::from_millis(20),
 };
-/// Before looking again at a row that somebody else changed.
+/// The delay before rereading a job's row that was changed concurrently.
 const LOST_PAUSE: Duration = Duration::from_millis(5);
-/// Between looks whether transactions are still in the way after `lock_wait_timeout`.
+/// The interval at which to check for blocking transactions once `lock_wait_timeout` has elapsed.
 const OUTLASTED_PAUSE: Duration = Duration::from_millis(100);
 
 impl Worker {
-    /// `untouched`: begun before its turn, to be paused or cancelled as long as it has not begun.
+    /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `untouched` means that
+    /// the job bypassed the queue order, only to be paused or cancelled before its first step.
     pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &Live, untouched: bool) {
         let mut waited_for = 0;
         let mut failures = Failures::default();
@@ -56,7 +58,7 @@ impl Worker {
                 && job.stage == Stage::Begin
                 && !matches!(job.state, JobState::Cancelling | JobState::Pausing)
             {
-                // Resumed meanwhile: it has to wait for its turn like any other.
+                // The job was resumed in the meantime, so it must wait in the queue again.
                 return;
             }
             match self
@@ -66,9 +68,10 @@ impl Worker {
                 Ok(Round::Next) => failures = Failures::default(),
                 Ok(Round::End) => return,
                 Err(StepError::Interrupted) => {}
-                // Should it not be written, the next look waits again.
+                // If this write fails, the next iteration waits for the transactions again.
                 Err(StepError::Outlasted) => drop(self.outlasted(&stored, &term).await),
-                // Somebody changed the row, or the term is running out: no hurry.
+                // The row was changed concurrently or the owner's term is ending, so there is no need to
+                // retry immediately.
                 Err(StepError::Lost) => tokio::time::sleep(LOST_PAUSE).await,
                 Err(StepError::Failed(error)) => {
                     if !self
@@ -91,7 +94,8 @@ impl Worker {
         }
     }
 
-    /// One look at the job, and what follows from it.
+    /// Performs one iteration of the driver: chooses the next action for the job's state and stage, and
+    /// commits it.
     async fn round(
         &self,
         stored: &Stored<Job>,
@@ -114,7 +118,8 @@ impl Worker {
                 self.cancel_unstarted(stored, term).await?;
                 return Ok(Round::Next);
             }
-            // Nothing was written in the first state: no need to wait for anyone.
+            // No data was written in the first schema state, so the rollback need not wait for any
+            // transaction.
             JobState::Cancelling if self.is_first_state(job) => {
                 self.cancel_at_once(stored, term, interrupt).await?;
                 return Ok(Round::Next);
@@ -122,7 +127,7 @@ impl Worker {
             _ => {}
         }
         let mut next = job.clone();
-        // Resumed: it says so before it waits for anything.
+        // A resumed job is marked as running before it waits for anything.
         let resumes = job.state == JobState::Queueing && job.stage != Stage::Begin;
         if resumes {
             next.state = JobState::Running;
@@ -218,14 +223,16 @@ impl Worker {
             .map(drop)
     }
 
-    /// Is the table still as transactions from before the job know it? That of an import is, to the end.
+    /// Returns whether the table is still compatible with the definition that transactions from before the
+    /// job use, so that the job can roll back without waiting. For an import, this holds until the job ends.
     pub(super) fn is_first_state(&self, job: &Job) -> bool {
         matches!(job.stage, Stage::Locked | Stage::DeleteOnly)
             || job.statement.imports()
             || (job.stage == Stage::Publish && job.reorg.round == 0 && !job.is_reorg())
     }
 
-    /// Makes one step: the action, the job's row and the schema version in one transaction.
+    /// Commits one step, which performs the action, updates the job's row and bumps the schema version in one
+    /// transaction. Transient errors are retried.
     pub(super) async fn write(
         &self,
         stored: &Stored<Job>,
@@ -291,7 +298,8 @@ impl Worker {
             Action::JobOnly => {}
         }
         if needed.is_empty() {
-            // What it needs may depend on a counter, which has moved since the trial.
+            // The required locks can depend on an auto-increment counter, which may have advanced since the
+            // dry run in `needed_locks`.
             if may_lock(step.job, action) && step.names.locks.needs_more() {
                 return Err(StepError::Lost);
             }
@@ -301,7 +309,8 @@ impl Worker {
         if let Some((version, tables)) = version {
             job.last_schema_version = version;
             job.changed_tables = tables;
-            // Locks that go are waited for all the same: until then others would wait in vain.
+            // A version that only releases locks is still waited for, because other sessions stay blocked
+            // until their nodes load it.
             let is_as_before = match job.statement.imports() {
                 true => job.state == JobState::RollbackDone,
                 false => action == Action::RollBackAtOnce && gone == 0,
@@ -332,8 +341,8 @@ impl Worker {
         Ok(job)
     }
 
-    /// The tables that must be locked before `action`. They are found by doing it in a transaction that nobody commits: so a
-    /// statement that cannot be done locks nothing.
+    /// Returns the tables that must be locked before `action`. They are found by a dry run in a transaction
+    /// that is never committed, so an invalid statement locks nothing.
     pub(super) async fn needed_locks(
         &self,
         job: &Job,
@@ -353,7 +362,8 @@ impl Worker {
         Ok(step.names.locks.into_needed())
     }
 
-    /// Commits, if the job's row is still as read and the owner's term and the node's lease still hold.
+    /// Commits a step, provided that the job's row is unchanged and that the owner's term and the node's
+    /// lease are still valid.
     async fn commit(&self, mut txn: Transaction, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
         for condition in [stored.unchanged(), term.guard()] {
             txn.require(condition.key, condition.value);
@@ -367,8 +377,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Waits until every node has the job's last schema version, and every transaction that knew an older one is over.
-    /// Whom it waits for is told meanwhile.
+    /// Waits until every node has loaded `version` and every transaction that uses an older version of
+    /// `tables` has ended. The blockers are published in `live` during the wait.
     async fn wait_synced(
         &self,
         job: &Job,
@@ -393,10 +403,11 @@ impl Worker {
             return Err(StepError::Outlasted);
         };
         match waited {
-            // Who only reads was not waited for.
+            // These jobs do not wait for readers, so the tables cannot be recorded as synced.
             Ok(()) if job.statement.is_about_locks() || job.statement.imports() => Ok(()),
             Ok(()) => {
-                // Nobody but this job changes them meanwhile.
+                // Only this job can change these tables in the meantime, so the current view has the versions
+                // that were waited for.
                 let view = self.catalog.view();
                 let mut synced = self.synced.lock();
                 for table in tables {
@@ -412,7 +423,8 @@ impl Worker {
         }
     }
 
-    /// What has to be before the first step, and once its tables are locked.
+    /// Performs the waits and checks that precede the job's first schema change. It runs again after the job
+    /// has locked its tables.
     async fn make_ready(
         &self,
         job: &Job,
@@ -420,7 +432,7 @@ impl Worker {
         live: &Live,
         interrupt: &CancellationToken,
     ) -> StepResult<Action> {
-        // An import may be here for the second time.
+        // An import that restarts passes through this stage a second time.
         self.stop_earlier_rounds(job, term, interrupt).await?;
         if job.stage != Stage::Locked {
             self.wait_for_earlier(job, live, interrupt).await?;
@@ -429,8 +441,9 @@ impl Worker {
         Ok(Action::Begin)
     }
 
-    /// What the job is about may have a version that was not waited for: that of a job that was cancelled in its first
-    /// state and went back at once (`skip_wait`). Another change on top of it, and nodes would be two versions apart.
+    /// Waits until all nodes have the current version of the job's tables. A job that was cancelled in its
+    /// first schema state rolls back without waiting for its version (`skip_wait`). Another change on top of
+    /// that version could leave nodes two versions apart.
     async fn wait_for_earlier(
         &self,
         job: &Job,
@@ -439,7 +452,8 @@ impl Worker {
     ) -> StepResult<()> {
         self.catalog.refresh().await?;
         if job.statement.begins_with_locks() {
-            // They change no table, and are waited for before anything does.
+            // Taking locks changes no table, and the job waits for that schema version before it changes
+            // anything.
             return Ok(());
         }
         let view = self.catalog.view();
@@ -464,7 +478,7 @@ impl Worker {
             .await
     }
 
-    /// To the history, with everything the job leaves behind in rows of its own.
+    /// Moves the job to the history, and removes its tasks, garbage collection holds and auxiliary rows.
     async fn finish(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
         crate::failpoint("ddl::finish::before")?;
         let mut job = stored.value.clone();
@@ -509,14 +523,15 @@ impl Worker {
         Ok(())
     }
 
-    /// ADMIN PAUSE: stops the build where it is.
+    /// Pauses the job and its tasks, keeping the build's progress.
     async fn pause(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
         for status in self.job_tasks(&stored.value).await? {
             if !status.task.state.is_final() && status.task.state != TaskState::Paused {
                 let why = TaskError::new(ErrorClass::Cancelled, "the job was paused");
                 match self.tasks.pause(status.task.id, why, term).await {
                     Ok(()) => {}
-                    // It is failing already. That counts for more: the job goes on, to its rollback.
+                    // The task is already failing. The failure takes precedence over the pause, so the job
+                    // continues to its rollback.
                     Err(ilmenite_task::Error::InvalidState { .. }) => {
                         let mut next = stored.value.clone();
                         next.state = JobState::Running;
@@ -526,7 +541,8 @@ impl Worker {
                     }
                     Err(error) => return Err(error.into()),
                 }
-                // It stops within seconds; a stop of the server leaves the rest to the next owner.
+                // The task stops within seconds. If the server shuts down first, the next owner completes the
+                // pause.
                 self.tasks.watch(status.task.id, &self.stop, |_| {}).await?;
             }
         }
@@ -538,8 +554,8 @@ impl Worker {
         Ok(())
     }
 
-    /// A pause too long: what was built so far is dropped, and the build begins anew once it is resumed. What is in
-    /// the index already does no harm: the next snapshot is newer than all of it.
+    /// Releases the snapshot of a build that has been paused too long. The build restarts when it is resumed.
+    /// Entries that were already ingested are harmless, because the next snapshot is newer than all of them.
     async fn give_up_snapshot(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
         let job = &stored.value;
         if !self.pause_is_over(job, self.store.timestamp().await?) {
@@ -556,20 +572,21 @@ impl Worker {
         next.begin_anew();
         next.pause_reason = "the pause outlasted the snapshot: the build begins anew when resumed".into();
         let given_up = self.write(stored, next, term, Action::JobOnly).await?;
-        // Only now: had the job been resumed meanwhile, the write was refused, and task and snapshot are needed. Should this
-        // not come to its end, the next round does it.
+        // The cleanup must follow the write, because a concurrent resume makes the write fail and still needs
+        // the task and the snapshot. If the cleanup is interrupted, the build's next round completes it.
         self.stop_earlier_rounds(&given_up, term, &self.stop).await?;
         self.release_holds(&given_up, None).await
     }
 }
 
-/// Completes when transactions have been in the job's way for as long as its session said.
+/// Completes when transactions have blocked the job for longer than its session's `lock_wait_timeout`.
 async fn transactions_outlast(job: &Job, live: &Live) {
     let Some(seconds) = job.lock_wait_seconds.filter(|_| !job.told) else {
         return std::future::pending().await;
     };
     tokio::time::sleep(Duration::from_secs(seconds)).await;
-    // A node that does not answer is no transaction: its lease ends that wait.
+    // An unresponsive node does not count as a blocking transaction. The wait for such a node ends when its
+    // lease expires.
     while !live.status.lock().blockers.iter().any(|b| b.connection_id != 0) {
         tokio::time::sleep(OUTLASTED_PAUSE).await;
     }

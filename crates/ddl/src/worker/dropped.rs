@@ -1,7 +1,8 @@
-//! Dropped tables that can come back: RECOVER TABLE, FLASHBACK TABLE, FLASHBACK DATABASE.
+//! Retains dropped tables and restores them for RECOVER TABLE, FLASHBACK TABLE and FLASHBACK DATABASE.
 //!
-//! What is left of one is its row in the store, with its definition, and its keys, which nobody reaches. While the row is there they
-//! are not put down for deletion; whoever removes it, be it a recovery or the end of its time, decides what becomes of them.
+//! A retained table consists of a `DroppedTable` row with its definition, and of its unreachable data. The
+//! data is not scheduled for deletion while that row exists. The transaction that removes the row, on
+//! recovery or on expiry, decides whether the data is restored or deleted.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
@@ -19,7 +20,8 @@ use crate::schema::{check_database_name, check_table_name, rename_constraints};
 use crate::statement::{DdlStatement, JobWarning, NewDatabase, TableName};
 
 impl Step<'_> {
-    /// Its keys go: at once, or when nobody may want it back any more.
+    /// Schedules a dropped table's data for deletion, or retains the table for recovery if the job has an
+    /// undo window.
     pub(super) async fn delete_rows(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         let is_used = table.has_rows() && table.state == SchemaState::Public && table.new_division.is_none();
         if self.job.undo_seconds == 0 || !is_used {
@@ -40,12 +42,13 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// `ids`: of tables or partitions.
+    /// Schedules all data of the given tables or partitions for deletion.
     pub(super) fn delete_tables(&mut self, ids: Vec<TableId>) -> Result<()> {
         self.delete_ranges(ilmenite_table::whole_tables(ids))
     }
 
-    /// Each of one table, or of several that follow each other.
+    /// Schedules key ranges for deletion. Each range covers one table, or several tables with consecutive
+    /// ids.
     pub(super) fn delete_ranges(&mut self, ranges: Vec<KeyRange>) -> Result<()> {
         for range in ranges {
             let table = ilmenite_codec::key::decode_table_id(&range.start).unwrap_or_default();
@@ -62,7 +65,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The table that was dropped last under this name, or by this job, is there again as `to`.
+    /// Recovers the table most recently dropped under `name`, or by `job`. `to` gives the recovered table a
+    /// new name.
     pub(super) async fn recover_table(
         &mut self,
         name: Option<&TableName>,
@@ -86,7 +90,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The database that was dropped last under this name, or by this job, is there again as `to`. It is known by its tables alone.
+    /// Recovers the database most recently dropped under `name`, or by `job`, and names it `to`. A dropped
+    /// database is recorded only in its retained tables, so it cannot be recovered without any.
     pub(super) async fn recover_database(&mut self, name: &Name, job: Option<JobId>, to: Name) -> Result<()> {
         check_database_name(&to.original)?;
         if self.names.schema(self.txn, &to).await?.is_some() {
@@ -121,7 +126,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Under a name that is free.
+    /// Restores a dropped table into `schema`. The caller must have checked that `name` is unused.
     async fn bring_back(
         &mut self,
         dropped: Stored<DroppedTable>,
@@ -133,12 +138,13 @@ impl Step<'_> {
             last_auto_id,
             ..
         } = dropped.value;
-        // Should somebody else decide about it meanwhile, this is not committed.
+        // The commit fails if the table expires or is recovered concurrently.
         self.txn.require(dropped.key.clone(), Some(dropped.raw));
         self.txn.delete(dropped.key, Check::None)?;
         let dropped_as = std::mem::replace(&mut table.name, name);
         for key in std::mem::take(&mut table.foreign_keys).own {
-            // Rows of either side may have changed since.
+            // Foreign keys are not restored, because the parent or child rows may have changed since the
+            // drop.
             let note = Error::foreign_key_not_recovered(&key.name);
             self.job.warnings.push(JobWarning::of(&note));
         }
@@ -157,9 +163,11 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A database was created: marks the dropped tables of earlier databases with its name.
+    /// Sets `name_reused` on the retained tables of earlier databases named `name`. It is called when a
+    /// database is created.
     pub(super) async fn note_name_reused(&mut self, name: &Name) -> Result<()> {
-        // A database that is restored under its own name is the same one.
+        // A database that is recovered under its original name is the same database, so the name is not
+        // reused.
         if matches!(&self.job.statement, DdlStatement::RecoverDatabase { name: was, .. } if was.lower == name.lower)
         {
             return Ok(());
@@ -173,7 +181,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Returns the dropped tables that the job's user may recover: those that `job` dropped, or all.
+    /// Returns the dropped tables that the submitting user may recover. If `job` is given, only the tables
+    /// that it dropped are returned.
     async fn kept_tables(&self, job: Option<JobId>) -> Result<Vec<Stored<DroppedTable>>> {
         let now_ms = self.txn.start_ts().millis();
         let mut rows = Rows::new(self.txn.store().clone()).dropped_tables().await?;
@@ -206,7 +215,7 @@ impl Step<'_> {
 }
 
 impl Worker {
-    /// Schedules the data of the dropped tables that are due for deletion.
+    /// Stops retaining the dropped tables that `is_due` selects, and schedules their data for deletion.
     pub(super) async fn give_up_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
         for stored in self.rows.dropped_tables().await? {
             if !is_due(&stored.value) {
@@ -217,12 +226,13 @@ impl Worker {
             change.remove(&stored);
             for (n, range) in (0..).zip(whole_tables(stored.value.table.ids_in_keys())) {
                 let what = format!("table {id}");
-                // Tables and jobs are numbered together: no job has this number.
+                // Table and job ids come from the same sequence, so this key cannot collide with a job's
+                // ranges.
                 change.put(delete_range_key(id, n), encode(&DeleteRange { what, range })?);
             }
             match change.commit(&self.store, CommitOptions::default()).await {
                 Ok(_) => self.reap_soon(id),
-                // Recovered, or looked at again.
+                // Either the table was recovered concurrently, or the next pass retries.
                 Err(error) if error.class() == ErrorClass::Transient => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,5 +1,8 @@
-//! What a build will take: reckoned from what the store knows of its table, from a sample of the rows, and by how long the last builds
-//! took. Nothing rests on it but what people are told, which way the sort tries first, and the refusal of an import for which there is no room by far.
+//! Estimates the cost of a build from the store's region sizes, a sample of the rows and the timings of
+//! recent builds.
+//!
+//! Correctness does not depend on the estimate. It is used only for display, to choose the sort strategy that
+//! is tried first, and to reject an import that clearly exceeds the free disk space.
 
 use std::time::Duration;
 
@@ -20,76 +23,80 @@ use crate::error::{DdlError, Result};
 use crate::import::ImportInto;
 use crate::job::{BuildCost, Job};
 
-/// A build does not wait longer for being estimated.
+/// The maximum time for which a build waits for its estimate.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Nor for more rows to be counted; who asks beforehand does.
+/// The maximum number of rows counted for the estimate of a starting build. `COUNTED_ON_REQUEST` is the
+/// higher limit for EXPLAIN.
 const COUNTED_FOR_BUILDS: u64 = 20_000;
 pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 
-/// Fewer first rows say too little of the others to refuse an import for them.
+/// The minimum number of sampled rows needed to reject an import for its estimated size.
 const TELLING_ROWS: usize = 256;
-/// And of what they say so much is taken for sure.
+/// The fraction of an import's estimated size that is treated as a certain lower bound.
 const SURE_SHARE: f64 = 0.5;
 
-/// See the module.
+/// The estimated size, duration and resource needs of a build.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BuildEstimate {
     pub cost: BuildCost,
     pub rows_known: RowsKnown,
     pub indexes: Vec<EstimatedIndex>,
-    /// What is sorted goes through object storage.
+    /// Whether the sort uses object storage.
     pub through_storage: bool,
-    /// Why it is shuffled, or why not; `None`: there is no such choice.
+    /// An explanation of why the build uses the in-memory shuffle or not. It is `None` if the shuffle does
+    /// not apply to this build.
     pub way: Option<String>,
     pub(super) layout: Option<Layout>,
-    /// At most, on each node that works on it.
+    /// The peak memory use on each participating node.
     pub memory_bytes: u64,
-    /// Free room that it needs where rows are stored, and where it sorts.
+    /// The free disk space needed in the store and in the sort directory.
     pub disk_bytes: u64,
-    /// Subtasks at once, over all nodes.
+    /// The number of concurrent subtasks across all nodes.
     pub threads: u32,
-    /// How many builds tell how long it will take; 0: that is not known.
+    /// The number of earlier builds on which the estimated duration is based. 0 means that the duration is
+    /// unknown.
     pub builds: usize,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct EstimatedIndex {
-    /// `None`: rows that get another place, with all their entries.
+    /// The index name. `None` stands for copied or imported rows together with all their index entries.
     pub name: Option<String>,
     pub entries: u64,
-    /// Of keys and values, as they are written.
+    /// The total size of the keys and values as they are written to the store.
     pub bytes: u64,
-    /// By which share that may be off, for being of a sample.
+    /// The relative sampling error of `bytes`.
     pub error: f64,
-    /// What object storage has for each byte of it.
+    /// The compression ratio in object storage, as stored bytes per byte of entries.
     stored_share: f64,
 }
 
-/// Bytes are those of rows with all their entries.
+/// The estimated cost of an import. Byte counts include the rows and all their index entries.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportEstimate {
     pub build: BuildEstimate,
-    /// What the table has, which is written again.
+    /// The number of existing rows, which are copied into the shadow table.
     pub old_rows: u64,
     pub old_bytes: u64,
     pub new_rows: u64,
     pub new_bytes: u64,
-    /// With less room in the store it cannot come to its end, however well that packs.
+    /// A lower bound on the free space that the import needs in the store, allowing for compression.
     pub least_bytes: u64,
 }
 
-/// A table, or a partition, as the store knows it.
+/// The size of a table or partition according to the store's region statistics.
 struct Part {
     regions: Vec<Region>,
     stored: u64,
-    /// Of read-index.
+    /// The number of read-index subtasks.
     subtasks: u64,
-    /// Of rows that are made of files: these are a part, too.
+    /// The size of the rows produced from an import's files, which form a separate part.
     made_bytes: u64,
 }
 
 impl Worker {
-    /// For a build that begins: `None`, if that cannot be told soon.
+    /// Estimates a build that is about to start. Returns `None` if no estimate is available within
+    /// `PATIENCE`.
     pub(super) async fn estimate_of_build(&self, job: &Job) -> Option<BuildEstimate> {
         let view = self.catalog.view();
         let table = view
@@ -121,7 +128,8 @@ impl Worker {
         None
     }
 
-    /// Without rows there is nothing to ask the store for, and nobody waits for it.
+    /// Returns whether the store reports any rows for the table. An empty table is not estimated, which saves
+    /// the client the requests to the store.
     async fn has_rows(&self, table: &TableInfo) -> Result<bool> {
         for id in table.physical_ids() {
             let (start, end) = record_range(id);
@@ -133,7 +141,8 @@ impl Worker {
         Ok(false)
     }
 
-    /// Of the indexes that the job adds to `table`, and of the rows that it copies.
+    /// Estimates the cost of building the indexes that the job adds to `table`, and of copying rows. At most
+    /// `countable` rows are counted exactly.
     pub(super) async fn estimate(
         &self,
         job: &Job,
@@ -149,7 +158,7 @@ impl Worker {
         let mut estimate = self
             .measure(job, table, &parts, &indexes, &mut sample, countable)
             .await?;
-        // A table that one subtask reads is sorted by that.
+        // A table that a single subtask scans is sorted by that subtask, so it needs no shuffle.
         if let [part] = &parts[..]
             && part.subtasks > 1
             && !indexes.is_empty()
@@ -178,7 +187,7 @@ impl Worker {
         Ok(estimate)
     }
 
-    /// `Err`: why the build is not shuffled.
+    /// Plans the shuffle layout. An error contains the reason why the build cannot use the shuffle.
     fn layout(
         &self,
         job: &Job,
@@ -197,7 +206,8 @@ impl Worker {
         Layout::new(indexes, sorters, parts)
     }
 
-    /// Of an import in which `readers` subtasks make `times` as many rows of files as `first` has.
+    /// Estimates an import whose files contain `times` times as many rows as the sample `first`, and are read
+    /// by `readers` subtasks.
     pub(super) async fn estimate_import(
         &self,
         job: &Job,
@@ -285,7 +295,7 @@ impl Worker {
         Ok(parts)
     }
 
-    /// How much there is, by a sample that is empty so far.
+    /// Fills the empty `sample`, and extrapolates the number and size of all rows and entries from it.
     async fn measure(
         &self,
         job: &Job,
@@ -340,7 +350,8 @@ impl Worker {
         })
     }
 
-    /// From how much there is to what it takes.
+    /// Completes `estimate` by deriving the duration, memory, disk space and object storage traffic from the
+    /// data size.
     async fn reckon(
         &self,
         job: &Job,
@@ -366,7 +377,8 @@ impl Worker {
             estimate.cost.entries += index.entries;
             estimate.cost.bytes += index.bytes;
             let is_of_all_parts = indexes.get(at).is_none_or(|index| index.is_global());
-            // What is sorted by itself: its part of all, and who reads that.
+            // Each independently sorted unit has a fraction of the index's entries and a number of subtasks
+            // that scan it.
             let alone: Vec<(f64, u64)> = match is_of_all_parts || parts.len() == 1 {
                 true => vec![(1.0, subtasks)],
                 false => parts
@@ -401,14 +413,14 @@ impl Worker {
         if let Some(layout) = &estimate.layout {
             (sorted, ranges) = (Forecast::default(), layout.ranges.len() as u64);
         } else if job.statement.import().is_some_and(ImportInto::resolves) {
-            // All is written once more, to find what is left out.
+            // Resolving duplicate keys writes all the data to sorted runs a second time.
             sorted += sorted;
         }
         let cost = &mut estimate.cost;
         estimate.threads = workers.threads.min(subtasks.max(ranges) as u32).max(1);
         if through_storage {
             (cost.objects, cost.requests) = (sorted.objects, sorted.requests);
-            // There and back.
+            // Each byte is uploaded once and downloaded once.
             cost.object_bytes = 2 * sorted.stored_bytes;
         }
         let way = Way {
@@ -435,7 +447,8 @@ impl Worker {
 
     async fn workers(&self, job: &Job) -> Result<Workers> {
         let (scope, here) = (&job.reorg.target_scope, self.catalog.local_id());
-        // As the task will have it: runs on a disk of this node are out of the others' reach.
+        // As in `submit_backfill`, a local sort is pinned to this node, because other nodes cannot read its
+        // sorted runs.
         let only_here = !job.reorg.use_cloud_storage && !here.is_empty();
         let mut workers = Workers {
             nodes: 0,
@@ -457,7 +470,8 @@ impl Worker {
                 if !node.shuffles {
                     continue;
                 }
-                // What a node tells of itself is as old as its lease's last renewal.
+                // A node's published budget dates from its last lease renewal, so this node's current budget
+                // is used as a cap.
                 let own_bytes = self.backfill.config.memory.status().limit_bytes;
                 let budget_bytes = match node.health.build_budget_bytes {
                     told @ 1.. if node.id != self.catalog.node_id() => told.min(own_bytes),
@@ -471,7 +485,7 @@ impl Worker {
                     owner,
                     threads,
                     budget_bytes,
-                    // Of other builds each has about as much as this one.
+                    // Assumes that other builds use about as much memory on each node as on this one.
                     held_bytes: self.backfill.inboxes.held_bytes(),
                 });
             }

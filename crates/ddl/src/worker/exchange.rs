@@ -1,4 +1,5 @@
-//! EXCHANGE PARTITION: do the rows that come belong there? Both tables are locked, so nobody writes others meanwhile.
+//! Validates that the incoming rows of EXCHANGE PARTITION belong in the partition. Both tables are locked, so
+//! the rows cannot change during the check.
 
 use ilmenite_error::Error;
 use ilmenite_table::has_misplaced_row;
@@ -26,7 +27,8 @@ impl Worker {
         else {
             return Ok(());
         };
-        // Not before nobody writes them; but the locks may be its session's, so that it has none to take.
+        // The check must wait until the tables are locked. If the job's session already holds the locks, the
+        // job has none to take and can check immediately.
         if job.stage != Stage::Locked && !self.needed_locks(job, Action::Begin).await?.is_empty() {
             return Ok(());
         }
@@ -34,14 +36,14 @@ impl Worker {
         let table = view.table(&table.schema.lower, &table.table.lower);
         let with = view.table(&with.schema.lower, &with.table.lower);
         let (Some(table), Some(with)) = (table, with) else {
-            // The step says what is wrong.
+            // The step itself reports the missing table.
             return Ok(());
         };
-        // One whose definition cannot be read seems to have no partitions.
+        // A table whose definition cannot be decoded would appear to have no partitions.
         view.check_usable(table)?;
         view.check_usable(with)?;
         if !have_same_layout(table, with) {
-            // These rows are checked once they are converted.
+            // If the layouts differ, the rows are checked after they have been converted.
             return Ok(());
         }
         let of = table.partition.as_ref();

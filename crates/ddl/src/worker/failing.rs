@@ -1,4 +1,4 @@
-//! What becomes of a step that fails: another attempt within bounds, or the way back.
+//! Handles failed job steps, with bounded retries and then a rollback.
 
 use std::any::Any;
 use std::time::Duration;
@@ -18,17 +18,19 @@ use crate::ids::JobId;
 use crate::job::{Job, JobState, Stage};
 use crate::statement::JobWarning;
 
-/// Between looks at a row that cannot be read or written: the job is there until it can.
+/// The backoff for a job row that cannot be read or written. It is unlimited, because the job cannot end
+/// until its row is accessible.
 const UNREADABLE: RetryPolicy =
     RetryPolicy::endless(Duration::from_millis(200), Duration::from_millis(12_800));
 
-/// Can it still go back?
+/// Returns whether the job can still start a rollback.
 fn is_reversible(job: &Job) -> bool {
     !matches!(job.stage, Stage::Dropping | Stage::RollingBack | Stage::Finish) && !job.state.is_finished()
 }
 
 impl Worker {
-    /// What to do about a step's error. False: leave the job alone for now.
+    /// Handles a step's error by scheduling a retry or failing the job. Returns `false` if the driver should
+    /// exit.
     pub(super) async fn failed(
         &self,
         stored: &Stored<Job>,
@@ -46,7 +48,7 @@ impl Worker {
         let (mut next, action) = (job.clone(), Action::JobOnly);
         next.error_count += 1;
         match status {
-            // Kept in the job's row, if the store takes it just now.
+            // Recording the retry status in the job's row is best effort.
             Some(status) => {
                 let wait = status.next_try_ms.saturating_sub(failures.now_ms);
                 next.retry = Some(status);
@@ -63,8 +65,9 @@ impl Worker {
         }
     }
 
-    /// Transactions have outlasted `lock_wait_timeout`. What can go back does. What cannot, or is on its way already, goes on
-    /// as it must, and its client is told how it ends.
+    /// Handles transactions that have blocked the job for longer than `lock_wait_timeout`. A reversible job
+    /// is cancelled. A job that is irreversible or already rolling back continues in the background, and its
+    /// outcome is reported to the client immediately.
     pub(super) async fn outlasted(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<Job> {
         let mut next = stored.value.clone();
         next.retry = None;
@@ -76,7 +79,8 @@ impl Worker {
             _ if is_reversible(&next) => {
                 next.state = JobState::Cancelling;
                 next.error = Some(DdlError::LockWaitTimeout);
-                // Undone at once, unless indexes have to walk out: that takes until those transactions have ended.
+                // The rollback is immediate unless new indexes must be removed state by state. That has to
+                // wait for the blocking transactions, so the client gets its error early.
                 next.told = next.stage != Stage::Begin && !self.is_first_state(&next);
             }
             _ => {
@@ -91,7 +95,8 @@ impl Worker {
         self.write(stored, next, term, Action::JobOnly).await
     }
 
-    /// No further attempt: the way back, or to the history. False when stopped.
+    /// Fails the job without further retries, and backs off if the failure cannot be recorded. Returns
+    /// `false` if the worker is stopping.
     pub(super) async fn give_up(
         &self,
         stored: &Stored<Job>,
@@ -111,7 +116,8 @@ impl Worker {
         }
     }
 
-    /// The job has failed for good: straight to the history when nothing was done, else the way back.
+    /// Fails the job permanently. The job moves directly to the history if it has changed nothing, and
+    /// otherwise starts its rollback.
     pub(super) async fn fail(
         &self,
         stored: &Stored<Job>,
@@ -119,7 +125,8 @@ impl Worker {
         error: DdlError,
     ) -> StepResult<()> {
         let mut next = stored.value.clone();
-        // Whatever kept it from being cancelled: it goes back, and that is what was asked for.
+        // An error during a cancellation is reported as the cancellation, because the job rolls back as the
+        // user requested.
         let cancelled = next.state == JobState::Cancelling;
         let why = next
             .error
@@ -140,8 +147,8 @@ impl Worker {
         self.write(stored, next, term, action).await.map(|_| ())
     }
 
-    /// A failed attempt's status, if there is to be another. What cannot be undone is tried without end, but never in
-    /// silence.
+    /// Returns the retry status after a failed attempt, or `None` if the step must not be retried. A job that
+    /// cannot roll back (`endless`) is retried indefinitely, and its status always shows the error.
     async fn retry_status(
         &self,
         error: &DdlError,
@@ -157,7 +164,7 @@ impl Worker {
         let mut status = match next_retry(&self.retry, failures.last.as_ref(), &shown, now_ms) {
             Some(status) => status,
             None if endless => {
-                // Past its bounds: on at the slowest pace.
+                // The retry limits are exhausted, so retries continue at the maximum delay.
                 let (attempts, since_ms) = failures
                     .last
                     .as_ref()
@@ -177,7 +184,8 @@ impl Worker {
         Some(status)
     }
 
-    /// Waits after an error that nothing can be written about. False when stopped.
+    /// Backs off after an error that cannot be recorded in the job's row. Returns `false` if the worker is
+    /// stopping.
     pub(super) async fn back_off(
         &self,
         failures: &mut Failures,
@@ -195,7 +203,7 @@ impl Worker {
         }
     }
 
-    /// A step panicked: a bug, and the end of this job, but of nothing else.
+    /// Handles a panic in a step by failing the job with an internal error. Other jobs are unaffected.
     pub(super) async fn panicked(&self, id: JobId, term: &OwnerTerm, panic: Box<dyn Any + Send>) {
         let text = panic
             .downcast_ref::<&str>()
@@ -210,7 +218,8 @@ impl Worker {
             stored.value.stage,
             Stage::Dropping | Stage::RollingBack | Stage::Finish
         ) {
-            // Tried again by the next look at the queue, at the pace of its poll.
+            // The job cannot roll back, so the dispatcher will retry it. Sleeping limits the retries to one
+            // per poll interval.
             tokio::time::sleep(self.poll).await;
             return;
         }
@@ -226,16 +235,17 @@ impl Worker {
 #[derive(Default)]
 pub(super) struct Failures {
     last: Option<RetryStatus>,
-    /// The time of day of the first of them, and when that was by a clock that nobody sets.
+    /// The time of the first failure, both in Unix milliseconds and on the monotonic clock.
     first: Option<(u64, Instant)>,
-    /// When the last of them was looked at.
+    /// The time at which the last failure was handled, in Unix milliseconds.
     now_ms: u64,
-    /// Reads or writes of the row itself that failed in a row.
+    /// The number of consecutive failures to read or write the job's row.
     unreadable: u32,
 }
 
 impl Failures {
-    /// The time of day, to which no setting of the clock adds and from which none takes: retries are bounded in time.
+    /// Returns the current time in Unix milliseconds, advanced by the monotonic clock. Retries have a time
+    /// limit, which adjustments of the wall clock must not affect.
     fn now_ms(&mut self) -> u64 {
         let first = || (clock::wall_ms(), Instant::now());
         let (wall_ms, at) = *self.first.get_or_insert_with(first);

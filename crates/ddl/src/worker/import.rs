@@ -1,4 +1,4 @@
-//! The steps in which a table gets rows that others have made: see `import`.
+//! The job steps of IMPORT INTO. The crate's top-level `import` module describes the design.
 
 use ilmenite_catalog::{LockMode, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
@@ -14,8 +14,8 @@ use crate::import::{ImportInto, OnDuplicate, Remarks};
 use crate::job::{Job, Stage};
 use crate::statement::{JobWarning, TableName, Verify};
 
-/// All is read and ingested: the job keeps what was made, and says first of all how many rows were left out. An error where these
-/// are too many.
+/// Records the results of an import's read step in the job once all rows are ingested. The counts of skipped
+/// rows become the first warnings. Fails if more records were invalid than the import tolerates.
 pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     let is_in_turn = job.reorg.concurrency == 1;
     let Some(import) = job.statement.import_mut() else {
@@ -59,8 +59,9 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     Ok(())
 }
 
-/// Parts are numbered side by side: may a row have been given the number that one of another part has brought along? It would be
-/// left out for that, or put it out, though no file says so.
+/// Returns whether an AUTO_INCREMENT value generated in one file part may equal an explicit value in another,
+/// since the parts are numbered concurrently. One of the two rows would then be discarded as a duplicate,
+/// although the files contain no duplicate.
 fn numbers_may_meet(reads: &[ReadOutput]) -> bool {
     let parts = || reads.iter().map(|read| &read.remarks);
     let given = parts().filter_map(|part| part.first_auto_id).min();
@@ -69,8 +70,9 @@ fn numbers_may_meet(reads: &[ReadOutput]) -> bool {
     numbered.count() > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
 }
 
-/// The store has not what was made. Rows that went past the sort would explain that: two with one key, or numbered twice. Then the
-/// import begins anew, sorts all, and finds out.
+/// Restarts an import with a full sort if verification failed and presorted rows had bypassed the sort. Such
+/// rows can explain the mismatch, through a duplicate key or by being numbered twice, and the sort detects
+/// the cause. Returns whether the import restarts.
 pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
     let import = job.statement.import_mut();
     let trusted = import.is_some_and(|import| std::mem::take(&mut import.found.trusts_order));
@@ -84,7 +86,8 @@ pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
     trusted
 }
 
-/// An import in place begins anew from its first step, which has writers wait.
+/// Restarts an in-place import from its first step, this time with a shadow table and a lock that blocks
+/// writers.
 pub(super) fn begin_anew_without_writers(job: &mut Job, why: &str) {
     tracing::warn!(job = job.id, why, "the import begins anew, and writers wait");
     if let Some(import) = job.statement.import_mut() {
@@ -94,7 +97,8 @@ pub(super) fn begin_anew_without_writers(job: &mut Job, why: &str) {
     job.stage = Stage::Locked;
 }
 
-/// Nothing cascades from a row that is replaced. `with_rows`: the table's partitions, or itself, as far as they have rows.
+/// Rejects an import that could replace rows referenced by foreign keys, because an import performs no
+/// cascading actions. `with_rows` contains the ids of the table or its partitions that are not empty.
 pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows: &[TableId]) -> Result<()> {
     let is_referred_to = import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
     if import.on_duplicate == OnDuplicate::Replace && is_referred_to && !with_rows.is_empty() {
@@ -106,7 +110,8 @@ pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows:
 }
 
 impl Worker {
-    /// What the job has ingested in place and not published holds up nobody any more. Its tasks have ended.
+    /// Abandons the unpublished data that an in-place import has ingested, so that it no longer blocks other
+    /// transactions. The job's tasks must have ended.
     pub(super) async fn abandon_pending(&self, job: &Job) -> StepResult<()> {
         if let Some((ts, pending)) = job.pending_ts().zip(self.store.pending_ingests()) {
             pending.abandon(ts).await?;
@@ -114,7 +119,8 @@ impl Worker {
         Ok(())
     }
 
-    /// A LOAD DATA ends with its session: its client, who has seen no OK, will send it again.
+    /// Cancels a LOAD DATA job if the node of its session is gone. The client has received no OK and will
+    /// send the statement again.
     pub(super) async fn check_load_is_awaited(&self, job: &Job) -> StepResult<()> {
         let is_load = job
             .statement
@@ -141,7 +147,8 @@ impl Worker {
 }
 
 impl Step<'_> {
-    /// From now on nobody writes to the table, unless rows are added in place.
+    /// Performs an import's first step. From here on, writes to the table are blocked unless the import is in
+    /// place.
     pub(super) async fn begin_import(&mut self, import: &ImportInto) -> Result<()> {
         let (schema, table) = match &import.creates {
             Some(defined) => self.begin_table(&import.table, defined).await?,
@@ -151,7 +158,8 @@ impl Step<'_> {
             return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
         }
         self.check_conflicts_name(&schema).await?;
-        // A successor that fails goes at no cost, and a row that is replaced has entries to be deleted.
+        // LOAD DATA uses a shadow table because it can be discarded cheaply on failure. Replacing rows needs
+        // one because the old rows' index entries must be deleted.
         let in_place = self.txn.store().pending_ingests().is_some()
             && import.load_into.is_none()
             && import.on_duplicate != OnDuplicate::Replace
@@ -163,7 +171,8 @@ impl Step<'_> {
         let checks = !self.job.loose_foreign_keys;
         for key in &table.foreign_keys.own {
             match key.parent.map(|parent| parent.table) {
-                // What rows refer to stays, and nothing cascades.
+                // The read lock on the parent table preserves the referenced rows and prevents cascading
+                // actions.
                 Some(parent) if parent != table.id && checks => self.names.locks.need(parent, LockMode::Read),
                 _ if checks => {
                     return Err(DdlError::unsupported(
@@ -174,10 +183,11 @@ impl Step<'_> {
             }
         }
         if in_place {
-            // That is what finds the keys that rows have already.
+            // Only full verification detects imported keys that collide with existing rows.
             self.job.reorg.verify = Verify::Full;
         }
-        // A replica keeps what an attempt has ingested before it was given up, and nobody reads that back.
+        // Presorted rows may bypass the sort only if there is no replica. A replica would keep the data
+        // ingested by an abandoned attempt, and verification does not read replicas.
         let trusts_order = self.txn.store().exclusive()
             && self.txn.store().shipping().is_none()
             && self.job.reorg.verify == Verify::Full
@@ -194,7 +204,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The empty table whose successor will be `name`.
+    /// Creates the empty, hidden placeholder for a table that the import creates. Its shadow table is later
+    /// published as `name`.
     async fn begin_table(
         &mut self,
         name: &TableName,
@@ -209,14 +220,15 @@ impl Step<'_> {
             import.load_into = Some((table.id, table.update_ts));
             import.creates = Some(Box::new(table.clone()));
         }
-        // It is in nobody's way: no table's name ends with a blank.
+        // This name cannot collide, because user table names cannot end with a space.
         table.name = Name::new(format!("#import {} ", self.job.id));
         table.state = SchemaState::WriteOnly;
         self.names.create_table(self.txn, &schema, &table).await?;
         Ok((schema, table))
     }
 
-    /// Rows that an earlier import has captured are not lost, nor mixed with others.
+    /// Fails if the table for captured duplicate rows already exists, so that rows captured by an earlier
+    /// import are neither lost nor mixed with new ones.
     async fn check_conflicts_name(&mut self, schema: &SchemaInfo) -> Result<()> {
         let Some(name) = self.job.statement.import().and_then(ImportInto::conflicts_name) else {
             return Ok(());
@@ -228,7 +240,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Its partitions, or itself, as far as they have rows.
+    /// Returns the ids of the table or its partitions that are not empty.
     pub(super) async fn with_rows(&self, table: &TableInfo) -> Result<Vec<TableId>> {
         let mut ids = Vec::new();
         for id in table.physical_ids() {
@@ -238,7 +250,8 @@ impl Step<'_> {
         Ok(ids)
     }
 
-    /// The table that is to be filled. What an earlier round has begun to fill goes.
+    /// Prepares and returns the table that the import fills. Any table that an earlier round started to fill
+    /// is discarded.
     pub(super) async fn begin_filling(&mut self) -> Result<TableInfo> {
         self.give_up_filled().await?;
         let (schema, table) = self.own_table().await?;
@@ -259,14 +272,14 @@ impl Step<'_> {
         let with_rows = self.with_rows(&table).await?;
         if let Some(import) = self.job.statement.import_mut() {
             import.found.pending_ts = Some(self.job.snapshot);
-            // Their keys alone, to see which of the files' rows are left out.
+            // Only the keys of the existing rows are read, to determine which imported rows are duplicates.
             import.found.with_rows = if import.resolves() { with_rows } else { Vec::new() };
         }
         Ok(table)
     }
 
-    /// Creates another table of the same definition. It keeps the kind of row ids even if it is empty, because rows are
-    /// encoded by the existing table.
+    /// Creates the shadow table, with the same definition and new ids. It keeps the row id format even if the
+    /// table is empty, because imported rows are encoded according to the existing table.
     async fn begin_successor(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<TableInfo> {
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let created = self.job.statement.as_import()?.creates.as_deref();
@@ -288,7 +301,8 @@ impl Step<'_> {
         Ok(new)
     }
 
-    /// The tables that the job was to bring about go. The numbers that a successor's rows got are there to be given out again.
+    /// Discards the import's shadow table and its table of captured rows. The ids allocated to the shadow
+    /// table's rows become available again.
     async fn give_up_filled(&mut self) -> Result<()> {
         let successor = self.job.successor.take();
         let mut ids: Vec<TableId> = successor.iter().flat_map(|table| table.ids_in_keys()).collect();
@@ -301,12 +315,13 @@ impl Step<'_> {
             return Ok(());
         }
         let (schema, table) = self.own_table().await?;
-        // By that nodes know to forget the numbers that they hold.
+        // The new table version makes nodes discard their cached blocks of ids.
         self.names.update_table(self.txn, &schema, &table).await?;
         self.number_on(&schema, &table).await
     }
 
-    /// The table that a task of the job is about.
+    /// Returns the table on which the job's tasks operate: the shadow table if there is one, and otherwise
+    /// the job's table.
     pub(super) async fn table_built(&mut self) -> Result<TableInfo> {
         match &self.job.successor {
             Some(successor) => Ok((**successor).clone()),
@@ -314,16 +329,17 @@ impl Step<'_> {
         }
     }
 
-    /// The table that was filled is there instead of the other.
+    /// Publishes an import by replacing the original table with the filled shadow table.
     pub(super) async fn take_place(&mut self, mut new: TableInfo) -> Result<()> {
         let (schema, old) = self.own_table().await?;
-        // RECOVER TABLE BY JOB says no name, and so has not waited for a job that is to create one.
+        // The name is checked again, because RECOVER TABLE BY JOB names no table and so does not queue behind
+        // a job that creates one.
         let name = self.job.statement.as_import()?.table.clone();
         self.check_rename(&old, &name).await?;
         self.replace_table(&schema, &old, &mut new).await?;
         self.number_on(&schema, &new).await?;
         let captured = self.show_captured(&schema, &new).await?;
-        // So that it is analysed, should the task have left no statistics.
+        // Recording the row count triggers automatic ANALYZE in case the task produced no statistics.
         let entries = self.job.statement.as_import()?.found.made.entries;
         let rows = entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64);
         ilmenite_stats::written::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
@@ -331,20 +347,20 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// What was ingested in place is committed with this step.
+    /// Publishes an in-place import. The ingested rows commit atomically with this step.
     pub(super) async fn publish_in_place(&mut self) -> Result<()> {
         let (schema, table) = self.own_table().await?;
         self.show_captured(&schema, &table).await?;
         if self.job.reorg.ingested > 0 {
             self.txn.publish(self.job.snapshot);
         }
-        // So that it is analysed anew where these are many.
+        // Recording the row count triggers automatic ANALYZE if the import added many rows.
         ilmenite_stats::written::add(self.txn, table.id, self.job.row_count).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
 
-    /// The rows that were captured get their table, if there are any: how many.
+    /// Publishes the table of captured duplicate rows if any were captured, and returns their number.
     async fn show_captured(&mut self, schema: &SchemaInfo, filled: &TableInfo) -> Result<u64> {
         let import = self.job.statement.as_import()?;
         let (captured, last_id) = (import.found.captured, import.found.last_captured_id);
@@ -361,7 +377,8 @@ impl Step<'_> {
         Ok(captured)
     }
 
-    /// Further rows get numbers behind those there are, and behind those that the table had given out before.
+    /// Sets the table's AUTO_INCREMENT and row id counters above the existing rows, and above the values
+    /// allocated before the import.
     async fn number_on(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         let import = self.job.statement.import();
         let given_out = import.map_or(0, |import| import.found.last_auto_id);
@@ -374,7 +391,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The table stays as it was; one that was to be created goes.
+    /// Rolls back an import. An existing table is left unchanged, and a table that the import was creating is
+    /// dropped.
     pub(super) async fn give_up_import(&mut self) -> Result<()> {
         self.give_up_filled().await?;
         if self.job.statement.as_import()?.creates.is_some() {

@@ -1,4 +1,5 @@
-//! What an import would take, and what it would fail for, as far as the first rows of its files tell. Nothing is changed.
+//! Performs a dry run of an import. It estimates the cost and predicts failures from the first rows of the
+//! files, without changing anything.
 
 use std::collections::BTreeSet;
 
@@ -22,36 +23,40 @@ use crate::import::{FirstRows, ImportInto};
 use crate::job::Job;
 use crate::statement::JobRequest;
 
-/// Keys that the store is asked for at once.
+/// The number of keys looked up in one request to the store.
 const LOOKED_UP: usize = 256;
-/// What a key with its value takes beside their bytes, where each is held by itself.
+/// The memory overhead, in bytes, of a key-value pair whose key and value are allocated separately.
 const HELD_PAIR_BYTES: usize = 96;
 
-/// See the module.
+/// The result of an import's dry run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportPreview {
     pub table: TableId,
-    /// Rows would be added to the table itself, and others go on to write.
+    /// Whether the rows would be ingested into the existing table without blocking writers.
     pub in_place: bool,
     pub estimate: ImportEstimate,
-    /// Files that it leaves out: they are packed otherwise than the first, which tells nothing of them.
+    /// The number of files excluded from the estimate because they are compressed and the sampled first file
+    /// is not, or the reverse.
     pub unknown_files: usize,
-    /// The rows that it goes by; and of these, those with a unique key of a row of the table, or else of an earlier one.
+    /// The number of sampled rows. `conflicts_with_table` counts the sampled rows that share a unique key
+    /// with an existing row, and `conflicts_among` counts the remaining rows that share one with an earlier
+    /// sampled row.
     pub sampled: u64,
     pub conflicts_with_table: u64,
     pub conflicts_among: u64,
-    /// Where the store lies; `None`: it is not in this process.
+    /// The free space on the store's disk, or `None` if the store is not embedded in this process.
     pub free_bytes: Option<u64>,
-    /// What it would fail for.
+    /// The errors with which the import would fail.
     pub refusals: Vec<DdlError>,
 }
 
-/// What no two rows may have, of one of the first.
+/// A primary or unique key of one sampled row.
 struct UniqueKey {
     row: usize,
     key: Bytes,
     value: Bytes,
-    /// The table may have such an entry for a while when its row has gone with a partition.
+    /// Whether the key belongs to a global index, which can temporarily contain stale entries of dropped
+    /// partitions.
     is_global: bool,
 }
 
@@ -82,7 +87,7 @@ impl Worker {
         let with_rows = step.with_rows(&table).await?;
         let import = job.statement.as_import()?;
         check_replacing(import, &table, &with_rows)?;
-        // Others may be gone by the time that the import has its turn.
+        // Indexes that are not public may have been removed by the time the import runs.
         table.indexes.retain(|index| index.state == SchemaState::Public);
         table.kept_indexes.clear();
 
@@ -128,7 +133,8 @@ impl Worker {
         })
     }
 
-    /// `ts`: at which the table is read; `None`: it has no rows.
+    /// Counts the sampled rows that have a duplicate key. `ts` is the snapshot at which the table is read, or
+    /// `None` if the table is empty.
     async fn conflicts(
         &self,
         table: &TableInfo,
@@ -157,14 +163,15 @@ impl Worker {
                     conflicts.first = Some(duplicate_under(table, &unique.key, &unique.value)?);
                 }
             }
-            // An engine within the process never waits.
+            // Yields explicitly, because reads from the embedded store never yield.
             tokio::task::yield_now().await;
         }
         Ok(conflicts)
     }
 }
 
-/// No more than a sample of a table has, with all their entries: the more indexes, the fewer rows.
+/// Truncates `rows` to the row and byte limits of a table sample. Index entries count toward the byte limit,
+/// so a table with more indexes gets fewer rows.
 fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
     let mut copier = Copier::filling(table)?;
     let (mut sample, mut pairs, mut bytes) = (KvBatch::new(), KvBatch::new(), 0_usize);
@@ -172,7 +179,7 @@ fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
         sample.push(key, row);
         pairs.clear();
         copier.copy(table.id, row, decode_record_handle(key)?, &mut pairs)?;
-        // A row that fits into no partition makes nothing.
+        // A row that fits no partition produces no pairs, so its own size is counted.
         bytes += pairs.bytes().max(row.len()) + pairs.len() * HELD_PAIR_BYTES;
         if bytes as u64 > SAMPLE_BYTES {
             break;
@@ -181,7 +188,9 @@ fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
     Ok(sample)
 }
 
-/// How many times that share of the first file there is in the files that are packed as it is; and how many others there are.
+/// Returns the factor from the sample, which is the fraction `share` of the first file, to all comparable
+/// files, and the number of other files. A file is comparable if it and the first file are both compressed or
+/// both uncompressed.
 fn times_as_much(import: &ImportInto, share: f64) -> (f64, usize) {
     let Some(first) = import.first_file() else {
         return (0.0, 0);
@@ -196,8 +205,9 @@ fn times_as_much(import: &ImportInto, share: f64) -> (f64, usize) {
     (bytes as f64 / (first.bytes as f64 * share).max(1.0), others)
 }
 
-/// Those that will be as they are now, in the order of their rows: keys with a number in them that is yet to be given out are not. And
-/// the error of the first row that fits into no partition.
+/// Returns the unique keys of the sampled rows in row order, and the error for the first row that fits no
+/// partition. Keys that contain an AUTO_INCREMENT value still to be generated are omitted, because they will
+/// change.
 fn unique_keys(
     table: &TableInfo,
     rows: &KvBatch,

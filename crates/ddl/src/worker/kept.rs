@@ -1,4 +1,5 @@
-//! What is left of a change for an undo of it: what takes it back in the job's row, and dropped indexes that are kept.
+//! Records the information needed to undo a change: the inverse changes in the job's row, and the retained
+//! indexes and columns in the table.
 
 use ilmenite_catalog::{IndexId, SchemaInfo, TableInfo};
 use ilmenite_store::rows::encode;
@@ -12,7 +13,8 @@ use crate::schema::{keep_columns, keep_dropped, reversible};
 use crate::statement::{Reversible, TableName};
 
 impl Step<'_> {
-    /// The change has just been made to `table`.
+    /// Records how to undo the change that has just turned `before` into `table`, and retains the indexes and
+    /// columns that it drops.
     pub(super) fn keep_for_undo(
         &mut self,
         schema: &SchemaInfo,
@@ -52,14 +54,15 @@ impl Step<'_> {
         }
     }
 
-    /// Whatever becomes of the job, these indexes do not come back.
+    /// Releases all retained indexes of the table. They cannot be restored afterwards, even if the job rolls
+    /// back.
     pub(super) fn forget_all_kept(&mut self, table: &mut TableInfo) -> Result<()> {
         let before = table.clone();
         table.kept_indexes.clear();
         self.delete_forgotten(&before, table)
     }
 
-    /// Puts the keys of indexes down for deletion that were kept before, and are no more.
+    /// Schedules the data of the indexes that are retained in `before` but absent from `after` for deletion.
     pub(super) fn delete_forgotten(&mut self, before: &TableInfo, after: &TableInfo) -> Result<()> {
         let kept = before.kept_indexes.iter().map(|kept| kept.index.id);
         let gone: Vec<IndexId> = kept.filter(|id| after.index_by_id(*id).is_none()).collect();
@@ -68,7 +71,7 @@ impl Step<'_> {
 }
 
 impl Worker {
-    /// `job` goes to the history: if it has undone another, that one's row is to say so.
+    /// Marks the original job as undone in the history if `job`, which is finishing, is a successful undo.
     pub(super) async fn note_undone(&self, txn: &mut Transaction, job: &Job) -> Result<()> {
         if let (Some(id), JobState::Synced) = (job.statement.undoes(), job.state)
             && let Some(mut undone) = self.rows.history(id).await?

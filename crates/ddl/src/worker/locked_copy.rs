@@ -1,12 +1,13 @@
-//! Copies rows to new ids while their tables are locked against writers. Readers continue until the publish.
+//! Copies rows to new table ids while the source tables are locked against writers. Reads continue until the
+//! change is published.
 //!
-//! Two changes need this, because they give rows other keys or another layout:
+//! Two schema changes need this, because they give rows new keys or a new layout:
 //!
-//! - ADD COLUMN … AUTO_INCREMENT PRIMARY KEY, where the row ids cannot serve as the new values.
+//! - ADD COLUMN … AUTO_INCREMENT PRIMARY KEY, if the row ids cannot serve as the new values.
 //! - EXCHANGE PARTITION between tables with the same definition but different storage layouts.
 //!
-//! Nothing refers to the new ids before the publish. The copy therefore restarts from nothing after a failover, and
-//! after a pause, which releases the locks.
+//! Nothing refers to the new ids until the change is published. The copy therefore restarts from the
+//! beginning after a failover, and after a pause, which releases the locks.
 
 use bytes::Bytes;
 use ilmenite_catalog::{LockMode, OwnerTerm, TableId, TableInfo};
@@ -29,11 +30,12 @@ use crate::job::{Job, LockedCopy, Stage};
 use crate::schema::{SubJob, finished_table, forget_row_keys};
 use crate::statement::{DdlStatement, PartitionChange};
 
-/// A transaction of the copy is committed once it has this many bytes.
+/// The size at which a transaction of the copy is committed.
 const TRANSACTION_BYTES: usize = 1 << 20;
 
 impl Step<'_> {
-    /// Reserves one new id for each table, and has the job copy the rows before its publish.
+    /// Reserves a new id for each table in `locked`, and schedules the row copy that precedes the job's
+    /// publish step.
     pub(super) async fn plan_locked_copy(&mut self, locked: Vec<TableId>) -> Result<()> {
         let mut targets = Vec::with_capacity(locked.len());
         for _ in &locked {
@@ -47,7 +49,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Locks out writers. An earlier copy is void, because they may have written since.
+    /// Locks the source tables against writers. Any earlier copy is invalidated, because the tables may have
+    /// been written since.
     pub(super) async fn lock_for_copy(&mut self) -> Result<()> {
         let copy = self.job.locked_copy.as_mut();
         let copy = copy.ok_or_else(|| DdlError::bug("a lock for a job that copies no rows"))?;
@@ -58,7 +61,7 @@ impl Step<'_> {
     }
 }
 
-/// The snapshot, owner term and cancellation of one copy.
+/// The snapshot, owner term and cancellation token of one copy.
 struct Copying<'a> {
     worker: &'a Worker,
     ts: Timestamp,
@@ -67,7 +70,8 @@ struct Copying<'a> {
 }
 
 impl Worker {
-    /// Returns the action that comes before the publish of a job that copies rows, or `Publish` once they are copied.
+    /// Returns the job's next action before publishing, and performs the locked copy when it is due. Returns
+    /// `Publish` if no copy is needed or the copy is complete.
     pub(super) async fn copy_before_publish(
         &self,
         job: &mut Job,
@@ -87,7 +91,7 @@ impl Worker {
         self.store
             .delete_ranges(whole_tables(copy.targets.clone()))
             .await?;
-        // The open transaction keeps garbage collection away from the snapshot.
+        // The open transaction protects the snapshot from garbage collection.
         let snapshot = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let copying = Copying {
             worker: self,
@@ -127,7 +131,8 @@ impl Copying<'_> {
         Ok(TableInfo::clone(table))
     }
 
-    /// Gives the rows consecutive handles, in the order of their old ones. Returns their number.
+    /// Copies the rows with consecutive new handles, in the order of their old handles. Returns the number of
+    /// rows.
     async fn renumber(&self, job: &Job, table: TableId, target: TableId) -> Result<u64> {
         let mut new = finished_table(&self.table(table)?, job.leaves_key, &job.subjobs)?;
         new.id = target;
@@ -145,7 +150,8 @@ impl Copying<'_> {
         self.copy(table, &new, renumber).await
     }
 
-    /// Converts the partition's rows to the other table's layout, and the other way round. Returns their number.
+    /// Copies the partition's rows into the other table's layout, and the other table's rows into the
+    /// partition's layout. Returns the number of rows.
     async fn exchange(&self, job: &Job, tables: [TableId; 2], targets: [TableId; 2]) -> Result<u64> {
         let DdlStatement::AlterPartitions {
             change: PartitionChange::Exchange {
@@ -165,7 +171,7 @@ impl Copying<'_> {
             ((&other, other.id), (&table, targets[0])),
             ((&table, id), (&other, targets[1])),
         ] {
-            // Without its partitioning, the table stands for the one new partition.
+            // The new partition is treated as an unpartitioned table with the same definition.
             let to = TableInfo {
                 id: target,
                 partition: None,
@@ -185,8 +191,9 @@ impl Copying<'_> {
         self.check_not_interrupted().map(|()| rows)
     }
 
-    /// Writes each row of the table or partition `source`, with its index entries, into `to`, and verifies the result.
-    /// `convert` gets a row, its handle and its ordinal from 0. It fills in the new row and returns the new handle.
+    /// Writes each row of the table or partition `source`, with its index entries, into `to`, and verifies
+    /// the result. `convert` receives a row, its handle and its zero-based position. It fills in the new row
+    /// and returns the new handle.
     async fn copy(
         &self,
         source: TableId,
@@ -213,7 +220,7 @@ impl Copying<'_> {
         Ok(rows)
     }
 
-    /// Commits the pairs and clears them. The term fences out a former owner.
+    /// Commits the pairs and clears them. The check of the owner's term fences out a former owner.
     async fn write(&self, pairs: &mut KvBatch) -> Result<()> {
         self.check_not_interrupted()?;
         let mut txn = Transaction::begin(&self.worker.store, TxnMode::Optimistic).await?;

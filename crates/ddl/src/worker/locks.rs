@@ -1,7 +1,8 @@
-//! Locks of whole tables inside one step of a job: which the step needs, and what becomes of those there are.
+//! Tracks the table locks that a job step needs, and updates the existing locks.
 //!
-//! A job that needs a table for itself locks it in a step of its own, and waits for whoever uses it already. Then it does
-//! what it is for, and lets go in the same step; LOCK TABLES passes its locks to the session instead.
+//! A job that needs a table lock takes it in a separate step, and waits for the transactions that already use
+//! the table. The next step makes the change and releases the lock atomically. LOCK TABLES transfers its
+//! locks to the session instead of releasing them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +22,13 @@ pub(super) struct Locks {
     view: Arc<SchemaView>,
     job: LockHolder,
     session: Option<LockHolder>,
-    /// To be locked before this step may be made.
+    /// The locks that must still be taken before this step can commit.
     needed: Vec<(TableId, LockMode)>,
-    /// Who gets what the job has locked, once this step is made.
+    /// The holder that inherits the job's locks when this step commits.
     heir: Option<LockHolder>,
-    /// Tables that went, with what stands under their names instead.
+    /// The tables that this step removes, each with the table that replaces it, if any.
     gone: Vec<(TableId, Option<TableId>)>,
-    /// Locked by this step: whoever uses them is waited for.
+    /// The tables locked by this step. The job must wait for the transactions that use them.
     taken: Vec<TableId>,
     changed: bool,
 }
@@ -54,7 +55,7 @@ impl Locks {
         self.needed
     }
 
-    /// The step may only be made while the job, or its session, holds such a lock.
+    /// Declares that the step requires the job or its session to hold a lock of at least `mode` on `table`.
     pub(super) fn need(&mut self, table: TableId, mode: LockMode) {
         let holds = |lock: &TableLock| {
             lock.mode >= mode
@@ -72,21 +73,23 @@ impl Locks {
         }
     }
 
-    /// What the job has locked is the session's from here on.
+    /// Transfers the job's locks to its session when the step commits.
     pub(super) fn pass_to_session(&mut self) {
         self.heir = self.session.clone();
     }
 
     pub(super) fn table_gone(&mut self, table: TableId, successor: Option<TableId>) {
-        // Of a table that is emptied, its end is told before its successor.
+        // TRUNCATE reports a table as dropped before it reports the replacement, so the later call wins.
         self.gone.retain(|(known, _)| *known != table);
         self.gone.push((table, successor));
     }
 
-    /// From the next version on nobody else begins to use these tables so.
+    /// Takes locks for the job. From the next schema version on, other sessions cannot start a conflicting
+    /// access to these tables.
     pub(super) async fn take(&mut self, txn: &mut Transaction, tables: &[(TableId, LockMode)]) -> Result<()> {
         let job = self.job.clone();
-        // What it holds from an earlier step it has relied on.
+        // The job has relied on the locks from its earlier steps, so those locks must no longer yield to
+        // writers.
         self.change_each(txn, |lock| lock.writers_gone |= lock.holders.contains(&job))
             .await?;
         let mut meta = Meta::new(txn);
@@ -98,8 +101,8 @@ impl Locks {
                 holders: Vec::new(),
                 writers_gone: false,
             });
-            // Jobs wait in the queue until they may have the locks they need. One that has a table to read may come to need
-            // it for itself.
+            // A job stays queued until its locks are available, so a conflict here is a bug. A job may
+            // upgrade its own read lock to a write lock.
             if lock.holders == [job.clone()] {
                 lock.mode = mode;
             } else if !lock.holders.is_empty() && lock.mode.max(mode) == LockMode::Write {
@@ -122,7 +125,7 @@ impl Locks {
         Ok(())
     }
 
-    /// What a session holds is free again; `all`: its lock of all tables, too.
+    /// Releases a session's table locks. Its global read lock is released only if `all` is set.
     pub(super) async fn release(
         &mut self,
         txn: &mut Transaction,
@@ -138,7 +141,8 @@ impl Locks {
         .await
     }
 
-    /// The step is made: the job lets go, and locks follow what became of their tables.
+    /// Releases or transfers the job's locks at the end of a step. Locks on a replaced table move to its
+    /// replacement, and locks on a dropped table are removed.
     pub(super) async fn settle(&mut self, txn: &mut Transaction) -> Result<()> {
         let (job, heir, gone) = (self.job.clone(), self.heir.take(), std::mem::take(&mut self.gone));
         self.change_each(txn, |lock| {
@@ -157,7 +161,7 @@ impl Locks {
         .await
     }
 
-    /// The job lets others read what it has locked.
+    /// Downgrades the job's locks to read locks.
     async fn keep_to_read(&mut self, txn: &mut Transaction) -> Result<()> {
         let job = self.job.clone();
         self.change_each(txn, |lock| {
@@ -185,14 +189,16 @@ impl Locks {
         Ok(())
     }
 
-    /// The tables whose users are waited for; `None`: no lock was changed.
+    /// Returns the newly locked tables, whose transactions the job must wait for, or `None` if no lock
+    /// changed.
     pub(super) fn finish(self) -> Option<Vec<TableId>> {
         (self.changed || !self.taken.is_empty()).then_some(self.taken)
     }
 }
 
 impl Step<'_> {
-    /// Locks what the next step needs. The job stands where it stood, and waits for whoever uses the tables already.
+    /// Takes the locks that the next step needs. The job makes no other progress in this step, and then waits
+    /// for the transactions that already use the tables.
     pub(super) async fn lock(&mut self, tables: &[(TableId, LockMode)]) -> Result<()> {
         self.names.locks.take(self.txn, tables).await?;
         if self.job.stage == Stage::Begin {
@@ -202,8 +208,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The step is made: what the job has locked is free again. It keeps its locks while only its row changes, but not
-    /// through a pause. An import has the table to read until it ends.
+    /// Releases the job's locks at the end of a step. The locks are kept across steps that update only the
+    /// job's row, but not across a pause. An import keeps at least a read lock until it ends.
     pub(super) async fn settle_locks(&mut self, action: Action) -> Result<()> {
         if self.job.statement.imports() && !self.job.state.is_finished() {
             let is_paused = self.job.state == JobState::Paused;
@@ -219,7 +225,7 @@ impl Step<'_> {
         self.names.locks.settle(self.txn).await
     }
 
-    /// The job's first step, of one that changes no table but who may use which.
+    /// Performs the first step of a job that changes only table locks or the read-only mode.
     pub(super) async fn change_locks(&mut self) -> Result<()> {
         match self.job.statement.clone() {
             DdlStatement::LockTables { tables } => {
@@ -237,7 +243,7 @@ impl Step<'_> {
                 self.names.locks.release(self.txn, session, all).await?;
             }
             DdlStatement::SetReadOnly { read_only } => {
-                // Whoever writes already is waited for, and nobody else begins to.
+                // The global read lock waits for running writers and blocks new ones.
                 if read_only != ReadOnly::Off {
                     self.names.locks.need(ALL_TABLES, LockMode::Read);
                 }
@@ -249,7 +255,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Its session looked before it was queued; the server may have become read-only since.
+    /// Fails if the server's read-only mode forbids the job. The session checked this before queueing the
+    /// job, but the mode may have changed since.
     pub(super) fn check_read_only(&self) -> Result<()> {
         let Some(option) = self.job.forbidden_by(self.names.locks.read_only()) else {
             return Ok(());

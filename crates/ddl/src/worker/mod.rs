@@ -1,10 +1,11 @@
-//! The worker: on the node that is owner, takes every job one step further, again and again, until it is in the history.
+//! Runs DDL jobs on the owner node, advancing each job step by step until it moves to the history.
 //!
-//! One table's (or database's) jobs run in the order of their ids, those of different tables side by side. A step is
-//! one transaction (`step`) that holds only while the owner's term lasts and the job's row is as it was read; after it
-//! the worker waits until every node has the new schema version (`drive`). So any node can take over between any two
-//! steps, and a late owner changes nothing. Woken when something happens here; a poll is the safety net for what
-//! happens on other nodes.
+//! Jobs on the same table or database run in id order, and jobs on different tables run concurrently. Each
+//! step is one transaction (see `step`), which commits only if the owner's term is still valid and the job's
+//! row is unchanged. After a step, the worker waits until every node has the new schema version (see
+//! `drive`). Any node can therefore take over between two steps, and a former owner cannot change anything.
+//!
+//! Notifications wake the worker, and polling is the fallback for changes made on other nodes.
 
 mod alter;
 mod build;
@@ -62,11 +63,12 @@ use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::job::{Job, JobState, Rows, Stage};
 
-/// Jobs that build no index, and jobs that do, at work at once.
+/// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs
+/// that scan or write rows.
 const MAX_GENERAL_JOBS: usize = 10;
 const MAX_REORG_JOBS: usize = 10;
 
-/// What works on jobs on one node, and what its face shows of that.
+/// A node's DDL worker, with the state that it shares with the public API.
 pub(crate) struct Worker {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
@@ -76,46 +78,48 @@ pub(crate) struct Worker {
     pub rows: Rows,
     pub retry: RetryPolicy,
     pub poll: Duration,
-    /// How long a paused build keeps its snapshot, and garbage collection held at it.
+    /// How long a paused build retains its snapshot and the garbage collection hold on it.
     pub pause_hold: Duration,
-    /// Rings when jobs were changed on this node: dispatch and waiters look again.
+    /// Signalled when this node changes a job, to wake the dispatcher and waiting clients.
     pub changed: Notifier,
-    /// Rings when this node has done with a job: what it has left can go.
+    /// Signalled when this node stops driving a job, to wake the background cleanup.
     pub ended: Notifier,
-    /// The ids under which ranges may be put down for deletion.
+    /// The job and table ids that may have key ranges scheduled for deletion.
     pub to_reap: Mutex<BTreeSet<JobId>>,
     pub stop: CancellationToken,
-    /// Jobs at work on this node.
+    /// The jobs that this node is currently driving.
     pub live: Mutex<BTreeMap<JobId, Arc<Live>>>,
-    /// For each table the version of it (`update_ts`) that is known to be everywhere.
+    /// The version (`update_ts`) of each table that all nodes are known to have loaded.
     pub synced: Mutex<BTreeMap<TableId, u64>>,
-    /// Schema versions are given out one at a time: jobs of different tables queue here instead of colliding there.
+    /// Serializes the steps of different jobs. Schema versions are allocated one at a time, so concurrent
+    /// steps would conflict in the store.
     pub version_lock: tokio::sync::Mutex<()>,
 }
 
-/// A job at work on this node.
+/// The in-memory handle of a job that this node is driving.
 #[derive(Default)]
 pub(crate) struct Live {
     interrupt: Mutex<CancellationToken>,
     pub status: Mutex<LiveStatus>,
 }
 
-/// What only the node that works on a job knows of it at this moment.
+/// The transient status of a job, known only to the node that drives it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LiveStatus {
-    /// The state in which the driver found the job's row last.
+    /// The job state that the driver last read from the job's row.
     pub seen: JobState,
-    /// Whom the job's wait is for.
+    /// The transactions and nodes that the job is waiting for.
     pub blockers: Vec<ilmenite_catalog::Blocker>,
 }
 
 impl Live {
-    /// Makes the driver look at the job's row again, whatever it waits for.
+    /// Interrupts the driver's current wait, so that it reads the job's row again.
     pub(crate) fn interrupt(&self) {
         self.interrupt.lock().cancel();
     }
 
-    /// A token for the waits of the next round. Taken before the row is read, so that no interrupt is missed.
+    /// Returns a fresh interrupt token for the driver's next iteration. It must be called before the job's
+    /// row is read, so that no interrupt is missed.
     fn arm(&self) -> CancellationToken {
         let token = CancellationToken::new();
         *self.interrupt.lock() = token.clone();
@@ -136,7 +140,7 @@ impl Worker {
         self.notify();
     }
 
-    /// Runs until stopped: dispatches while this node is the owner.
+    /// Dispatches jobs whenever this node is the owner, until the worker stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         let mut owner = self.catalog.owner_changed();
@@ -157,11 +161,11 @@ impl Worker {
         }
     }
 
-    /// Starts every job that may run now.
+    /// Starts every job that is ready to run.
     async fn dispatch(self: &Arc<Self>, term: &OwnerTerm) -> Result<()> {
         let jobs = self.rows.jobs().await?;
         let mut running: BTreeSet<JobId> = self.live.lock().keys().copied().collect();
-        // Only what waits asks for the time.
+        // A timestamp is fetched only if some job is waiting or has a time window.
         let has_no_window = |job: &Job| running.contains(&job.id) && job.reorg.window.is_empty();
         let now = match jobs.iter().all(|job| has_no_window(&job.value)) {
             true => Timestamp::ZERO,
@@ -170,8 +174,8 @@ impl Worker {
         for stored in &jobs {
             let job = &stored.value;
             if running.contains(&job.id) {
-                // Told on another node, perhaps. Its driver is interrupted once: while it does what it was told, it may
-                // have to wait before it tries again.
+                // The cancel or pause command may have come from another node. The driver is interrupted only
+                // once, so that it can still back off between retries while it carries out the command.
                 if matches!(job.state, JobState::Cancelling | JobState::Pausing) {
                     self.interrupt_unless_seen(job.id, job.state);
                 } else if job.waits_for_window(now).is_some()
@@ -184,7 +188,7 @@ impl Worker {
             if job.state == JobState::Paused && job.goes_on_at_ms > 0 && job.goes_on_at_ms <= now.millis() {
                 let mut next = job.clone();
                 next.go_on(now);
-                // Somebody else may have changed it: then the next look sees.
+                // If the row was changed concurrently, the next dispatch sees the change.
                 self.rows
                     .replace(stored, &next, self.catalog.commit_options()?)
                     .await?;
@@ -194,13 +198,14 @@ impl Worker {
             if job.is_postponed() || (job.state == JobState::Paused && !self.pause_is_over(job, now)) {
                 continue;
             }
-            // A queued job that is to be cancelled or paused touches nothing but its own row.
+            // Cancelling or pausing a job that has not started changes only the job's own row, so it need not
+            // wait in the queue.
             let untouched =
                 job.stage == Stage::Begin && matches!(job.state, JobState::Cancelling | JobState::Pausing);
             if !untouched {
                 let view = self.catalog.view();
                 let waits_for = |other: &Job| {
-                    // Begun in this moment, its row may not say so yet.
+                    // The other job may have just started, before its row shows that.
                     (running.contains(&other.id) && job.conflicts_with(other)) || job.waits_for(other, &view)
                 };
                 if !job.lockers(&view).is_empty()
@@ -212,7 +217,8 @@ impl Worker {
                     }
                     continue;
                 }
-                // What is on its way out frees what others wait for: it needs no room of its own.
+                // Jobs that unlock tables, pause, cancel or roll back are exempt from the concurrency limit,
+                // because they release resources that other jobs wait for.
                 let leaves = job.statement.unlocks()
                     || matches!(
                         job.state,
@@ -235,13 +241,14 @@ impl Worker {
         Ok(())
     }
 
-    /// The jobs before it, or locks, have outlasted its `lock_wait_timeout`.
+    /// Cancels a queued job that has waited for earlier jobs or table locks longer than its
+    /// `lock_wait_timeout`.
     async fn leave_queue(&self, stored: &Stored<Job>) -> Result<()> {
         let mut next = stored.value.clone();
         next.state = JobState::Cancelling;
         next.error = Some(DdlError::LockWaitTimeout);
         let options = self.catalog.commit_options()?;
-        // Somebody else may have changed it: then the next look sees.
+        // If the row was changed concurrently, the next dispatch sees the change.
         self.rows.replace(stored, &next, options).await?;
         self.notify();
         Ok(())
@@ -255,24 +262,28 @@ impl Worker {
         }
     }
 
-    /// A build paused so long that its snapshot is given up. One that waits for its window keeps it: it would never come to its end.
+    /// Returns whether a build has been paused so long that its snapshot must be released. A build that waits
+    /// for its time window keeps the snapshot, because it would otherwise restart in every window and never
+    /// finish.
     fn pause_is_over(&self, job: &Job, now: Timestamp) -> bool {
         let is_long = job.paused_ts.0 != 0 && job.paused_ts.plus(self.pause_hold) < now;
         match job.snapshot {
-            // It was given up, and what is pending at it may not be yet.
+            // The snapshot is already released, but an import's unpublished ingestion at that snapshot may
+            // still have to be abandoned.
             Timestamp::ZERO => job.pending_ts().is_some(),
             _ => job.goes_on_at_ms == 0 && is_long,
         }
     }
 
-    /// `untouched`: out of turn, for what concerns nothing but its own row.
+    /// Spawns the driver of a job. `untouched` means that the job bypasses the queue order, only to be paused
+    /// or cancelled before its first step.
     fn start(self: &Arc<Self>, id: JobId, term: OwnerTerm, untouched: bool) {
         let live = Arc::new(Live::default());
         self.live.lock().insert(id, live.clone());
         let worker = self.clone();
         tokio::spawn(async move {
             let driver = worker.clone();
-            // A task of its own, so that a panic ends this job's step and nothing else.
+            // The driver runs in a separate task, so that a panic affects only this job's step.
             let driven = {
                 let term = term.clone();
                 tokio::spawn(async move { driver.drive(id, term, &live, untouched).await }).await

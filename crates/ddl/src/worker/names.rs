@@ -1,5 +1,6 @@
-//! Schemas and tables inside one step: found by name or id as this transaction leaves them, written, and summed up in
-//! the schema version's diff.
+//! Provides access to the catalog within one job step. It looks up databases and tables by name or id,
+//! including the step's own uncommitted changes, writes them, and collects the changes into the diff of the
+//! new schema version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +20,17 @@ use crate::job::Job;
 use crate::schema::SubJob;
 use crate::statement::AlterAction;
 
-/// What a step changed, and where names lead.
+/// The catalog as one job step sees it, with the changes that the step has made.
 ///
-/// Names are looked up in this node's view, objects then read by id in the transaction. The view is as new as it must
-/// be: jobs that share a name run one after another, and each is over only when every node has loaded what it did.
+/// Names are resolved in this node's cached schema view, and objects are then read by id in the transaction.
+/// The view is recent enough, because jobs that share a name run serially and each finishes only after every
+/// node has loaded its changes.
 pub(super) struct Names {
     view: Arc<SchemaView>,
-    /// Tables as this step has last written them; `None`: dropped.
+    /// The latest definition of each table that this step has written. `None` marks a dropped table.
     tables: BTreeMap<TableId, Option<(SchemaId, TableInfo)>>,
     changes: Vec<AffectedTable>,
-    /// Auto-increment counters were set.
+    /// Whether this step has changed an AUTO_INCREMENT or row id counter.
     auto_ids: bool,
     pub locks: Locks,
 }
@@ -49,7 +51,7 @@ impl Names {
         Ok(Meta::new(txn).alloc_global_ids(1).await?)
     }
 
-    /// Gives a new table its id, and its partitions theirs.
+    /// Allocates new ids for a table and all its partitions.
     pub(super) async fn number(&self, txn: &mut Transaction, table: &mut TableInfo) -> Result<()> {
         table.id = self.new_id(txn).await?;
         for one in table.partition.iter_mut().flat_map(|of| &mut of.definitions) {
@@ -58,7 +60,7 @@ impl Names {
         self.number_partitions(txn, table).await
     }
 
-    /// The same for partitions that have none.
+    /// Allocates ids for the table's partitions that have none.
     pub(super) async fn number_partitions(&self, txn: &mut Transaction, table: &mut TableInfo) -> Result<()> {
         let definitions = table.partition.iter_mut().flat_map(|of| &mut of.definitions);
         let new: Vec<_> = definitions.filter(|one| one.id == 0).collect();
@@ -101,7 +103,7 @@ impl Names {
             return Ok(None);
         };
         if self.tables.contains_key(&id) {
-            // Dropped, or it bears another name now.
+            // This step has dropped or renamed the table.
             return Ok(None);
         }
         let table = self.table_by_id(txn, schema.id, id).await?;
@@ -124,7 +126,8 @@ impl Names {
         Ok(table)
     }
 
-    /// By id alone, in whichever schema it is by now; `None`: it is gone.
+    /// Looks up a table by id in the database that currently contains it. Returns `None` if the table was
+    /// dropped.
     pub(super) async fn find_by_id(
         &self,
         txn: &mut Transaction,
@@ -140,7 +143,7 @@ impl Names {
         Ok(schema.zip(table))
     }
 
-    /// Has another table of the schema a foreign key of this name?
+    /// Returns whether a table in `schema` other than `table` has a foreign key named `name`.
     pub(super) fn has_foreign_key(&self, schema: SchemaId, table: TableId, name: &Name) -> bool {
         let has_it = |other: &TableInfo| {
             let mut keys = other.foreign_keys.own.iter();
@@ -151,13 +154,14 @@ impl Names {
             || self.written(schema).any(has_it)
     }
 
-    /// The tables that this step has written, and leaves in the schema.
+    /// Returns the tables in `schema` that this step has written and not dropped.
     fn written(&self, schema: SchemaId) -> impl Iterator<Item = &TableInfo> {
         let left = self.tables.values().flatten();
         left.filter(move |(of, _)| *of == schema).map(|(_, table)| table)
     }
 
-    /// Tables with a foreign key that refers to a table of this name, of which there was none.
+    /// Returns the tables that have a foreign key referencing the given table name. It is used when a table
+    /// takes a name that was unused.
     pub(super) fn waiting_for(&self, schema: &Name, table: &Name) -> Vec<TableId> {
         let mut waiting: Vec<TableId> = self
             .view
@@ -195,14 +199,15 @@ impl Names {
         Ok(())
     }
 
-    /// Its tables must have been dropped before.
+    /// Drops a database. Its tables must already have been dropped.
     pub(super) async fn drop_schema(&mut self, txn: &mut Transaction, id: SchemaId) -> Result<()> {
         Meta::new(txn).delete_schema(id)?;
         self.schema_changed(id);
         Ok(())
     }
 
-    /// The schema as a whole is what nodes load first.
+    /// Records a database-level change at the front of the diff, so that nodes load it before the table
+    /// changes.
     fn schema_changed(&mut self, schema_id: SchemaId) {
         self.changes.insert(
             0,
@@ -221,7 +226,8 @@ impl Names {
     ) -> Result<()> {
         let mut table = table.clone();
         if table.view.is_none() {
-            // To a snapshot from before it is not an empty table: under its name there was another one, or none.
+            // An older snapshot must not see this table as empty, because at that snapshot the name referred
+            // to another table or to none.
             table.rows_since = txn.start_ts().0;
         }
         let table = &table;
@@ -254,7 +260,7 @@ impl Names {
         schema: &SchemaInfo,
         table: &TableInfo,
     ) -> Result<()> {
-        // Its name will stand for something else, or for nothing.
+        // An exclusive lock is needed because the name will refer to another table or to none.
         self.locks.need(table.id, LockMode::Write);
         self.locks.table_gone(table.id, None);
         Meta::new(txn).delete_table(schema.id, table.id)?;
@@ -274,7 +280,7 @@ impl Names {
         table.update_ts = txn.start_ts().0;
         let mut meta = Meta::new(txn);
         if from.id != to.id {
-            // The counters of automatic ids go with it.
+            // The AUTO_INCREMENT and row id counters move with the table.
             meta.move_counters(from.id, to.id, table.id).await?;
             meta.delete_table(from.id, table.id)?;
         }
@@ -284,8 +290,8 @@ impl Names {
         Ok(())
     }
 
-    /// Applies what a published ALTER TABLE means for the table's automatic ids. Writers are waited for wherever their
-    /// rows could have ids that the counter is not beyond.
+    /// Updates the table's AUTO_INCREMENT counter when an ALTER TABLE is published. It requires an exclusive
+    /// lock whenever concurrent writers could insert values above the new counter.
     pub(super) async fn alter_auto_ids(
         &mut self,
         txn: &mut Transaction,
@@ -318,14 +324,14 @@ impl Names {
         if is_moved || asked.is_some_and(|asked| asked < last) {
             self.locks.need(before.id, LockMode::Write);
         }
-        // Setting the counter also discards the blocks of ids that nodes have cached, which may lie below the values of
-        // the column that has AUTO_INCREMENT now.
+        // Setting the counter also discards the blocks of ids that nodes have cached, which may be below the
+        // existing values of the new AUTO_INCREMENT column.
         let given_out = asked.unwrap_or(if was.is_some() { last } else { 0 });
         self.set_auto_id(txn, schema, table, Some(given_out)).await
     }
 
-    /// The next AUTO_INCREMENT value will follow `given_out`, or the greatest there is. Without the first it is only made sure of the
-    /// second.
+    /// Sets the AUTO_INCREMENT counter to the greater of `given_out` and the largest existing value. If
+    /// `given_out` is `None`, the counter is only raised to the largest existing value.
     pub(super) async fn set_auto_id(
         &mut self,
         txn: &mut Transaction,
@@ -344,7 +350,8 @@ impl Names {
         Ok(())
     }
 
-    /// Rows have come to the table, or to a partition of it, which has this id: row ids go on behind theirs.
+    /// Raises the table's row id counter above the rows stored under `id`, the table or partition that has
+    /// just received rows.
     pub(super) async fn follow_rows(
         &mut self,
         txn: &mut Transaction,
@@ -365,8 +372,10 @@ impl Names {
         Ok(())
     }
 
-    /// Where rows of two of these partitions may have the same row id: the greatest of them all. There is room then for as many more
-    /// as each partition could have, and new rows come behind those.
+    /// Prepares to renumber rows if two of the partitions may contain the same row id, which can happen after
+    /// EXCHANGE PARTITION. It reserves a separate id range for each partition by raising the row id counter,
+    /// and returns the size of each range (the previous counter value). Returns `None` if row ids cannot
+    /// collide.
     pub(super) async fn part_row_ids(
         &mut self,
         txn: &mut Transaction,
@@ -417,7 +426,8 @@ impl Names {
         });
     }
 
-    /// Makes the step's changes a schema version. Nothing changed: no version.
+    /// Writes the step's changes as a new schema version, and returns the version and the tables to wait for.
+    /// Returns `None` if nothing changed.
     pub(super) async fn finish(
         self,
         txn: &mut Transaction,
@@ -428,7 +438,7 @@ impl Names {
         let mut changes = self.changes.into_iter();
         let first = match changes.next() {
             Some(first) => first,
-            // Locks alone change no table.
+            // A step that changes only locks still needs a version, but affects no table.
             None if locked.is_some() => AffectedTable::default(),
             None => return Ok(None),
         };

@@ -1,8 +1,9 @@
-//! Puts the foreign keys of an ALTER TABLE into force, so that the existing rows can be validated.
+//! Starts enforcing the foreign keys that an ALTER TABLE adds, so that the existing rows can be validated.
 //!
-//! A foreign key needs its columns and an index on them. If the same job builds indexes, the keys therefore wait until
-//! the build is verified. Then writers of both tables enforce them through the hidden columns and indexes, a second scan
-//! validates the rows, and the publish makes everything visible together.
+//! A foreign key needs its columns and an index on them. If the same job builds indexes, the foreign keys are
+//! therefore added only after the build is verified. Writers of both tables then enforce them through the
+//! still hidden columns and indexes, a second scan validates the rows, and the publish step makes everything
+//! visible together.
 
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -12,7 +13,7 @@ use crate::job::Stage;
 use crate::schema::{SubJob, finished_table, tie};
 
 impl Step<'_> {
-    /// The step after the build.
+    /// Adds the foreign keys that were deferred until the job's indexes were built.
     pub(super) async fn add_waiting_foreign_keys(&mut self) -> Result<()> {
         let (schema, mut table) = self.own_table().await?;
         self.add_foreign_keys(&schema, &mut table).await?;
@@ -22,13 +23,14 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Adds the job's foreign keys to `table` as write-only, and registers them with the tables that they refer to.
+    /// Adds the job's foreign keys to `table` as write-only, and registers them with their parent tables.
     pub(super) async fn add_foreign_keys(
         &mut self,
         schema: &SchemaInfo,
         table: &mut TableInfo,
     ) -> Result<()> {
-        // Names and access paths are resolved in the final table. Its ids all exist in the table as it is now.
+        // Names and indexes are resolved against the table's final definition. All ids in that definition
+        // also exist in the current one.
         let finished = finished_table(table, self.job.leaves_key, &self.job.subjobs)?;
         let added: Vec<i64> = self
             .job

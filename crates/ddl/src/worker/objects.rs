@@ -1,4 +1,5 @@
-//! What is named like a table and is none: views and sequences; and tables that come with their rows.
+//! The job steps for views and sequences, for dropping tables, and for publishing tables whose rows already
+//! exist.
 
 use ilmenite_catalog::{Meta, SchemaInfo, SchemaState, SequenceInfo, TableInfo};
 
@@ -9,11 +10,12 @@ use crate::statement::{
     AdoptTable, AdoptTables, CreateView, DdlStatement, JobWarning, SequenceOptions, TableName,
 };
 
-/// What DROP GLOBAL TEMPORARY TABLE drops.
+/// The object kind that DROP GLOBAL TEMPORARY TABLE passes to `drop_tables`.
 pub(super) const TEMPORARY: &str = "GLOBAL TEMPORARY";
 
 impl Step<'_> {
-    /// The rows are there already: the tables are visible with them, or not at all.
+    /// Adds tables whose rows are already in the store to the schema. The tables and their rows become
+    /// visible atomically.
     pub(super) async fn adopt_tables(&mut self, adopt: AdoptTables) -> Result<()> {
         let mut schemas = Vec::new();
         for new in adopt.databases {
@@ -93,7 +95,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Of the statements that are about sequences.
+    /// Executes CREATE, ALTER or DROP SEQUENCE.
     pub(super) async fn change_sequences(&mut self, statement: DdlStatement) -> Result<()> {
         match statement {
             DdlStatement::CreateSequence {
@@ -167,8 +169,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// What nodes have taken of its values is theirs as long as the change is not known to them, and void from then on: it goes on
-    /// behind that, or where it is told to.
+    /// Executes ALTER SEQUENCE. Nodes may use their cached values until they load the change, and then
+    /// discard them. The sequence continues after all reserved values, or at its RESTART value.
     async fn alter_sequence(
         &mut self,
         name: &TableName,
@@ -195,7 +197,8 @@ impl Step<'_> {
             (false, 0) => old.first,
             (false, taken) => behind(taken),
         };
-        // New bounds can leave the next value before the start of the range. Past its end, it cycles or runs out.
+        // New bounds can leave the next value before the start of the range, so it is clamped. A value past
+        // the end makes the sequence cycle or run out.
         let first = match new.increment > 0 {
             true => first.max(new.min),
             false => first.min(new.max),
@@ -212,7 +215,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Drops tables, or views: what is of the other `kind` is not there for DROP TABLE, and in the way of DROP VIEW.
+    /// Drops tables, views or sequences, depending on `kind`. DROP TABLE treats an object of another kind as
+    /// missing, whereas DROP VIEW and DROP SEQUENCE fail on it.
     pub(super) async fn drop_tables(
         &mut self,
         tables: &[TableName],
@@ -227,7 +231,7 @@ impl Step<'_> {
         let mut missing = Vec::new();
         for name in tables {
             match self.find_table(name).await? {
-                // Named twice, it is gone the second time.
+                // A table that is named twice counts as missing the second time.
                 Some((_, table))
                     if found
                         .iter()
@@ -279,7 +283,7 @@ pub(super) fn unknown_table(name: &TableName) -> DdlError {
     }
 }
 
-/// 1347 where the table is something else.
+/// Fails with error 1347 if the object is not of the given kind.
 pub(super) fn check_kind(name: &TableName, table: &TableInfo, kind: &str) -> Result<()> {
     if table.kind() == kind {
         return Ok(());

@@ -1,21 +1,23 @@
-//! What a step of a job does, and what becomes of it.
+//! The actions that a job step can perform, and the ways in which a step can fail.
 
 use ilmenite_catalog::SchemaState;
 
 use crate::error::DdlError;
 use crate::job::Stage;
 
-/// Why a step did not happen.
+/// The reason why a step did not commit.
 #[derive(Debug)]
 pub(super) enum StepError {
-    /// The job's row has changed, or the owner's term or the node's lease is over: look again.
+    /// The job's row changed, the owner's term or the node's lease ended, or the commit's outcome is unknown.
+    /// The driver rereads the job.
     Lost,
-    /// A wait was interrupted: look again.
+    /// A wait was interrupted. The driver rereads the job.
     Interrupted,
-    /// Transactions have outlasted `lock_wait_timeout`.
+    /// Transactions blocked the job for longer than `lock_wait_timeout`.
     Outlasted,
     Failed(DdlError),
-    /// Of a task that has ended so: its own retries are behind it, and no class of error makes it end otherwise.
+    /// An error that is never retried, regardless of its class. It typically comes from a failed task, which
+    /// has already exhausted its own retries.
     Final(DdlError),
 }
 
@@ -59,7 +61,7 @@ impl From<ilmenite_task::Error> for StepError {
 
 pub(super) type StepResult<T> = Result<T, StepError>;
 
-/// What a step's transaction does to the job and to the schema.
+/// The change that a step's transaction makes to the job and the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Begin,
@@ -68,7 +70,7 @@ pub(super) enum Action {
     StartBuild,
     Touch(Stage),
     StartFinish,
-    /// Puts the foreign keys that waited for the build into the table.
+    /// Adds the foreign keys that were deferred until the indexes were built.
     AddForeignKeys,
     /// Locks out writers before rows are copied.
     LockForCopy,
@@ -78,6 +80,6 @@ pub(super) enum Action {
     BeginRollback,
     RollBack,
     RollBackAtOnce,
-    /// Only the job's row, as it was changed by the caller.
+    /// Writes only the job's row, with the caller's changes.
     JobOnly,
 }

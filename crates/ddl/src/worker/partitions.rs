@@ -1,5 +1,5 @@
-//! Partitions that come, go and are emptied. As with whole tables nobody is at work with them at that moment: a row is never looked
-//! for in one place by one node and written to another by the next.
+//! The job steps that add, drop, truncate, exchange and reorganize partitions. Like a table, a partition is
+//! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
@@ -33,7 +33,8 @@ impl Step<'_> {
         self.job.table_id = table.id;
         let gone = change_partitions(&mut table, change)?;
         if !gone.is_empty() {
-            // An older snapshot would find the table without their rows.
+            // An older snapshot must not read the table, because the rows of the removed partitions would be
+            // missing.
             table.rows_since = self.txn.start_ts().0;
         }
         self.names.number_partitions(self.txn, &mut table).await?;
@@ -42,7 +43,7 @@ impl Step<'_> {
         self.delete_tables(gone.clone())?;
         self.done(SchemaState::Public);
         if table.maintained_indexes().any(IndexInfo::is_global) && !gone.is_empty() {
-            // Their entries are cleared away while others are at work with the table again.
+            // The removed partitions' global index entries are deleted online, after the table is unlocked.
             self.job.gone_partitions = gone;
             self.job.state = JobState::Running;
             self.job.stage = Stage::Dropping;
@@ -50,8 +51,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Swaps the ids of the table and the partition, so that their data stays where it is. If their layouts differ, the
-    /// first call plans a copy, and the second one switches both to the copies.
+    /// Swaps the ids of the table and the partition, so that no data moves. If their layouts differ, the
+    /// first call plans a copy, and the second call switches both to the copies.
     pub(super) async fn exchange(
         &mut self,
         name: &TableName,
@@ -73,13 +74,15 @@ impl Step<'_> {
             self.job.stage = Stage::Publish;
             return self.plan_locked_copy(vec![table.id, other.id]).await;
         }
-        // Keys of theirs may be yet to be deleted: no other index is to have their ids, here or there.
+        // The data of dropped indexes may still await deletion, so neither table may reuse the other's index
+        // ids.
         let last_index = table.max_idx_id.max(other.max_idx_id);
-        // And rows still have the cells of columns that were dropped.
+        // Column ids must not be reused either, because rows still contain the values of dropped columns.
         let last_column = table.max_col_id.max(other.max_col_id);
         let keyed_row_ids = table.keyed_row_ids || other.keyed_row_ids;
         for (one, other) in table.columns.iter_mut().zip(&mut other.columns) {
-            // In the other table's rows, the cell with that id may belong to a dropped column.
+            // In the other table's rows, the value stored under the column's original id may belong to a
+            // dropped column.
             if one.first_id != other.first_id {
                 (one.first_id, other.first_id) = (None, None);
             }
@@ -95,7 +98,7 @@ impl Step<'_> {
         for table in [&table, &other] {
             greatest = greatest.max(greatest_auto_id(store, table, now).await?);
         }
-        // Rows with greater ids may have left before.
+        // The counter is included because rows with larger values may have been deleted or exchanged earlier.
         greatest = greatest.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
         self.names.locks.need(table.id, LockMode::Write);
         let Some(of) = &mut table.partition else {
@@ -114,9 +117,10 @@ impl Step<'_> {
         self.names.locks.table_gone(other.id, Some(going));
         other.id = going;
         other.auto_inc_id = 0;
-        // Jobs know tables by their ids, and this one may have been another's.
+        // Jobs identify tables by id, and this id may have belonged to another table, so earlier jobs must
+        // not be undone on it.
         other.undone = Undone::all_before(self.job.id);
-        // To older snapshots each has rows of the other.
+        // Older snapshots must not read either table, because each would show the other's rows.
         let now = now.0;
         (table.rows_since, other.rows_since) = (now, now);
         for index in table.indexes.iter_mut().chain(&mut other.indexes) {
@@ -125,7 +129,7 @@ impl Step<'_> {
         other.update_ts = now;
         self.names.create_table(self.txn, &other_schema, &other).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
-        // Both go on behind what either had.
+        // Both tables continue after the largest value that either has used.
         let given_out = (greatest > 0).then_some(greatest);
         for (schema, table, id) in [(&schema, &table, coming), (&other_schema, &other, going)] {
             self.names.set_auto_id(self.txn, schema, table, given_out).await?;
@@ -135,8 +139,9 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// From now on whoever removes a row removes its copy, too; then whoever writes one writes both, and what was there before is
-    /// copied as an index is built.
+    /// Starts an online repartitioning, which follows the states of an index build. In delete-only, deleting
+    /// a row also deletes its copy. In write-only, every write goes to both layouts. The existing rows are
+    /// then copied by a backfill.
     async fn begin_division(
         &mut self,
         name: &TableName,
@@ -170,7 +175,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Where the table was in one piece once, its rows of then must be gone before others come.
+    /// Fails if any of `ranges` still awaits deletion. Removing partitioning reuses the table's original key
+    /// range, whose old rows must be deleted before new rows are copied there.
     async fn check_cleared(&self, ranges: &[KeyRange]) -> Result<()> {
         let rows = Rows::new(self.txn.store().clone());
         for stored in rows.delete_ranges().await? {
@@ -190,7 +196,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The table is divided as it was to be. Nobody else uses it.
+    /// Switches the table to its new partitioning and schedules the old data for deletion. The job must hold
+    /// an exclusive lock on the table.
     pub(super) fn end_division(&mut self, table: &mut TableInfo) -> Result<()> {
         let Some(new) = table.divided_anew() else {
             return Ok(());
@@ -201,7 +208,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// It stays as it is, and what was copied goes.
+    /// Rolls back a repartitioning, and schedules the copied rows for deletion.
     pub(super) fn give_up_division(&mut self, table: &mut TableInfo) -> Result<()> {
         let Some(new) = table.divided_anew() else {
             return Ok(());

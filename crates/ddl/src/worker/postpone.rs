@@ -1,7 +1,8 @@
-//! A build that is complete, and becomes visible only when somebody says so.
+//! Postpones publishing a finished build until `ADMIN COMPLETE DDL JOBS`.
 //!
-//! Meanwhile writers do for its indexes what they do for public ones, and no more: nothing is noted, and no versions are held. So it
-//! may wait for as long as it likes; before it becomes visible all is verified again.
+//! In the meantime, writers maintain the new indexes exactly like public ones. They record no keys for
+//! reconciliation, and the job does not hold back garbage collection, so it can wait indefinitely. The
+//! indexes are verified again before they become visible.
 
 use ilmenite_error::Error;
 use ilmenite_store::Timestamp;
@@ -14,7 +15,8 @@ use crate::job::{Job, Stage};
 use crate::statement::JobWarning;
 
 impl Worker {
-    /// What is done instead, where the job's publish is to be postponed.
+    /// Replaces `Publish` with `Postpone` if the job postpones publishing. Any other action is returned
+    /// unchanged.
     pub(super) async fn postponed(&self, job: &Job, action: Action) -> StepResult<Action> {
         if action != Action::Publish || !job.postpones {
             return Ok(action);
@@ -25,7 +27,8 @@ impl Worker {
 }
 
 impl Step<'_> {
-    /// Where copies take the place of what is there, the table is locked for that: it goes on at once, or not at all.
+    /// Rejects postponing if the job adds a foreign key or replaces columns. A replacement switches to its
+    /// copies under a table lock, and must either complete immediately or roll back.
     pub(super) fn check_postponable(&self) -> Result<()> {
         if self.job.postpones && self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some()) {
             let what = "ilmenite_ddl_postpone_publish = ON where a foreign key is added with its index";
@@ -50,7 +53,8 @@ impl Step<'_> {
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.stage = Stage::Postponed;
         self.job.snapshot = Timestamp::ZERO;
-        // Whoever waits for the statement may go on, and its locks are from now on in the job's way as anybody's.
+        // The client stops waiting. The job is detached from its session, so that session's table locks block
+        // it like any others.
         self.job.told = true;
         self.job.session = None;
         let note = Error::ddl_postponed(self.job.id);

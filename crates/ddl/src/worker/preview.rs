@@ -1,5 +1,5 @@
-//! What a schema change would do. Its first step is made in a transaction that nobody commits: so whatever it would be refused
-//! for is found, and nothing is changed.
+//! Performs a dry run of a schema change. The job's first step runs in a transaction that is never committed,
+//! which finds the errors that would reject the statement without changing anything.
 
 use ilmenite_catalog::TableId;
 use ilmenite_store::{Transaction, TxnMode};
@@ -13,29 +13,30 @@ use crate::error::Result;
 use crate::job::{Job, JobType, Stage};
 use crate::statement::{JobRequest, JobWarning};
 
-/// How much there is to do.
+/// The kind of work that a schema change requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// Only the schema changes.
+    /// Only metadata changes.
     Schema,
-    /// All rows are looked at.
+    /// All rows are scanned for validation.
     Check,
-    /// Rows or entries are written for all rows.
+    /// A copy or index entries are written online for every row.
     Build,
-    /// All rows are copied while writers wait.
+    /// All rows are copied while writes are blocked.
     LockedCopy,
 }
 
-/// See the module.
+/// The result of a schema change's dry run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Preview {
     pub kind: JobType,
     pub work: Work,
-    /// Those that it is about, and that are there.
+    /// The existing tables that the change involves.
     pub tables: Vec<TableId>,
-    /// It passes so many at least; all nodes are waited for after each.
+    /// The minimum number of schema versions that the change creates. The job waits for all nodes after each
+    /// version.
     pub schema_versions: u32,
-    /// What going through the rows takes; `None`: only the schema changes.
+    /// The estimated cost of the online scan or build, or `None` if the change has neither.
     pub build: Option<BuildEstimate>,
     pub losses: Vec<DataLoss>,
     pub warnings: Vec<JobWarning>,
@@ -63,7 +64,7 @@ impl Worker {
         };
         let mut schema_versions = match step.job.stage {
             Stage::Finish | Stage::Dropping => 1,
-            // Write-only, write-reorganization, public.
+            // Delete-only, write-only, write-reorganization and public.
             Stage::DeleteOnly => 4,
             _ => 2,
         };

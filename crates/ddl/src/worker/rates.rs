@@ -1,7 +1,9 @@
-//! How long the last builds took, and what follows for the next one. One row of the store keeps them, whoever was the owner.
+//! Records the timings of recent builds and predicts the duration of the next build from them. The history is
+//! one row in the store, so it survives a change of owner.
 //!
-//! A build takes the time of its work, which grows with its table, and waits that do not: for commits, for other nodes, for files that
-//! are made and synced. Large builds tell of the one and small ones of the other, so the two are kept apart.
+//! A build's duration consists of work, which grows with the table, and of overhead, which does not: waiting
+//! for commits, for other nodes, and for files to be created and synced. Large builds reveal the work rate
+//! and small builds the overhead, so the two are modelled separately.
 
 use bytes::Bytes;
 use ilmenite_store::rows::{self, encode};
@@ -13,38 +15,44 @@ use crate::error::{DdlError, Result};
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobState};
 
 const KEY: &[u8] = b"i/ddl/rates";
-/// Builds that are remembered.
+/// The maximum number of builds in the history.
 const MAX_BUILDS: usize = 48;
-/// What a build counts for each one that came after it.
+/// The factor by which a build's weight decays with each later build.
 const WEIGHT_BY_AGE: f64 = 0.95;
-/// A change takes so much beside its build, at most: longer were transactions in its way, or a pause.
+/// The cap on a job's recorded overhead outside its build steps. Longer times are caused by blocking
+/// transactions or pauses.
 const MAX_BESIDE_SECONDS: f64 = 0.5;
-/// Times are known to the millisecond.
+/// The minimum overhead, since timings have millisecond resolution.
 const LEAST_BESIDE_SECONDS: f64 = 0.001;
-/// Steps wait for the same disk and store as the change does beside them: each for this share of that time, and the one that makes the
-/// index's files for that.
+/// The overhead within a build step, as a fraction of the job's overhead outside its steps. Both come from
+/// the same disk and store. `WRITING_WAITS` is the fraction for the step that creates the index's files.
 const STEP_WAITS: f64 = 0.1;
 const WRITING_WAITS: f64 = 0.9;
-/// So much of a step was work, however long the change waited.
+/// The minimum fraction of a step's duration that counts as work, however large the overhead was.
 const LEAST_WORKED_SHARE: f64 = 0.25;
-/// Less work is hardly to be told from waits.
+/// The minimum amount of work that can be distinguished from overhead.
 const TELLING_SECONDS: f64 = 0.05;
-/// What the rate of a whole build counts for that of a step.
+/// The weight of a whole build's rate when it substitutes for the rate of a single step.
 const WEIGHT_OF_ALL: f64 = 0.1;
-/// Of what builds tell, this share of the lowest and of the highest is left out: one met a compaction, or a long transaction.
+/// The fraction of observations trimmed from each end before averaging. It removes outliers, such as builds
+/// that met a compaction or a long transaction.
 const LEFT_OUT: f64 = 0.25;
-/// Entries that are longer by the factor e count as a size that is larger by this power of it: their length is reckoned with.
+/// The weight of a difference in entry length, relative to a difference in build size, in the similarity of
+/// two builds. Both are log ratios. The weight is low because the cost model already accounts for entry
+/// length.
 const OTHER_LENGTH: f64 = 0.5;
-/// A difference in load by so much counts as one in size by the factor e.
+/// The difference in CPU load that makes two builds as dissimilar as a size ratio of e.
 const LOAD_STEP: f64 = 0.1;
-/// And sorting in another way, as one by so many such factors.
+/// The dissimilarity of two builds with different sort strategies, in units of the natural logarithm of a
+/// size ratio.
 const OTHER_WAY: f64 = 2.0;
-/// A build that is so many times as large has also waited behind its own writes: of such only the least waits tell.
+/// The size ratio above which a past build counts as much larger than the predicted one. Such builds also
+/// waited for their own writes, so only the smallest overhead among them is used.
 const MUCH_LARGER: f64 = 4.0;
 
 pub(super) type Steps = [f64; BUILD_STEPS.len()];
 
-/// The last builds, the newest at the end.
+/// The timings of recent builds, oldest first.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(super) struct Rates {
     builds: Vec<Build>,
@@ -53,24 +61,24 @@ pub(super) struct Rates {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Build {
     through_storage: bool,
-    /// All that it was supposed to take: its size.
+    /// The total modelled work, which serves as the build's size.
     work_seconds: f64,
     step_seconds: Steps,
     beside_seconds: f64,
-    /// Before it began; what it was supposed to take, for the rows that it turned out to have. Builds that have it under another name
-    /// were reckoned by other costs, and tell nothing.
+    /// The build's initial estimate, with the modelled times scaled to the actual row count. Records that
+    /// store it under another field name used a different cost model and are ignored.
     #[serde(default, rename = "supposed")]
     reckoned: BuildCost,
 }
 
-/// A figure above 0 that a build tells, and what it counts.
+/// A positive value observed in one build, with its weight in the average.
 #[derive(Clone, Copy)]
 struct Told {
     value: f64,
     weight: f64,
 }
 
-/// The geometric mean of those in the middle. `None`: none counts.
+/// Returns the weighted, trimmed geometric mean, or `None` if the total weight is 0.
 fn middle(mut told: Vec<Told>) -> Option<f64> {
     told.sort_by(|a, b| a.value.total_cmp(&b.value));
     let all: f64 = told.iter().map(|told| told.weight).sum();
@@ -84,7 +92,8 @@ fn middle(mut told: Vec<Told>) -> Option<f64> {
     (all > 0.0).then(|| (logs / (to - from)).exp())
 }
 
-/// The time of work in times of what was supposed. What it lacks to be telling is taken to have gone as supposed.
+/// Returns the ratio of measured to modelled work time. Work shorter than `TELLING_SECONDS` is padded with
+/// time that is assumed to match the model, and gets a lower weight.
 fn rate(worked_seconds: f64, supposed_seconds: f64) -> Told {
     let lacking = (TELLING_SECONDS - supposed_seconds).max(0.0);
     Told {
@@ -93,7 +102,8 @@ fn rate(worked_seconds: f64, supposed_seconds: f64) -> Told {
     }
 }
 
-/// So many times as long waits are beside statements: for their commits, and for their transactions to end.
+/// Returns the factor by which statement load increases a build's overhead, through waits for the statements'
+/// commits and transactions.
 fn waits_stretch(cost: &BuildCost) -> f64 {
     1.0 + cost.load
 }
@@ -116,7 +126,7 @@ impl Rates {
         Ok(row.map(|row| row.value).unwrap_or_default())
     }
 
-    /// Adds a build that went through without a break.
+    /// Adds the job's build to the history if it ran without interruption.
     pub(super) async fn learn(store: &StoreRef, options: CommitOptions, job: &Job) -> Result<()> {
         let Some(build) = Build::of(job) else {
             return Ok(());
@@ -141,12 +151,13 @@ impl Rates {
         self.builds.drain(..too_many);
     }
 
-    /// How many builds tell of this one.
+    /// Returns the number of recorded builds that are comparable to the given build.
     pub(super) fn known(&self, through_storage: bool, cost: &BuildCost) -> usize {
         self.of_kind(through_storage, has_runs(cost)).count()
     }
 
-    /// The newest first. To what is sorted in memory it is all the same where runs would go.
+    /// Returns the comparable builds, newest first. For builds that write no sorted runs, it does not matter
+    /// whether object storage is configured.
     fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &Build> + Clone {
         let builds = self.builds.iter().rev();
         let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
@@ -155,7 +166,8 @@ impl Rates {
         })
     }
 
-    /// What the work of each step of such a build will take, and all its waits. `None`: no build has told yet.
+    /// Predicts the work time of each step and the total overhead, in seconds. Returns `None` if no
+    /// comparable build has been recorded.
     pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(Steps, f64)> {
         let builds = self.of_kind(through_storage, has_runs(cost));
         if work_seconds(cost) <= 0.0 {
@@ -187,17 +199,17 @@ impl Rates {
 }
 
 impl Build {
-    /// `None`: there is nothing to learn from it.
+    /// Extracts the timings of a finished job, or returns `None` if they are useless for predictions.
     fn of(job: &Job) -> Option<Build> {
         let (mut reckoned, taken) = job.estimated.zip(job.taken)?;
         let seconds: f64 = taken.step_seconds.iter().sum();
-        // One with a limit tells only of that, even if it was lifted.
+        // A build with a write speed limit measures only that limit, even if the limit was removed later.
         let was_limited = reckoned.write_speed > 0 || job.reorg.max_write_speed > 0;
         let went_freely = job.state == JobState::Synced && !was_limited;
         if !went_freely || seconds <= 0.0 || work_seconds(&reckoned) <= 0.0 {
             return None;
         }
-        // As it turned out, not as it was thought to be.
+        // Scales the modelled times from the estimated row count to the actual one.
         let grown = taken.rows.max(1) as f64 / reckoned.rows.max(1) as f64;
         reckoned.supposed_seconds = reckoned.supposed_seconds.map(|supposed| supposed * grown);
         Some(Build {
@@ -213,8 +225,8 @@ impl Build {
         (self.work_seconds + TELLING_SECONDS) / (work_seconds(cost) + TELLING_SECONDS)
     }
 
-    /// Up to 1. Builds tell most that were of about the same size, with entries as long, beside about the same load, held back as
-    /// much and sorted in the same way.
+    /// Returns the similarity of this build to `cost`, from 0 to 1. It compares size, entry length, CPU load,
+    /// throttling and sort strategy.
     fn likeness(&self, cost: &BuildCost) -> f64 {
         let entry_bytes = |of: &BuildCost| of.bytes.max(1) as f64 / of.entries.max(1) as f64;
         let way = |of: &BuildCost| (is_sorted_in_memory(of), of.is_shuffled);
@@ -230,8 +242,9 @@ impl Build {
         (1.0 + squares).powi(-2)
     }
 
-    /// Of the work of each step: one waits for the disk, another for the processor. The rate of all stands for a step that it did
-    /// not have, and for each where it had other steps than were foreseen.
+    /// Returns the ratio of measured to modelled time for each step, since some steps are disk-bound and
+    /// others CPU-bound. The whole build's ratio is used for a step that did not run, and for all steps if
+    /// the build ran different steps than predicted.
     fn rates(&self) -> [Told; BUILD_STEPS.len()] {
         let (taken, supposed) = (self.step_seconds, self.reckoned.supposed_seconds);
         let writing = match taken[INGEST_STEP] > 0.0 {
@@ -252,7 +265,8 @@ impl Build {
         })
     }
 
-    /// All of its time that its rates do not account for, had there been no statements.
+    /// Returns the build's overhead, which is the time that its work rates do not explain, normalized to a
+    /// server without statement load.
     fn idle_waits_seconds(&self) -> f64 {
         let steps = self.rates().into_iter().zip(self.reckoned.supposed_seconds);
         let worked: f64 = steps.map(|(rate, supposed)| rate.value * supposed).sum();
@@ -278,7 +292,7 @@ mod tests {
         }
     }
 
-    /// Which took so many times what was supposed, and waited for nothing.
+    /// Returns a build that took `rate` times its modelled time and had no overhead.
     fn build(reckoned: BuildCost, rate: f64) -> Build {
         Build {
             through_storage: false,
@@ -314,7 +328,7 @@ mod tests {
             None,
             "another kind tells nothing"
         );
-        // It was thought to fit in memory.
+        // The recorded build was predicted to sort in memory, but wrote sorted runs.
         rates.builds[0].reckoned = cost(IN_MEMORY, 1.0);
         let by_all = millis(&rates, false, cost(BY_RUNS, 1.0));
         assert_eq!(by_all, Some([4000, 0, 2000, 0, 2000]));
@@ -326,7 +340,8 @@ mod tests {
         assert_eq!(rates.builds.len(), MAX_BUILDS);
     }
 
-    /// One in memory whose work went as supposed, on a disk for which a change waits so long beside its steps.
+    /// Returns an in-memory build whose work matched the model, and whose job had `beside_seconds` of
+    /// overhead outside its steps.
     fn waiting(size: f64, beside_seconds: f64) -> Build {
         let mut build = build(cost(IN_MEMORY, size), 1.0);
         build.step_seconds[0] += WRITING_WAITS * beside_seconds;

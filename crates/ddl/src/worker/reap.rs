@@ -1,5 +1,6 @@
-//! What is left to clear away in the background: key ranges of what was dropped, and, should a node have died at a bad
-//! moment, or slept through one, objects, holds and notes that no live job owns.
+//! Background cleanup. It deletes the key ranges of dropped objects. It also removes the orphans that a
+//! crashed or stalled node can leave: sort files, garbage collection holds, and the keys noted by DML for
+//! reconciling a unique index.
 
 use std::time::Duration;
 
@@ -14,21 +15,23 @@ use crate::ids::JobId;
 use crate::job::{delete_range_job, hold_job};
 use ilmenite_table::{all_notes, note_owner, note_range};
 
-/// How often the scrubber looks when nothing tells it to.
+/// The interval between periodic scans for orphaned data.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
-/// How often the sweeper looks whether something is due.
+/// The interval at which the sweeper checks for due work.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// Looking for what need not be kept any more takes one part in so many of the time.
+/// After each scan for expired retained objects, the next scan is delayed by this multiple of the scan's
+/// duration.
 const KEPT_REST: u32 = 200;
 const HOLDS_INTERVAL: Duration = Duration::from_secs(30);
-/// How often all ranges to be deleted are listed, for those that nobody has told of. That passes the removed rows of all jobs
-/// of late, so it is not done for each.
+/// The interval between full listings of the ranges to delete, which find ranges whose notification was
+/// missed. A listing scans the tombstones of all recent jobs, so it is too expensive to run after each job.
 const RANGES_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Worker {
-    /// Runs until stopped: works off delete ranges, and scrubs at the start of each term and from time to time.
+    /// Deletes scheduled key ranges until the worker stops. It also removes orphaned data at the start of
+    /// each owner term and periodically.
     pub(crate) async fn run_reaper(self: std::sync::Arc<Self>) {
-        // What was sorted on this node's disk is nobody else's to clear away.
+        // Only this node can clean up its local sort directory, so it does that even if it is not the owner.
         if let Err(error) = self.scrub_scratch().await {
             tracing::warn!(%error, "what an earlier run left in the sort directory could not be removed");
         }
@@ -69,7 +72,8 @@ impl Worker {
         }
     }
 
-    /// Runs until stopped: looks again at where tasks that are over had their objects, at holds, and at what is kept for a time.
+    /// Periodically removes the leftover objects of finished tasks, orphaned garbage collection holds and
+    /// expired retained objects, until the worker stops.
     pub(crate) async fn run_sweeper(self: std::sync::Arc<Self>) {
         let mut holds_at: Option<tokio::time::Instant> = None;
         let mut short_since = None;
@@ -84,7 +88,8 @@ impl Worker {
                     if let Err(error) = self.release_retained(&mut short_since).await {
                         tracing::warn!(%error, "objects retained for an undo could not be released; retrying later");
                     }
-                    // It reads all dropped tables, of which a day may have many thousands.
+                    // The scan is rate-limited because it reads all retained tables, and thousands of tables
+                    // can be dropped in a day.
                     kept_due = tokio::time::Instant::now() + began.elapsed() * KEPT_REST;
                 }
                 if holds_at.is_none_or(|at| at.elapsed() > HOLDS_INTERVAL) {
@@ -119,7 +124,7 @@ impl Worker {
             match swept {
                 Ok(0) => {}
                 Ok(objects) => tracing::info!(task, looks, objects, "objects that turned up late deleted"),
-                // The next look is the next try.
+                // The next scheduled pass retries the deletion.
                 Err(error) => {
                     tracing::warn!(task, looks, %error, "objects that turned up late could not be deleted")
                 }
@@ -131,13 +136,14 @@ impl Worker {
         Ok(())
     }
 
-    /// Ranges may have been put down under this id.
+    /// Notifies the background cleanup that key ranges may have been scheduled for deletion under `id`.
     pub(super) fn reap_soon(&self, id: JobId) {
         self.to_reap.lock().insert(id);
         self.ended.notify();
     }
 
-    /// Finds what an earlier owner has left, or a commit whose outcome was not known.
+    /// Lists all ranges scheduled for deletion, to find the ranges left by a previous owner or by a commit
+    /// with an unknown outcome.
     async fn list_ranges(&self) -> Result<()> {
         for stored in self.rows.delete_ranges().await? {
             let id = delete_range_job(&stored.key)
@@ -150,7 +156,7 @@ impl Worker {
     async fn delete_ranges(&self) -> Result<()> {
         let ids = self.to_reap.lock().clone();
         for id in ids {
-            // Taken out before the look: who tells of it meanwhile is not lost.
+            // The id is removed before its ranges are read, so that a concurrent notification is not lost.
             self.to_reap.lock().remove(&id);
             let all_gone = self.delete_ranges_of(id).await;
             if !matches!(all_gone, Ok(true)) {
@@ -161,8 +167,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Deletes the ranges of a job if it is in the history: every node has gone on from it, and every transaction
-    /// that could reach them has ended. Backups that are older are waited for. Says whether none is left.
+    /// Deletes a job's ranges if the job is in the history. By then every node has loaded the change, and
+    /// every transaction that could read the ranges has ended. Ranges that an older backup still reads are
+    /// left for later. Returns whether all ranges are deleted.
     async fn delete_ranges_of(&self, id: JobId) -> Result<bool> {
         let ranges = self.rows.delete_ranges_of(id).await?;
         if !ranges.is_empty() && self.rows.job(id).await?.is_some() {
@@ -183,11 +190,13 @@ impl Worker {
         Ok(due.len() == ranges.len())
     }
 
-    /// Removes what no live job owns.
+    /// Removes the sort files, statistics and reconciliation notes that belong to no active job or existing
+    /// table.
     pub(crate) async fn scrub(&self) -> Result<()> {
         self.scrub_scratch().await?;
         doomed::forget_old(&self.store).await?;
-        // An import's table has its statistics before any schema has it, and before this node knows of that.
+        // An import's shadow table has statistics before it appears in the schema, and before this node loads
+        // that schema.
         let live = self.rows.jobs().await?;
         let successors = live.iter().filter_map(|job| job.value.successor.as_ref());
         let mut coming: Vec<i64> = successors.map(|successor| successor.id).collect();
@@ -216,7 +225,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Of jobs that are over: what an owner set that had slept. Listed before the jobs are.
+    /// Releases the garbage collection holds of finished jobs, which a stalled former owner may have set. The
+    /// holds are listed before the jobs, so a new job's hold is never mistaken for an orphan.
     async fn release_orphaned_holds(&self) -> Result<()> {
         let holds = self.store.gc_holds().await?;
         let of_jobs: Vec<_> = holds
@@ -239,8 +249,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Removes what no live task owns from this node's sort directory. Listed before the tasks are: objects of a task that begins in
-    /// between are not in the list.
+    /// Removes the files of inactive tasks from this node's sort directory. The files are listed before the
+    /// tasks, so the files of a task that starts in between are not affected.
     async fn scrub_scratch(&self) -> Result<()> {
         let storage = self.backfill.scratch()?;
         let listed = self.backfill.tasks_with_objects(&storage).await?;
@@ -254,7 +264,8 @@ impl Worker {
         Ok(())
     }
 
-    /// The indexes there are notes on: one short scan for each.
+    /// Returns the table and index ids of all indexes that have reconciliation notes. It performs one short
+    /// scan per index.
     async fn noted_indexes(&self) -> Result<Vec<(i64, i64)>> {
         let ts = self.store.timestamp().await?;
         let mut rest = all_notes();

@@ -1,5 +1,5 @@
-//! Releases the dropped tables, indexes and columns that were retained for an undo: when their window ends, and earlier
-//! when the disk stays full.
+//! Releases the dropped tables, indexes and columns that were retained for an undo. They are released when
+//! their undo window ends, or earlier if the disk stays full.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::error::Result;
 use crate::job::Job;
 use crate::statement::{AlterAction, DdlStatement, JobRequest, JobSettings, TableName};
 
-/// How long the disk must stay full before anything is released early, and again before each further release. A
-/// shorter dip is usually another program's temporary file.
+/// How long the disk must stay full before anything is released early, and again before each further release.
+/// A shorter shortage is usually caused by another program's temporary file.
 const SHORTAGE_GRACE: Duration = Duration::from_secs(30);
 
-/// A retained object that occupies disk space.
+/// A dropped table or index that is retained for an undo and occupies disk space.
 #[derive(Debug, Clone, PartialEq)]
 struct Retained {
     until_ms: u64,
     bytes: u64,
     table: TableId,
-    /// It is an index of `table`, and not the dropped table itself.
+    /// Whether the object is an index of `table`, as opposed to the dropped table itself.
     is_index: bool,
     name: String,
 }
@@ -51,7 +51,8 @@ fn to_release(mut retained: Vec<Retained>, shortfall: u64) -> Vec<Retained> {
 }
 
 impl Worker {
-    /// `short_since` is the caller's record of when the current shortage of disk space began.
+    /// Releases the retained objects that have expired or whose disk space is needed. `short_since` is the
+    /// caller's record of when the current shortage of disk space began.
     pub(super) async fn release_retained(&self, short_since: &mut Option<Instant>) -> Result<()> {
         let now_ms = self.store.timestamp().await?.millis();
         let early = self.released_for_space(short_since).await?;
@@ -102,7 +103,8 @@ impl Worker {
                 ..JobSettings::default()
             },
         };
-        // It may be running already, or would block another job.
+        // No job is submitted while another job involves the table, because that job may be the same release
+        // or would be blocked by it.
         let probe = Job::new(
             0,
             request.statement.clone(),
@@ -122,7 +124,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Chooses what to release before its time, and logs a warning for each object.
+    /// Chooses the retained objects to release early because the disk is full, and logs a warning for each.
     async fn released_for_space(&self, short_since: &mut Option<Instant>) -> Result<Vec<Retained>> {
         let shortfall = self.store.disk_shortfall();
         if shortfall == 0 {

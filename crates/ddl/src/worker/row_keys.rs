@@ -1,4 +1,4 @@
-//! The step in which a table loses a clustered primary key, or gets one, as far as its rows are concerned.
+//! Handles the existing rows' keys when a table gains or loses a clustered primary key.
 
 use ilmenite_catalog::{ColumnInfo, Meta, SchemaInfo, TableInfo};
 use ilmenite_codec::Handle;
@@ -19,7 +19,8 @@ pub(super) fn first_number(subjobs: &[SubJob]) -> u64 {
 }
 
 impl Step<'_> {
-    /// Plans to renumber the rows for a new AUTO_INCREMENT primary key, unless their row ids can serve as its values.
+    /// Plans to renumber the rows for a new AUTO_INCREMENT primary key, unless their row ids can serve as the
+    /// key's values.
     pub(super) async fn plan_numbering(&mut self, table: &TableInfo) -> Result<()> {
         let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) else {
             return Ok(());
@@ -33,7 +34,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Rows keep their keys. They have to fit what these will say, and new row ids come after those there are.
+    /// Switches the table between a clustered primary key and row ids without rewriting row keys. The
+    /// existing keys must be valid in their new role, and new row ids are allocated above them.
     pub(super) async fn change_row_keys(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         let numbered = self.job.subjobs.iter().find_map(SubJob::new_numbered_column);
         if self.job.locked_copy.is_some() {
@@ -67,7 +69,7 @@ impl Step<'_> {
     }
 }
 
-/// Can the least and the greatest of rows' keys be values of the column?
+/// Checks that the smallest and the largest row handle are valid values of the AUTO_INCREMENT column.
 fn check_numbers(column: &ColumnInfo, handles: &(Handle, Handle)) -> Result<()> {
     let (_, greatest) = column.field_type.integer_range();
     let fits = |handle: &Handle| match handle {

@@ -1,4 +1,4 @@
-//! What is read of a table to estimate a build: some rows from all over it, and how many there are.
+//! Samples and counts a table's rows for a build estimate.
 
 use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
@@ -10,30 +10,34 @@ use ilmenite_table::{Copier, Extension, IndexCodec};
 use super::Worker;
 use crate::error::{DdlError, Result};
 
-/// A table with no more rows is read as a whole.
+/// The target number of sampled rows. A table with at most this many rows is read completely.
 pub(super) const SAMPLE_ROWS: u64 = 8192;
-/// Nor is more read than makes so many bytes: where rows are copied, a sample holds them whole.
+/// The maximum size of a sample. It matters for jobs that copy rows, because their samples hold whole rows.
 pub(super) const SAMPLE_BYTES: u64 = 32 << 20;
-/// Of others, places that the sample is from, and rows of each.
+/// The number of positions at which a larger table is sampled. `PLACE_ROWS` rows are read at each position.
 const PLACES: u64 = 32;
 const PLACE_ROWS: usize = 256;
-/// Statistics are believed while the store counts no more than this share more or fewer versions than when they were gathered.
+/// The maximum relative change in the store's key count since statistics were collected, up to which their
+/// row count is trusted.
 const MAX_DRIFT: f64 = 0.03;
-/// The store counts old versions, too, and over TiKV others' rows: there may be so many times fewer.
+/// The factor by which the store's key count may exceed the row count. The store also counts old MVCC
+/// versions, and on TiKV the rows of other tables in the same region.
 const OVERCOUNT: u64 = 4;
 
-/// How a table's number of rows is known.
+/// The source of a table's row count.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum RowsKnown {
     Counted,
-    /// It may be off by this share, for what was written since they were gathered.
+    /// The count comes from statistics. The value is its possible relative error, caused by writes since they
+    /// were collected.
     ByStatistics(f64),
-    /// It may be too high.
+    /// The count is the store's approximate key count, which may be too high.
     ByStore,
 }
 
 impl Worker {
-    /// Of a table that lies in these regions. Up to `countable` rows are counted, where statistics do not tell.
+    /// Returns the row count of a table stored in `regions`, and the source of that count. If the statistics
+    /// are missing or stale, up to `countable` rows are counted by a scan.
     pub(super) async fn count_rows(
         &self,
         table: &TableInfo,
@@ -72,14 +76,14 @@ impl Worker {
                 if counted > countable {
                     return Ok((rows.max(counted), known));
                 }
-                // An engine within the process never waits.
+                // Yields explicitly, because reads from the embedded store never yield.
                 tokio::task::yield_now().await;
             }
         }
         Ok((counted, RowsKnown::Counted))
     }
 
-    /// Reads the sample. `true`: it is the whole table.
+    /// Fills the sample from the regions. Returns `true` if the sample contains the whole table.
     pub(super) async fn fill(&self, sample: &mut Sample, regions: &[&Region]) -> Result<bool> {
         let ts = self.store.timestamp().await?;
         let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
@@ -122,7 +126,7 @@ impl Worker {
         Ok(false)
     }
 
-    /// Adds so many rows of the range, at most. Returns their number, and the last one's key.
+    /// Adds up to `limit` rows of the range to the sample. Returns the number of rows and the last row's key.
     async fn read(
         &self,
         sample: &mut Sample,
@@ -143,14 +147,15 @@ impl Worker {
                 .len()
                 .checked_sub(1)
                 .map(|at| Bytes::copy_from_slice(batch.key(at)));
-            // This is a thread of statements, and an engine within the process never waits.
+            // Yields explicitly, because this thread also runs statements and reads from the embedded store
+            // never yield.
             tokio::task::yield_now().await;
         }
         Ok((rows, last))
     }
 }
 
-/// Keys at even distances in the range, taken as numbers.
+/// Returns `places` evenly spaced keys in the range, treating keys as big-endian numbers.
 fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
     let (first, last) = (&range.start[..], &range.end[..]);
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
@@ -172,7 +177,8 @@ fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
         .collect()
 }
 
-/// What the rows that were read have in each index, and behind those as copies.
+/// The index entries generated from a sample of rows. `entries` has one element per index, followed by one
+/// for the row copies if the job copies rows.
 pub(super) struct Sample {
     extension: Extension,
     codecs: Vec<IndexCodec>,
@@ -182,12 +188,12 @@ pub(super) struct Sample {
     pub entries: Vec<Entries>,
 }
 
-/// Of one index.
+/// The sampled entries of one index.
 #[derive(Default, Clone)]
 pub(super) struct Entries {
     pub keys: Vec<(Vec<u8>, Vec<u8>)>,
     pub bytes: u64,
-    /// Rows and bytes so far, after each batch.
+    /// The cumulative row count and byte count after each batch.
     marks: Vec<(u64, u64)>,
 }
 
@@ -197,8 +203,8 @@ impl Entries {
         self.bytes += (key.len() + value.len()) as u64;
     }
 
-    /// By which share its bytes a row may be off: twice their standard error. Rows that lie together are alike, so each batch is one
-    /// observation.
+    /// Returns the relative error of the estimated bytes per row, as twice the standard error. Adjacent rows
+    /// are correlated, so each batch counts as one observation.
     pub(super) fn error(&self) -> f64 {
         let (Some(&(rows, bytes @ 1..)), batches @ 2..) = (self.marks.last(), self.marks.len()) else {
             return 0.0;
@@ -212,9 +218,10 @@ impl Entries {
         2.0 * (squares * batches / (batches - 1.0)).sqrt() / bytes as f64
     }
 
-    /// Sorted without so much of each key.
+    /// Returns the compression ratio of the sorted entries, with the first `prefix` bytes of each key
+    /// removed.
     pub(super) fn stored_share(&mut self, prefix: usize) -> Result<f64> {
-        // Without what they begin with, which differs between partitions.
+        // The sort ignores the key prefix, because it differs between partitions.
         self.keys
             .sort_unstable_by(|(a, _), (b, _)| a[prefix..].cmp(&b[prefix..]));
         let sorted = self.keys.iter().map(|(key, value)| (&key[prefix..], &value[..]));
@@ -227,7 +234,8 @@ impl Sample {
         Sample::with(table, indexes, Copier::of(table)?)
     }
 
-    /// Of whole rows with all their entries, as an import makes them.
+    /// Creates an empty sample that collects whole rows with all their index entries, as an import writes
+    /// them.
     pub(super) fn filling(table: &TableInfo) -> Result<Self> {
         Sample::with(table, &[], Some(Copier::filling(table)?))
     }
@@ -298,7 +306,7 @@ mod tests {
             .error()
         };
         assert_eq!(error(&[(10, 100), (30, 300)]), 0.0);
-        // 10 and 30 bytes a row: their mean is 20, and its standard error 10.
+        // The batches have 10 and 30 bytes per row, so the mean is 20 and its standard error is 10.
         assert_eq!(error(&[(10, 100), (20, 400)]), 1.0);
         assert_eq!(error(&[(10, 0), (20, 0)]), 0.0);
     }
@@ -310,7 +318,7 @@ mod tests {
         let places = spread(&range, 4);
         assert_eq!(places[0], range.start);
         for (place, id) in places.iter().zip([1_000, 1_250, 1_500, 1_750]) {
-            // Longer than a key, perhaps: then it is just behind it.
+            // A position may be longer than a row key, in which case it sorts just after that key.
             assert!(
                 place[..] >= key(id)[..] && place[..] < key(id + 1)[..],
                 "{place:?} for {id}"

@@ -1,5 +1,6 @@
-//! One step of a job: reads the schema, changes it and the job, all in the caller's transaction. What is committed is
-//! the whole of what the next step, on whichever node, needs to know.
+//! Performs one step of a job: reads the schema, then changes the schema and the job, all in the caller's
+//! transaction. The committed state contains everything that the next step needs, so any node can run that
+//! step.
 
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
@@ -13,7 +14,7 @@ use crate::schema::{
 };
 use crate::statement::{DdlStatement, JobWarning, NewDatabase, PartitionChange, TableName};
 
-/// A job's step under way.
+/// A job step in progress, with its transaction.
 pub(super) struct Step<'a> {
     pub txn: &'a mut Transaction,
     pub names: Names,
@@ -25,7 +26,7 @@ impl<'a> Step<'a> {
         Step { txn, names, job }
     }
 
-    /// The job's first step: names become ids.
+    /// Performs the job's first step, which resolves names to ids and makes the first schema change.
     pub(super) async fn begin(&mut self) -> Result<()> {
         self.job.state = JobState::Running;
         self.check_read_only()?;
@@ -150,7 +151,7 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// The new schema version and the tables it changed, if anything was changed.
+    /// Ends the step, and returns the new schema version and the changed tables if anything changed.
     pub(super) async fn finish(self) -> Result<Option<(SchemaVersion, Vec<TableId>)>> {
         self.names.finish(self.txn, self.job).await
     }
@@ -161,7 +162,8 @@ impl<'a> Step<'a> {
         self.job.stage = Stage::Finish;
     }
 
-    /// `IF [NOT] EXISTS`: the error becomes a note, and nothing is done.
+    /// Returns `error`, unless `lenient` is set for `IF [NOT] EXISTS`. In that case the error becomes a note,
+    /// and the job finishes without a change.
     pub(super) fn note_or_fail(&mut self, lenient: bool, error: DdlError) -> Result<()> {
         if !lenient {
             return Err(error);
@@ -185,7 +187,7 @@ impl<'a> Step<'a> {
         self.find_table(name).await?.ok_or_else(|| unknown_table(name))
     }
 
-    /// A table with rows of its own: 1347 where the name is of something else.
+    /// Looks up a base table. Fails with error 1347 if the name refers to a view or a sequence.
     pub(super) async fn known_base_table(&mut self, name: &TableName) -> Result<(SchemaInfo, TableInfo)> {
         let (schema, table) = self.known_table(name).await?;
         check_kind(name, &table, "BASE TABLE")?;
@@ -200,7 +202,7 @@ impl<'a> Step<'a> {
         Ok(table.map(|table| (schema, table)))
     }
 
-    /// Takes the table out of the schema, and in the end its keys out of the store.
+    /// Removes the table from the schema, and arranges for the eventual deletion of its data.
     pub(super) async fn delete_table(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         self.untie(table).await?;
         if let Some(sequence) = &table.sequence {
@@ -237,7 +239,7 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// No other table has that name.
+    /// Fails if a table other than `table` is already named `to`.
     pub(super) async fn check_rename(&mut self, table: &TableInfo, to: &TableName) -> Result<()> {
         let schema = self.known_schema(&to.schema).await?;
         match self.names.table(self.txn, &schema, &to.table).await? {
@@ -248,7 +250,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The job's table as it is now: by id.
+    /// Reads the current definition of the job's table by id.
     pub(super) async fn own_table(&mut self) -> Result<(SchemaInfo, TableInfo)> {
         let (schema_id, table_id) = (self.job.schema_id, self.job.table_id);
         let gone = || {
@@ -270,7 +272,7 @@ impl<'a> Step<'a> {
         Ok((schema, table))
     }
 
-    /// Moves the indexes being built to `state`. Returns the table as it then is.
+    /// Moves the indexes being built, or the new partitioning, to `state`. Returns the updated table.
     pub(super) async fn advance_indexes(
         &mut self,
         state: SchemaState,
@@ -291,8 +293,8 @@ impl<'a> Step<'a> {
         Ok((schema, table))
     }
 
-    /// A new version of the table without any change: once it has been waited for, every transaction that was at work
-    /// before has ended.
+    /// Writes a new version of the table with an unchanged definition, as a barrier. Once the job has waited
+    /// for this version, every earlier transaction on the table has ended.
     pub(super) async fn touch_table(&mut self, stage: Stage) -> Result<()> {
         let (schema, table) = self.own_table().await?;
         self.names.update_table(self.txn, &schema, &table).await?;
@@ -316,7 +318,7 @@ impl<'a> Step<'a> {
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
-            // It is new.
+            // The job is creating this table.
             let before = table.clone();
             table.state = SchemaState::Public;
             self.update_ties(&schema, &before, &mut table).await?;
@@ -327,16 +329,18 @@ impl<'a> Step<'a> {
         self.publish_to(schema, table).await
     }
 
-    /// From when on the built indexes may be read through, and an end to the notes on them.
+    /// Sets the earliest snapshot at which each built index is readable, and schedules the reconciliation
+    /// notes of unique indexes for deletion.
     pub(super) fn settle_built(&mut self, table: &mut TableInfo) -> Result<()> {
         if self.job.snapshot == Timestamp::ZERO {
-            // Nothing was built, or its publish was postponed.
+            // Nothing was built, or this was already done when the job was postponed.
             return Ok(());
         }
         let built: Vec<i64> = self.job.subjobs.iter().filter_map(|s| s.added_index()).collect();
         let mut noted = Vec::new();
         for index in table.indexes.iter_mut().filter(|i| built.contains(&i.id)) {
-            // Reconciling set entries right later than the snapshot.
+            // Reconciliation corrects the entries of a unique index after the build's snapshot, so such an
+            // index is readable only from this step on.
             let since = if index.unique {
                 self.txn.start_ts()
             } else {
@@ -354,7 +358,8 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// What the statement drops, one state further out; at the end its keys are put down for deletion.
+    /// Moves the objects that the statement drops one schema state closer to removal. The last step schedules
+    /// their data for deletion.
     pub(super) async fn drop_further(&mut self) -> Result<()> {
         let (schema, mut table) = self.own_table().await?;
         let reached = drop_step(&mut table, &self.job.subjobs)?;
@@ -397,7 +402,8 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// After a failure: what the statement added, to delete-only; columns stay until the end.
+    /// Starts a rollback by moving the indexes that the statement added to delete-only. Added columns remain
+    /// until the last rollback step.
     pub(super) async fn begin_rollback(&mut self) -> Result<()> {
         if self.job.statement.imports() {
             return self.give_up_import().await;
@@ -417,7 +423,8 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// One state further out; at the end the entries already written are put down for deletion.
+    /// Moves the added objects one schema state closer to removal. The last step schedules the entries
+    /// already written for deletion.
     pub(super) async fn roll_back_further(&mut self) -> Result<()> {
         let (schema, mut table) = self.own_table().await?;
         let reached = rollback_step(&mut table, &self.job.subjobs)?;
@@ -433,14 +440,15 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Straight back from the very first state, in which nothing was written yet: `none` and the version before the
-    /// job are one and the same, so nobody has to be waited for.
+    /// Rolls back in a single step from the first schema state, in which no data has been written. The
+    /// resulting schema equals the schema before the job, so the job need not wait for any node or
+    /// transaction.
     pub(super) async fn roll_back_at_once(&mut self) -> Result<()> {
         if self.job.statement.imports() {
             return self.give_up_import().await;
         }
         if self.job.stage == Stage::Locked {
-            // Nothing was begun.
+            // The job has only taken locks and has changed nothing.
             return self.end_rollback(None);
         }
         let (schema, mut table) = self.own_table().await?;
@@ -458,7 +466,8 @@ impl<'a> Step<'a> {
         self.end_rollback(&table)
     }
 
-    /// `table`: what the job has changed, if it has begun to.
+    /// Finishes a rollback and schedules the job's data for deletion. `table` is the table that the job
+    /// modified, if any.
     pub(super) fn end_rollback<'t>(&mut self, table: impl Into<Option<&'t TableInfo>>) -> Result<()> {
         let added: Vec<_> = self.job.subjobs.iter().filter_map(|s| s.added_index()).collect();
         if let Some(table) = table.into() {

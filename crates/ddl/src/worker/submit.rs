@@ -1,4 +1,4 @@
-//! A job comes to be.
+//! Submits jobs to the queue.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::ids::JobId;
 use crate::job::{EventKind, Job, job_key, source_key, storage_key};
 use crate::statement::{DdlStatement, JobRequest};
 
-/// How often a submission is tried again when somebody else gets in between.
+/// The retry policy for a submission that conflicts with a concurrent transaction.
 const SUBMIT: RetryPolicy = RetryPolicy {
     max_attempts: 50,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
     max_delay: Duration::from_millis(50),
 };
-/// How often a submission of unknown outcome is looked for.
+/// The retry policy for determining whether a submission with an unknown outcome has committed.
 const FIND: RetryPolicy = RetryPolicy {
     max_attempts: 8,
     max_elapsed: Duration::from_secs(60),
@@ -77,8 +77,8 @@ impl Worker {
         }
     }
 
-    /// The submission's outcome is unknown: submitted again it might run twice. Ended first, so that it takes no effect
-    /// later, it is there or it is not.
+    /// Determines whether a submission with an unknown outcome has committed, because resubmitting blindly
+    /// could run the job twice. The transaction is resolved first, so that it cannot commit after the check.
     async fn find_submitted(&self, id: JobId, start_ts: Timestamp, text: String) -> Result<JobId> {
         let mut attempts = FIND.begin();
         loop {
@@ -88,7 +88,8 @@ impl Worker {
                     Some(live) => Some(live.value),
                     None => self.rows.history(id).await?,
                 };
-                // If it took no effect, the next submission has got the same id.
+                // The timestamps are compared because, if the submission did not commit, another job may have
+                // received the same id.
                 Result::<bool>::Ok(job.is_some_and(|job| job.start_ts == start_ts))
             };
             match found.await {

@@ -1,4 +1,4 @@
-//! What a build took, put down beside what it was thought to take.
+//! Measures the actual cost of a build, which the job stores next to its estimate.
 
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
 use ilmenite_task::{Subtask, Task};
@@ -13,11 +13,12 @@ use crate::backfill::shuffle::READ_LOST_STEP;
 use crate::error::DdlError;
 use crate::job::{BuildCost, Job};
 
-/// Of a build's steps those that its first task has.
+/// The number of build steps that belong to the `backfill` task. The remaining steps belong to the `finish`
+/// task.
 const BACKFILL_STEPS: usize = 3;
 
 impl Worker {
-    /// By the task `backfill`, which is over.
+    /// Computes the actual cost of a completed `backfill` task.
     pub(super) async fn taken_by_backfill(
         &self,
         meta: &BuildMeta,
@@ -26,7 +27,7 @@ impl Worker {
         ingests: &[IngestOutput],
     ) -> StepResult<BuildCost> {
         let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-        // Of a shuffle only what was lost has runs.
+        // In a shuffled build, only the ranges that were lost and scanned again have sorted runs.
         let (runs_from, again) = match meta.layout {
             Some(_) => (READ_LOST_STEP, self.outputs(task, READ_LOST_STEP).await?),
             None => (READ_STEP, Vec::new()),
@@ -69,7 +70,7 @@ impl Worker {
         Ok(cost)
     }
 
-    /// By the task `finish`, which is over, too.
+    /// Adds the step durations of a completed `finish` task to the job's actual cost.
     pub(super) async fn add_taken_by_finish(&self, job: &mut Job, task: &Task) -> StepResult<()> {
         if let Some(cost) = &mut job.taken {
             let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
@@ -78,7 +79,8 @@ impl Worker {
         Ok(())
     }
 
-    /// The job is over: the next build of the kind is estimated by it. No failure of a job.
+    /// Records a finished job's timings for the estimates of later builds. Errors are only logged and do not
+    /// fail the job.
     pub(super) async fn learn(&self, job: &Job) {
         let learned = async { Rates::learn(&self.store, self.catalog.commit_options()?, job).await };
         if let Err(error) = learned.await {
@@ -87,7 +89,8 @@ impl Worker {
     }
 }
 
-/// From the first subtask's begin to the last one's end, of each step. What was interrupted tells nothing.
+/// Adds each step's duration, from the start of its first subtask to the end of its last. All durations are
+/// discarded if any work was repeated, because they would not be representative.
 fn add_steps(cost: &mut BuildCost, task: &Task, subtasks: &[Subtask]) {
     let is_first = task.kind != FINISH_KIND;
     let is_known = is_first || cost.step_seconds.iter().any(|seconds| *seconds > 0.0);
@@ -102,7 +105,8 @@ fn add_steps(cost: &mut BuildCost, task: &Task, subtasks: &[Subtask]) {
         let began = of_step().filter_map(|subtask| subtask.start_time_ms).min();
         let ended = of_step().filter_map(|subtask| subtask.end_time_ms).max();
         if let Some((began, ended)) = began.zip(ended) {
-            // To the millisecond: nothing takes no time at all.
+            // Timings have millisecond resolution, and a step that ran must not be recorded as taking no
+            // time.
             *seconds += ended.saturating_sub(began).max(1) as f64 / 1000.0;
         }
     }

@@ -1,5 +1,5 @@
-//! Foreign keys inside one step: a table and those it is tied to are changed by one transaction and one schema version, so
-//! that nobody ever knows the one without the other.
+//! Maintains the foreign key links between tables within one job step. A table and its related tables change
+//! in one transaction and one schema version, so no node ever sees only one side of a link.
 
 use ilmenite_catalog::{
     ColumnInfo, ForeignKey, IndexInfo, Name, Referral, SchemaInfo, SchemaState, TableId, TableInfo,
@@ -10,24 +10,26 @@ use crate::error::{DdlError, Result};
 use crate::schema::{own_path, rename_constraints, tie};
 use crate::statement::TableName;
 
-/// A table beside the one that the step is about.
+/// A table, with its database, that is related by a foreign key to the table that the step changes.
 type Relative = (SchemaInfo, TableInfo);
 
 impl Step<'_> {
-    /// Does a table that is about to be created refer to others? Who deletes from those must look there, once it has rows.
+    /// Returns whether a table that is about to be created references other tables. Transactions that delete
+    /// from those parent tables must know about the new table before it can have rows.
     pub(super) async fn ties_others(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<bool> {
         let relatives = self.retie(schema, &untied(table), &mut table.clone()).await?;
         Ok(!relatives.is_empty())
     }
 
-    /// Ties the foreign keys of such a table to those it names, and foreign keys that waited for a table of its name to it.
+    /// Links a new table's foreign keys to their parent tables, and links unresolved foreign keys that
+    /// reference its name to the new table.
     pub(super) async fn tie_new(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         self.update_ties(schema, &untied(table), table).await?;
         self.adopt(schema, table).await
     }
 
-    /// Replaces `old` by `new`, the same table under other ids. Foreign keys from and to it follow, and the old data is
-    /// scheduled for deletion.
+    /// Replaces `old` with `new`, which is the same table under new ids. Foreign keys from and to the table
+    /// are relinked, and the old data is scheduled for deletion.
     pub(super) async fn replace_table(
         &mut self,
         schema: &SchemaInfo,
@@ -49,7 +51,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// `retie`, with the other tables written.
+    /// Updates the table's foreign key links with `retie`, and writes the related tables that changed.
     pub(super) async fn update_ties(
         &mut self,
         schema: &SchemaInfo,
@@ -63,8 +65,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The table that a foreign key refers to that is tied to none, added to `relatives`. `None`: there is none, and the
-    /// foreign key may wait for it.
+    /// Looks up the parent table of an unresolved foreign key and adds it to `relatives`. Returns `None` if
+    /// the parent does not exist and the foreign key is allowed to stay unresolved.
     pub(super) async fn find_parent(
         &mut self,
         schema: &SchemaInfo,
@@ -95,7 +97,7 @@ impl Step<'_> {
         }
     }
 
-    /// Names of foreign keys are unique within a database.
+    /// Checks that the table's foreign key names are unique within the database.
     fn check_constraint_names(&self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         for key in &table.foreign_keys.own {
             if self.names.has_foreign_key(schema.id, table.id, &key.name) {
@@ -107,11 +109,12 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Ties foreign keys that refer to a table of this name, while there was none, to it.
+    /// Links the unresolved foreign keys that reference the table's name to the table.
     pub(super) async fn adopt(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         for id in self.names.waiting_for(&schema.name, &table.name) {
             if id == table.id {
-                // It has just got the name that a key of its own waits for.
+                // The table has just been given the name that one of its own unresolved foreign keys
+                // references.
                 let mut child = table.clone();
                 tie_waiting(&mut child, schema, table)?;
                 table.foreign_keys.own = child.foreign_keys.own;
@@ -123,7 +126,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// May these tables go? Not while others that stay refer to them.
+    /// Fails if a table that is not being dropped references one of the tables in `going`, unless
+    /// `foreign_key_checks` is off.
     pub(super) async fn check_unreferenced(&mut self, going: &[Relative]) -> Result<()> {
         if self.job.loose_foreign_keys {
             return Ok(());
@@ -149,7 +153,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// May the table be emptied at one go?
+    /// Fails if another table's foreign key prevents truncating the table, unless `foreign_key_checks` is
+    /// off.
     pub(super) async fn check_truncate(&mut self, table: &TableInfo) -> Result<()> {
         let mut referrals = table.foreign_keys.referred_by.iter();
         let Some(referral) = referrals.find(|r| r.child.table != table.id) else {
@@ -167,7 +172,8 @@ impl Step<'_> {
         }
     }
 
-    /// The table goes: those it refers to forget it, and what refers to it waits for another of its name.
+    /// Unlinks a table that is being dropped. Its parent tables forget it, and foreign keys that reference it
+    /// stay unresolved until another table takes its name.
     pub(super) async fn untie(&mut self, table: &TableInfo) -> Result<()> {
         let mut relatives: Vec<TableId> = table.foreign_keys.relatives().collect();
         relatives.sort_unstable();
@@ -186,7 +192,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The table is called otherwise from now on, as `table` says; `from`: before.
+    /// Updates foreign keys after a table is renamed. `table` already has the new name, and `from` is the old
+    /// name.
     pub(super) async fn rename_ties(
         &mut self,
         from: &Name,
@@ -224,8 +231,8 @@ impl Step<'_> {
         self.adopt(schema, table).await
     }
 
-    /// Brings the foreign keys from and to a table in line with what is made of it, or refuses that. Returns the other tables
-    /// that have to change with it, as they are then.
+    /// Updates the foreign keys from and to a table for its new definition, or fails if that definition would
+    /// break one of them. Returns the updated definitions of the related tables that must change too.
     pub(super) async fn retie(
         &mut self,
         schema: &SchemaInfo,
@@ -317,13 +324,13 @@ impl Step<'_> {
             child.foreign_keys.own[place] = key;
             table.foreign_keys.referred_by[at] = referral;
         }
-        // Nobody waits for whoever uses the others.
+        // Unchanged tables are omitted, so that the job does not wait for transactions on them.
         relatives.retain(|relative| !as_they_are.contains(relative));
         Ok(relatives)
     }
 }
 
-/// Ties the foreign keys of `child` that wait for a table of this name to it.
+/// Links the unresolved foreign keys of `child` that reference the name of `table` to that table.
 fn tie_waiting(child: &mut TableInfo, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
     for at in 0..child.foreign_keys.own.len() {
         let key = &child.foreign_keys.own[at];
@@ -339,7 +346,7 @@ fn tie_waiting(child: &mut TableInfo, schema: &SchemaInfo, table: &mut TableInfo
     Ok(())
 }
 
-/// The table without what foreign keys make of it.
+/// Returns a copy of the table without any foreign key information.
 fn untied(table: &TableInfo) -> TableInfo {
     TableInfo {
         foreign_keys: Default::default(),
@@ -347,7 +354,7 @@ fn untied(table: &TableInfo) -> TableInfo {
     }
 }
 
-/// Foreign keys of the table name its columns as they are called now.
+/// Updates the column names in the table's foreign keys after columns were renamed.
 fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
     let columns = table.columns.clone();
     let now = |name: &Name| {
@@ -357,7 +364,7 @@ fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
     };
     let id = table.id;
     for key in &mut table.foreign_keys.own {
-        // A key that the same statement adds has the new names already.
+        // A foreign key added by the same statement already uses the new names.
         if before
             .foreign_keys
             .by_id(key.id)
@@ -384,7 +391,7 @@ fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
     Ok(())
 }
 
-/// That there is no such index any more is told of the index that went.
+/// Converts an error about a foreign key's missing index into an error that names the index being dropped.
 fn index_needed(error: DdlError, before: &TableInfo, table: &TableInfo) -> DdlError {
     let is_about_index = matches!(
         error,

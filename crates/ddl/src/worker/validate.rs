@@ -1,4 +1,4 @@
-//! The worker's side of a look at all rows: its task put down and watched.
+//! Submits and monitors the task that validates a table's existing rows.
 
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_store::Transaction;
@@ -24,7 +24,7 @@ impl Worker {
             .await
     }
 
-    /// Waits until all rows were looked at.
+    /// Waits for the validation task and returns the job's next action.
     pub(super) async fn watch_validation(
         &self,
         stored: &Stored<Job>,

@@ -1,4 +1,4 @@
-//! How long a build will take, by the way it will go and by who works on it.
+//! The cost model that predicts a build's duration from its sort strategy and the available workers.
 
 use ilmenite_sort::Forecast;
 
@@ -8,40 +8,43 @@ use crate::backfill::shuffle::Sorter;
 use crate::job::BuildCost;
 use crate::statement::Verify;
 
-/// What work costs a processor, in nanoseconds, as measured on one machine: of builds that are not tiny only how these compare
-/// matters. Rows are read for the build and for its verification.
+/// The CPU time to scan one row, in nanoseconds. Rows are scanned for the build and again for verification.
+/// The constants in this file were measured on one machine, and except for tiny builds only their ratios
+/// matter.
 const ROW_NANOS: f64 = 100.0;
 const ROW_BYTE_NANOS: f64 = 0.5;
-/// A row that is made of text.
+/// The CPU time per byte of a row that an import parses from text.
 const MADE_BYTE_NANOS: f64 = 5.0;
-/// For an entry, and for each of its bytes.
+/// The CPU time to sort entries. This pair and the following pairs give the time per entry and the time per
+/// byte.
 const SORTED_NANOS: (f64, f64) = (220.0, 4.0);
 const INGESTED_NANOS: (f64, f64) = (550.0, 2.0);
 const VERIFIED_NANOS: (f64, f64) = (50.0, 1.5);
-/// Shuffled entries are sorted where they are ingested, and not merged.
+/// The CPU time to send shuffled entries. They are sorted on the node that ingests them (`SHUFFLED_NANOS`)
+/// and need no merge.
 const PUSHED_NANOS: (f64, f64) = (90.0, 1.5);
 const SHUFFLED_NANOS: (f64, f64) = (400.0, 2.5);
-/// Runs on object storage are compressed.
+/// The CPU time per byte to compress sorted runs for object storage.
 const PACKED_BYTE_NANOS: f64 = 2.5;
 const UNPACKED_BYTE_NANOS: f64 = 1.0;
-/// Of a unique index's entries, while statements take all of the machine.
+/// The fraction of a unique index's entries that need reconciliation when statements use all the CPU.
 const RECONCILED_SHARE: f64 = 0.1;
-/// However busy statements keep the machine, a build has this share of it.
+/// The minimum fraction of the CPU that a build gets, regardless of the statement load.
 const LEAST_SHARE: f64 = 0.15;
 
-/// Who could work on the job.
+/// The nodes and threads available to a job.
 pub(super) struct Workers {
     pub nodes: u32,
     pub slots: u32,
     pub threads: u32,
-    /// Of the node with most.
+    /// The highest thread count of any single node.
     pub threads_of_one: u32,
     pub sorters: Vec<Sorter>,
 }
 
-/// How a build will go.
+/// The predicted execution strategy of a build.
 pub(super) struct Way {
-    /// Subtasks of read-index, and of write&ingest.
+    /// The number of read-index subtasks. `ranges` is the number of write&ingest subtasks.
     pub reads: u64,
     pub ranges: u64,
     pub made_bytes: u64,
@@ -53,7 +56,8 @@ pub(super) struct Way {
 }
 
 impl Way {
-    /// Puts down the times of `cost`. Returns how many builds tell of them.
+    /// Fills in the predicted times of `cost`. Returns the number of earlier builds on which the prediction
+    /// is based.
     pub(super) fn foretell(&self, cost: &mut BuildCost, workers: &Workers, rates: &Rates) -> usize {
         cost.writing_nodes = u64::from(workers.nodes).min(self.writers()) as u32;
         cost.free_seconds = self.work_seconds(cost, workers);
@@ -72,7 +76,8 @@ impl Way {
         rates.known(self.through_storage, cost)
     }
 
-    /// In which step the work of that one is done: who has sorted in memory ingests, too.
+    /// Returns the step that actually performs the work normally done by step `work`. A read-index subtask
+    /// that sorts in memory also ingests its entries.
     fn step_of(&self, work: usize) -> usize {
         match work {
             INGEST_STEP if self.readers_ingest() => READ_STEP,
@@ -92,7 +97,7 @@ impl Way {
         steps
     }
 
-    /// Subtasks that ingest.
+    /// Returns the number of subtasks that ingest entries.
     fn writers(&self) -> u64 {
         match self.readers_ingest() {
             true => self.reads,
@@ -100,7 +105,8 @@ impl Way {
         }
     }
 
-    /// See `BuildCost::supposed_seconds`; but writing counts for write&ingest in any case.
+    /// Returns the modelled time of each step, like `BuildCost::supposed_seconds`, except that ingestion is
+    /// always attributed to write&ingest.
     fn work_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
         let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
         let of_entries = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
@@ -115,7 +121,8 @@ impl Way {
         let sorted = of_entries(sorting) + packed_bytes * PACKED_BYTE_NANOS;
         let unpacked = packed_bytes * UNPACKED_BYTE_NANOS;
         let ingested = of_entries(ingesting) + unpacked;
-        // The last round of subtasks takes as long as the others, however few they are.
+        // Computes the effective parallelism. The last wave of subtasks takes as long as a full wave, however
+        // few subtasks it has.
         let at_once = |subtasks: u64| {
             let subtasks = subtasks.max(1);
             subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
@@ -123,7 +130,7 @@ impl Way {
         let seconds = |nanos: f64, threads: f64| nanos / workers.processors(threads, cost) / 1e9;
         let made = self.made_bytes as f64 * MADE_BYTE_NANOS;
         let reading = seconds(read + made + sorted, at_once(self.reads));
-        // The store writes on a thread of its own, beside each.
+        // The store uses one extra writer thread for each ingesting subtask.
         let ingesting = seconds(ingested, 2.0 * at_once(self.writers()));
         let merging = match self.sorted.merges {
             0 => 0.0,
@@ -142,13 +149,15 @@ impl Way {
 }
 
 impl Workers {
-    /// How many processors so many threads of the build have, in the long run. Threads for all of them get what statements leave; a
-    /// single one waits only while statements have them all.
+    /// Returns the average number of CPUs that `threads` build threads get. With a thread for every CPU, the
+    /// build gets the capacity that statements leave idle. A single thread waits only while statements occupy
+    /// all CPUs.
     fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
         let slots = f64::from(self.slots);
         let threads = threads.min(slots);
         let kept_to = f64::from(cost.processors * self.nodes.max(1));
-        // To the system a processor with threads of the idle class is idle: statements come to it as to any other.
+        // The kernel treats a CPU that runs only idle-priority threads as idle, so it schedules statements
+        // there as on any other CPU.
         let (usable, free) = match cost.processors {
             0 => (threads, 1.0 - cost.load.powf(slots / threads)),
             _ => (threads.min(kept_to), 1.0 - cost.load),
@@ -167,7 +176,8 @@ fn each_step_has_the_processors_that_it_can_keep_busy() {
         threads_of_one: 2,
         sorters: Vec::new(),
     };
-    // In milliseconds of one processor: 480 to read and sort, 630 to ingest, 210 to verify; 100 to pack and 40 to unpack.
+    // The single-CPU times in milliseconds are 480 to scan and sort, 630 to ingest, 210 to verify, 100 to
+    // compress and 40 to decompress.
     let supposed = |reads: u64, through_storage: bool, load: f64, share: f64| {
         let cost = BuildCost {
             rows: 1_000_000,
