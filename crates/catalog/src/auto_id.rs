@@ -1,12 +1,13 @@
-//! AUTO_INCREMENT values and hidden row ids (`_tidb_rowid`), each with a counter of its own in every table; and values of
-//! sequences, by their number.
+//! Allocates AUTO_INCREMENT values, hidden row ids (`_tidb_rowid`) and sequence ordinals. Each table has
+//! separate counters for AUTO_INCREMENT values and row ids.
 //!
-//! A node that is alone takes a batch from the store and hands it out from memory. What it has left when it stops is never used,
-//! so a batch is but a small part of what the column's type has left.
+//! A single node reserves a batch of ids in the store and hands them out from memory. The rest of a batch is
+//! lost when the node stops, so a batch is only a small fraction of the range that remains in the column's
+//! type.
 //!
-//! Where there are others, AUTO_INCREMENT values are *counted in the store*, unless AUTO_ID_CACHE says that nodes may take more:
-//! a node takes what its statements wait for just now, and keeps nothing. So values rise whichever node gives them, and none
-//! meets one that somebody has chosen on another node.
+//! In a multi-node cluster, AUTO_INCREMENT values are not cached unless AUTO_ID_CACHE allows it. A node
+//! reserves only the ids that its statements are currently waiting for. Values therefore increase across all
+//! nodes, and never collide with a value that was inserted explicitly on another node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,21 +23,22 @@ use crate::meta::{Meta, auto_id_key, parse_decimal, row_id_key, sequence_key, ta
 use crate::metrics::METRICS;
 use crate::{Catalog, SchemaId, SchemaView, SequenceInfo, TableId, TableInfo};
 
-/// Ids taken from the store at once, of types that have plenty.
+/// The default number of ids reserved in one batch, when the column's type has plenty left.
 pub(crate) const AUTO_ID_BATCH: u64 = 4000;
-/// A batch is at most such a part of the ids that are left.
+/// A default batch is at most `1 / PART_OF_LEFT` of the remaining ids.
 const PART_OF_LEFT: u64 = 4096;
-/// Times a request starts anew because its table moved, or others were faster.
+/// The maximum number of attempts for one allocation. An attempt is repeated if the table moved to another
+/// database or concurrent requests took the ids first.
 const MAX_ATTEMPTS: u32 = 16;
 
-/// What is counted.
+/// The kind of id counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Counter {
     /// Values of the AUTO_INCREMENT column.
     AutoIncrement,
-    /// Handles of a table without a clustered key.
+    /// Row handles of a table that has no clustered primary key.
     RowId,
-    /// Values of a sequence, by that counter of it.
+    /// The ordinals of a sequence's values. The field is the sequence's counter id.
     Sequence(i64),
 }
 
@@ -49,7 +51,7 @@ impl Counter {
         }
     }
 
-    /// Does the table still count by it?
+    /// Returns whether `table` still uses this counter. ALTER SEQUENCE replaces a sequence's counter.
     fn is_of(self, table: &TableInfo) -> bool {
         match (self, &table.sequence) {
             (Counter::Sequence(counter), Some(sequence)) => sequence.counter == counter,
@@ -58,7 +60,8 @@ impl Counter {
     }
 }
 
-/// Ids from `next` to `end`, both inclusive; none when `next > end`. 0 is no id.
+/// The reserved ids from `next` to `end`, both inclusive. The batch is empty if `next > end`. Zero is not a
+/// valid id.
 #[derive(Debug, Clone, Copy)]
 struct Batch {
     next: u64,
@@ -67,22 +70,24 @@ struct Batch {
 
 const NONE: Batch = Batch { next: 1, end: 0 };
 
-/// Hands out the automatic ids of one table.
+/// The allocator state for one counter of one table.
 pub(crate) struct AutoId {
     table_id: TableId,
     counter: Counter,
     batch: Mutex<Batch>,
-    /// Held while a batch is taken from the store.
+    /// The lock that serializes reservations in the store.
     turn: tokio::sync::Mutex<()>,
-    /// How many ids requests wait for.
+    /// The total number of ids that pending requests are waiting for.
     wanted: AtomicU64,
-    /// The store's counter was there already.
+    /// The highest value that the counter in the store is known to have reached.
     reached: AtomicU64,
-    /// Of a session's own table: there is no more than the first batch.
+    /// Whether the table is a session temporary table. Its only batch covers the whole id range, and it has
+    /// no counter in the store.
     private: bool,
 }
 
-/// A request that waits for ids from the store. Of those that are counted there, nothing is kept once nobody waits.
+/// A guard for a request that waits for ids from the store. If ids must not be cached, the last guard to be
+/// dropped discards the leftover ids.
 struct Waiting<'a> {
     ids: &'a AutoId,
     size: u64,
@@ -99,7 +104,7 @@ impl<'a> Waiting<'a> {
         }
     }
 
-    /// What others wait for.
+    /// Returns the number of ids that other requests are waiting for.
     fn others(&self) -> u64 {
         self.ids.wanted.load(Ordering::SeqCst).saturating_sub(self.size)
     }
@@ -115,33 +120,33 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// The greatest value the table's AUTO_INCREMENT column may get by itself.
+/// Returns the largest value that may be generated for the table's AUTO_INCREMENT column.
 fn greatest_of(table: &TableInfo) -> u64 {
     let is_auto = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     let column = table.columns.iter().find(|c| is_auto(c.field_type.flags));
     match column.map(|c| &c.field_type) {
         None => i64::MAX as u64,
-        // Up to here every integer has a number of its own.
+        // Floating-point types represent every integer exactly up to these limits.
         Some(ty) if ty.tp == TypeCode::Float => 1 << 24,
         Some(ty) if ty.tp == TypeCode::Double => 1 << 53,
-        // The greatest of all is left out, so that there is always a next one.
+        // Exclude `u64::MAX`, so that computing the next id never overflows.
         Some(ty) => ty.integer_range().1.min(u64::MAX - 1),
     }
 }
 
-/// What a table says of its ids.
+/// The id allocation limits that follow from a table's definition.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// The greatest there may be.
+    /// The largest id allowed.
     limit: u64,
-    /// How many a node takes at once, when that was said.
+    /// The batch size, if the table or sequence specifies one.
     batch: Option<u64>,
-    /// A node takes no more than it needs now.
+    /// Whether caching is disabled, so that a node reserves only the ids that it needs immediately.
     in_store: bool,
 }
 
 impl Bounds {
-    /// How many to take when `last` was the last one taken.
+    /// Returns the size of the next batch, given the last reserved id.
     fn batch_after(self, last: u64) -> u64 {
         let left = self.limit.saturating_sub(last);
         self.batch
@@ -149,15 +154,15 @@ impl Bounds {
     }
 }
 
-/// The least id from `from` on that `increment` and `offset` allow.
+/// Returns the smallest id that is at least `from` and equals `offset` modulo `increment`.
 fn align(from: u64, increment: u64, offset: u64) -> Option<u64> {
-    // An offset beyond the increment is ignored.
+    // An offset larger than the increment is reduced modulo the increment.
     let remainder = offset % increment;
     from.checked_add((increment + remainder - from % increment) % increment)
 }
 
 impl AutoId {
-    /// Takes `n` ids from what this node holds: the first of them.
+    /// Takes `n` ids from the cached batch and returns the first, or `None` if the batch is too small.
     fn take(&self, n: u64, increment: u64, offset: u64) -> Option<u64> {
         let mut batch = self.batch.lock();
         let first = align(batch.next, increment, offset)?;
@@ -202,9 +207,11 @@ impl AutoIds<'_> {
         }
     }
 
-    /// `n` ids that no one had and no one else gets: the first, and each further one `increment` after the one before.
-    /// They are `offset` modulo `increment`; 1 and 1 for any. `n` and `increment` 0 count as 1.
-    /// Errors: `Exhausted`, `NotFound`, the store's.
+    /// Allocates `n` unique ids, spaced `increment` apart, and returns the first. Each id equals `offset`
+    /// modulo `increment`. Pass 1 for both to get consecutive ids. A value of 0 for `n` or `increment` is
+    /// treated as 1.
+    ///
+    /// Fails with `Exhausted`, `NotFound` or a store error.
     pub(crate) async fn alloc(&self, n: u64, increment: u64, offset: u64) -> Result<u64> {
         let (n, increment) = (n.max(1), increment.max(1));
         if let Some(first) = self.ids.take(n, increment, offset) {
@@ -224,7 +231,8 @@ impl AutoIds<'_> {
                     let end = match bounds.in_store {
                         true => {
                             let first = align(last.checked_add(1)?, increment, offset)?;
-                            // What is too little is not kept: it is left to those who need less.
+                            // If too few ids remain for this request, reserve none and leave them for smaller
+                            // requests.
                             let own = first
                                 .checked_add(size - increment)
                                 .filter(|own| *own <= bounds.limit)?;
@@ -239,20 +247,22 @@ impl AutoIds<'_> {
                 return Err(Error::Exhausted);
             }
             let mut batch = self.ids.batch.lock();
-            // Nobody else took a batch since: what is left of ours goes on into the new one.
+            // If no other node reserved ids in between, the new range extends the current batch. Otherwise it
+            // replaces the batch.
             if batch.next > batch.end || batch.end != before {
                 batch.next = before + 1;
             }
             batch.end = end;
         }
-        // The end of the counter is reached piece by piece.
+        // Near the counter's limit, every attempt may have reserved too few ids for this request.
         Err(Error::Exhausted)
     }
 
-    /// Ids up to `at_least` are taken from now on: somebody used one of his own choice.
+    /// Marks all ids up to `at_least` as used, because a statement supplied that id explicitly.
     pub(crate) async fn rebase(&self, at_least: u64) -> Result<()> {
         if self.ids.private {
-            // The batch is the only counter there is: also when it is used up, it says how far ids went.
+            // A temporary table has no counter in the store, so the batch records the highest used id even
+            // when it is exhausted.
             let mut batch = self.ids.batch.lock();
             batch.next = batch.next.max(at_least.saturating_add(1));
             return Ok(());
@@ -268,7 +278,8 @@ impl AutoIds<'_> {
             return Ok(());
         }
         let _turn = self.ids.turn.lock().await;
-        // Rows that all bring ids below the store's counter take no batch, and would each ask the store.
+        // Explicit ids below the store's counter reserve no batch. Without the check of `reached`, each such
+        // row would query the store.
         let holds_none = || {
             let batch = self.ids.batch.lock();
             batch.next > batch.end
@@ -286,7 +297,7 @@ impl AutoIds<'_> {
             .await?;
         let mut batch = self.ids.batch.lock();
         *batch = if before == end {
-            // Others are beyond it; so will the next batch be.
+            // The store's counter is already past `at_least`, so the next batch will be too.
             NONE
         } else {
             Batch {
@@ -297,7 +308,8 @@ impl AutoIds<'_> {
         Ok(())
     }
 
-    /// Whether what this node holds is all that `at_least` concerns.
+    /// Advances the cached batch past `at_least`. Returns whether that is enough, so that the store needs no
+    /// update.
     fn rebase_in_batch(&self, at_least: u64) -> bool {
         let mut batch = self.ids.batch.lock();
         if batch.next > batch.end {
@@ -309,7 +321,8 @@ impl AutoIds<'_> {
         at_least < batch.end
     }
 
-    /// Moves the counter in the store from what it is to what `to` makes of it (`None`: as it is). Returns both.
+    /// Updates the counter in the store by applying `to` to its value. If `to` returns `None`, the counter is
+    /// unchanged. Returns the old and new values.
     async fn advance(
         &self,
         to: impl Fn(u64) -> Option<u64> + Copy + Send + Sync + 'static,
@@ -338,7 +351,7 @@ impl AutoIds<'_> {
                     METRICS.auto_id_batches.inc();
                     return Ok(moved);
                 }
-                // It is in another schema by now, or gone.
+                // The table has moved to another database or has been dropped.
                 Ok(None) => {
                     self.catalog.refresh().await?;
                     if let Counter::Sequence(_) = counter {
@@ -355,7 +368,8 @@ impl AutoIds<'_> {
     }
 }
 
-/// `None`: the table is not in this schema.
+/// Applies `to` to the counter within `txn`, and returns the old and new values. Returns `None` if the table
+/// is not in `schema` or the sequence's counter is gone.
 async fn step(
     txn: &mut Transaction,
     schema: SchemaId,
@@ -369,7 +383,8 @@ async fn step(
         if let Counter::Sequence(_) = counter {
             return Ok(None);
         }
-        // No counter yet. It begins here, unless the table leaves at this moment.
+        // The counter does not exist yet. Create it, provided that the table is not concurrently moved or
+        // dropped.
         let key = table_key(schema, table);
         let Some(row) = txn.get(&key).await? else {
             return Ok(None);
@@ -377,12 +392,13 @@ async fn step(
         txn.require(key, Some(row));
         match counter {
             Counter::AutoIncrement => Meta::new(txn).part_counters(schema, table).await?,
-            // What the counter gave out that both once had is taken.
+            // Older versions used one counter for both kinds of id, so row ids start after that counter's
+            // value.
             Counter::RowId => stored = txn.get(&auto_id_key(schema, table)).await?,
             Counter::Sequence(_) => {}
         }
     }
-    // What is beyond the signed integers is stored as a negative number, as TiDB does.
+    // As in TiDB, values above `i64::MAX` are stored as negative numbers.
     let last = parse_decimal(stored)? as u64;
     match to(last) {
         None => Ok(Some((last, last))),
@@ -416,7 +432,7 @@ impl AutoIdTable {
         ids.entry((table_id, counter)).or_insert_with(new).clone()
     }
 
-    /// Forgets tables that are gone, and those in `rebased`.
+    /// Drops the allocators of tables that no longer exist, and of the tables in `rebased`.
     pub(crate) fn retain(&self, view: &SchemaView, rebased: &[TableId]) {
         self.ids.lock().retain(|(id, counter), ids| {
             let is_there = view.table_by_id(*id).is_some_and(|table| counter.is_of(table));
@@ -428,7 +444,8 @@ impl AutoIdTable {
         self.ids.lock().retain(|_, ids| ids.private);
     }
 
-    /// All the ids that a session's own table can have, from its AUTO_INCREMENT = n on.
+    /// Creates in-memory allocators for a session temporary table. They cover the whole id range, starting
+    /// from the table's AUTO_INCREMENT option.
     pub(crate) fn put_private(&self, table: &TableInfo) {
         let first = (table.auto_inc_id as u64).max(1);
         let mut ids = self.ids.lock();
@@ -449,7 +466,7 @@ impl AutoIdTable {
         }
     }
 
-    /// The last of each counter that was given.
+    /// Returns the last AUTO_INCREMENT value and the last row id allocated for a session temporary table.
     pub(crate) fn private_counters(&self, table: TableId) -> (u64, u64) {
         let ids = self.ids.lock();
         let last = |counter| {
@@ -477,23 +494,26 @@ impl Catalog {
         }
     }
 
-    /// `n` fresh values of the table's AUTO_INCREMENT column: the first; the others follow at a distance of `increment`.
-    /// All equal `offset` modulo `increment`; 1 and 1 for any. None is greater than the column can hold.
-    /// Errors: `Exhausted`, `NotFound`, the store's.
+    /// Allocates `n` values for the table's AUTO_INCREMENT column, spaced `increment` apart, and returns the
+    /// first. Each value equals `offset` modulo `increment` and fits the column's type. Pass 1 for both to
+    /// get consecutive values.
+    ///
+    /// Fails with `Exhausted`, `NotFound` or a store error.
     pub async fn alloc_auto_ids(&self, table: TableId, n: u64, increment: u64, offset: u64) -> Result<u64> {
         self.auto_id(table, Counter::AutoIncrement)
             .alloc(n, increment, offset)
             .await
     }
 
-    /// `n` fresh handles, one after the other, for rows of a table without a clustered key: the first.
-    /// Errors: as `alloc_auto_ids`.
+    /// Allocates `n` consecutive row ids for a table without a clustered primary key, and returns the first.
+    /// Fails with the same errors as `alloc_auto_ids`.
     pub async fn alloc_row_ids(&self, table: TableId, n: u64) -> Result<i64> {
         let first = self.auto_id(table, Counter::RowId).alloc(n, 1, 1).await?;
         Ok(first as i64)
     }
 
-    /// The AUTO_INCREMENT value the table's next row would get on this node, without taking it.
+    /// Returns the AUTO_INCREMENT value that the table's next row would get on this node, without allocating
+    /// it.
     pub async fn next_auto_id(&self, table: TableId) -> Result<u64> {
         self.next_of(table, Counter::AutoIncrement).await
     }
@@ -514,7 +534,7 @@ impl Catalog {
         Ok((last as u64).saturating_add(1))
     }
 
-    /// Later AUTO_INCREMENT values will be greater than `at_least`.
+    /// Ensures that later AUTO_INCREMENT values are greater than `at_least`.
     pub async fn rebase_auto_id(&self, table: TableId, at_least: u64) -> Result<()> {
         self.auto_id(table, Counter::AutoIncrement).rebase(at_least).await
     }

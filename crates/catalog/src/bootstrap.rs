@@ -1,4 +1,5 @@
-//! What a new store begins with: the databases `mysql` and `test`. Accounts are made by those who know what they hold.
+//! Initializes a new store with the databases `mysql` and `test`. Accounts are created by the higher layer
+//! that defines their format.
 
 use futures::FutureExt;
 use ilmenite_store::format::Format;
@@ -9,10 +10,11 @@ use crate::format::{UPGRADES, newest};
 use crate::meta::{AffectedTable, Meta, SchemaDiff, owner_marks};
 use crate::{Name, SchemaInfo, SchemaState, keys};
 
-/// TiDB's number of CREATE DATABASE.
+/// TiDB's job type number for CREATE DATABASE.
 const CREATE_SCHEMA: u8 = 1;
 
-/// Does nothing in a store that was bootstrapped before. Errors: `OtherOwner`, when it was TiDB that did. Several nodes may try at once: one transaction wins.
+/// Initializes the store unless it is already initialized. Several nodes may try concurrently, and one
+/// transaction wins. Fails with `OtherOwner` if TiDB initialized the store.
 pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
     let ts = store.timestamp().await?;
     let found = store.batch_get(&owner_marks(), ts).await?;

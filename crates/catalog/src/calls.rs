@@ -1,7 +1,8 @@
-//! Asking other nodes to do something: a question in each one's mailbox in the store, a ring, and the answer in its place.
+//! Sends requests to other nodes through mailboxes in the store.
 //!
-//! Whoever reaches the status port of a node can ring at it, so a ring carries nothing. What is asked stands in the
-//! store, where only nodes write.
+//! The caller writes a request row for each target node and sends a wakeup. The target writes its response
+//! into the same row. A wakeup carries no payload, because anyone who can reach a node's status port can send
+//! one, whereas only nodes can write to the store.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -20,21 +21,22 @@ use crate::node::nodes_at;
 use crate::wake::Topic;
 use crate::{Catalog, NodeInfo, keys};
 
-/// Between looks for answers: the first, and at most.
+/// The initial and maximum intervals between polls for responses.
 const LOOK: Duration = Duration::from_millis(2);
 const LOOK_MAX: Duration = Duration::from_millis(100);
-/// Between looks at the mailbox without a ring.
+/// The interval at which a node polls its mailbox when no wakeup arrives.
 const MAILBOX_POLL: Duration = Duration::from_secs(1);
-/// Nobody waits any more for an answer to what is this old.
+/// The age in milliseconds after which a request counts as abandoned by its caller.
 const FORGOTTEN_MS: u64 = 60_000;
 
-/// What a node does when another asks. It takes a moment at most: other questions wait for it.
+/// A handler for requests from other nodes. It must return quickly, because requests are handled one at a
+/// time.
 pub type Answerer = Arc<dyn Fn(String) -> Answer + Send + Sync>;
 pub type Answer = Pin<Box<dyn Future<Output = String> + Send>>;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct CallRow {
-    /// Milliseconds since 1970, in store time.
+    /// The time of the request, in milliseconds since the Unix epoch according to the store's clock.
     asked_ms: u64,
     question: String,
     #[serde(default)]
@@ -42,7 +44,8 @@ struct CallRow {
 }
 
 impl Catalog {
-    /// From now on `answerer` answers the questions of other nodes. To be called once.
+    /// Starts a background task that answers other nodes' requests with `answerer`. Call this method only
+    /// once.
     pub fn answer_calls(self: &Arc<Self>, answerer: Answerer) {
         let mailbox = self.waking.look_at_mailbox_now.clone();
         self.spawn(mailbox, Duration::ZERO, move |catalog| {
@@ -56,8 +59,11 @@ impl Catalog {
         });
     }
 
-    /// What the nodes answer, by node id. Those that do not within `patience` are missing. One that has died counts as live until
-    /// its lease is over: once it is overdue with renewing that, it is waited for no longer than `if_overdue`.
+    /// Sends `question` to `nodes` and returns their responses by node id. Nodes that do not respond within
+    /// `patience` are omitted.
+    ///
+    /// A crashed node counts as live until its lease expires. The wait for a node that is late in renewing
+    /// its lease is therefore limited to `if_overdue`.
     pub async fn call(
         &self,
         nodes: &[NodeInfo],
@@ -77,7 +83,7 @@ impl Catalog {
         for key in asked.values() {
             change.put(key.clone(), encode(&row)?);
         }
-        // Nothing is expected of the rows, so nothing can be in the way.
+        // The change has no preconditions, so it cannot conflict.
         let _ = self.commit_relaxed(change).await?;
         self.wake_others(Topic::Calls);
 
@@ -87,7 +93,7 @@ impl Catalog {
         let mut pause = LOOK;
         while !open.is_empty() && began.elapsed() < patience {
             tokio::time::sleep(pause).await;
-            // An answer lies there for a quarter of the time it took, at most.
+            // This backoff adds at most a quarter to the response time.
             pause = (began.elapsed() / 4).clamp(LOOK, LOOK_MAX);
             let ts = self.store.timestamp().await?;
             for (node, key) in open.clone() {
@@ -98,7 +104,8 @@ impl Catalog {
                 }
             }
             if !open.is_empty() && began.elapsed() >= if_overdue {
-                // A lease is renewed when a third of it is gone.
+                // A healthy node renews after a third of its lease, so a node with less than half left is
+                // overdue.
                 let ahead = ts.plus(self.config.lease / 2);
                 let known = nodes_at(&self.store, ts).await?;
                 open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
@@ -126,13 +133,13 @@ impl Catalog {
             };
             let mut change = Change::default();
             change.replace(&call, &answered)?;
-            // Whoever asked may have given up, and taken the question back.
+            // The commit may be refused because the caller has timed out and deleted the request.
             let _ = self.commit_relaxed(change).await?;
         }
         Ok(())
     }
 
-    /// The owner's: removes what nobody took back.
+    /// Deletes requests that their callers abandoned. The DDL owner runs this periodically.
     pub(crate) async fn remove_forgotten_calls(&self) -> Result<()> {
         let ts = self.store.timestamp().await?;
         let calls: Vec<Stored<CallRow>> =

@@ -1,4 +1,5 @@
-//! The catalog of one node: its view of the schemas, its place among the nodes, and the tasks that keep both fresh.
+//! Defines one node's `Catalog`: its cached schema, its cluster membership, and the background tasks that
+//! keep both up to date.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -31,41 +32,41 @@ use crate::sync::{Asked, Follower};
 use crate::wake::{TOPICS, Topic, WakeTransport, Waking};
 use crate::{SchemaVersion, SchemaView, keys};
 
-/// How often a node looks for new versions by itself, where no other node could make one; and where others may.
+/// The intervals at which a node polls for new schema versions, on an exclusive store and on a shared store.
 const POLL_ALONE: Duration = Duration::from_secs(1);
 const POLL_AMONG_OTHERS: Duration = Duration::from_millis(50);
-/// Attempts to join when the catalog is opened.
+/// The retry policy for joining the cluster when the catalog is opened.
 const JOIN: RetryPolicy = RetryPolicy {
     max_attempts: 10,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(20),
     max_delay: Duration::from_millis(200),
 };
-/// How long shutting down takes at most.
+/// The maximum time that shutdown may take.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct CatalogConfig {
     pub store: StoreRef,
-    /// Where clients connect to, `host:port`.
+    /// The address that clients connect to, as `host:port`.
     pub address: String,
     pub status_address: String,
-    /// Of the program.
+    /// The server's version.
     pub version: String,
     pub service_scope: String,
-    /// Names what only this node reaches, such as its disk, and what is there: the same after a restart of the process,
-    /// another after the machine's, which may have lost it. Empty: nothing of the kind.
+    /// An id for the node's local storage and its contents, or empty if the node has none. The id survives a
+    /// process restart. It changes when the machine reboots, because a reboot may lose local files.
     pub local_id: String,
-    /// How many subtasks the node can work on at once.
+    /// The number of subtasks that the node can run concurrently.
     pub slots: u32,
-    /// How long the node may be cut off before others go on without it.
+    /// The lease duration: how long the node may be unreachable before other nodes proceed without it.
     pub lease: Duration,
-    /// There is no other node on the store, and can be none, in this process or another: nobody can take this one for dead,
-    /// so its lease does not end, however long the process stands still.
+    /// Whether this is guaranteed to be the store's only node, in any process. No other node can then declare
+    /// it dead, so its lease never expires, however long the process is suspended.
     pub alone: bool,
-    /// How often to look for new versions; `None` for what suits the store.
+    /// The interval for polling for new schema versions, or `None` for a default that depends on the store.
     pub poll: Option<Duration>,
-    /// By which the node judges whether it still has its lease.
+    /// The clock with which the node checks whether its lease is still valid.
     pub clock: Arc<dyn Clock>,
 }
 
@@ -89,7 +90,8 @@ impl CatalogConfig {
     }
 }
 
-/// One per node. Dropped without `shutdown`, it leaves as a crash would: its lease runs out.
+/// A node's access point to schema metadata and cluster membership. Each node has one. Dropping it without
+/// `shutdown` looks like a crash to other nodes, which wait for its lease to expire.
 pub struct Catalog {
     pub(crate) config: CatalogConfig,
     pub(crate) store: StoreRef,
@@ -103,10 +105,10 @@ pub struct Catalog {
     pub(crate) local: Arc<Local>,
     pub(crate) owner: Ownership,
     pub(crate) auto_ids: AutoIdTable,
-    /// Who the waits going on wait for, by job.
+    /// The blockers of each schema version wait in progress, by job id.
     pub(crate) blockers: Mutex<BTreeMap<i64, Vec<Blocker>>>,
     pub(crate) asked: Mutex<Asked>,
-    /// The loss of the lease has been reported.
+    /// Whether the current loss of the lease has already been logged.
     pub(crate) lost_told: AtomicBool,
     pub(crate) renew_now: Arc<Notify>,
     pub(crate) campaign_now: Arc<Notify>,
@@ -115,11 +117,11 @@ pub struct Catalog {
     changed: watch::Sender<SchemaVersion>,
     settings: Mutex<Option<bytes::Bytes>>,
     settings_changed: watch::Sender<u64>,
-    /// Held while a version is loaded.
+    /// The lock that serializes loading of schema versions.
     turn: tokio::sync::Mutex<()>,
-    /// The newest version could not be loaded: see `renew`.
+    /// Whether the last attempt to load the newest schema version failed. See `renew`.
     pub(crate) is_behind: AtomicBool,
-    /// When tables whose rows could not be read are looked at again.
+    /// The next time to retry loading unreadable table definitions.
     reread_at: Mutex<Instant>,
     stop: CancellationToken,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -127,10 +129,10 @@ pub struct Catalog {
 
 pub(crate) type Round<'a> = Pin<Box<dyn Future<Output = Pause> + Send + 'a>>;
 
-/// How long a background task rests after a round.
+/// The pause between two rounds of a background task.
 pub(crate) struct Pause {
     time: Duration,
-    /// Transactions of this node that go end the pause.
+    /// Whether the pause ends early when a local transaction releases its metadata locks.
     until_pins_go: bool,
 }
 
@@ -144,8 +146,8 @@ impl Pause {
 }
 
 impl Catalog {
-    /// Bootstraps a new store, joins the nodes, loads all schemas, and campaigns once for owner. Must be called within
-    /// a runtime, on which it starts its background tasks.
+    /// Bootstraps the store if it is new, joins the cluster, loads all schemas, and makes one attempt to
+    /// become the DDL owner. Must be called within a Tokio runtime, on which it spawns the background tasks.
     pub async fn open(config: CatalogConfig) -> Result<Arc<Self>> {
         let store = config.store.clone();
         bootstrap(&store).await?;
@@ -220,7 +222,8 @@ impl Catalog {
         });
     }
 
-    /// A background task: rounds, with pauses between, until the catalog is shut down or gone.
+    /// Spawns a background task that runs `round` repeatedly until the catalog is shut down or dropped.
+    /// `first` is the initial delay, and `wake` ends a pause early.
     pub(crate) fn spawn<F>(self: &Arc<Self>, wake: Arc<Notify>, first: Duration, round: F)
     where
         F: for<'a> Fn(&'a Catalog) -> Round<'a> + Send + Sync + 'static,
@@ -237,7 +240,8 @@ impl Catalog {
             }
             let mut watch: Option<Watch<'_>> = None;
             loop {
-                // From before the round on, so that no transaction goes unnoticed after the round looked.
+                // Subscribe before the round, so that a transaction that ends just after the round's check is
+                // not missed.
                 let gone = watch.is_some().then(|| local.pins.gone());
                 let Some(catalog) = weak.upgrade() else { return };
                 let pause = round(&catalog).await;
@@ -322,8 +326,9 @@ impl Catalog {
         }
     }
 
-    /// Resigns as owner, leaves the nodes, stops the background tasks. Transactions must have ended before: as long
-    /// as one is open, others wait for this node's lease to end. Gives up after two seconds. Idempotent.
+    /// Resigns as DDL owner, leaves the cluster and stops the background tasks. All transactions should have
+    /// ended first, because otherwise other nodes must wait for this node's lease to expire. The call is
+    /// idempotent and times out after two seconds.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks.lock());
@@ -354,38 +359,40 @@ impl Catalog {
         &self.store
     }
 
-    /// The newest view this node holds.
+    /// Returns the newest schema snapshot that this node has loaded.
     pub fn view(&self) -> Arc<SchemaView> {
         self.local.view.load_full()
     }
 
-    /// The newest version this node holds, whenever it changes.
+    /// Returns a receiver that is updated whenever this node loads a new schema version.
     pub fn changed(&self) -> watch::Receiver<SchemaVersion> {
         self.changed.subscribe()
     }
 
-    /// Another node says that there is something new: looks at once instead of at the next poll.
+    /// Checks for a new schema version immediately instead of at the next poll. Called when another node
+    /// reports a change.
     pub fn wake(&self) {
         self.follow_now.notify_one();
     }
 
-    /// How this node reaches others. Without one it wakes nobody, and others find its changes when they poll.
+    /// Sets the transport for sending wakeups to other nodes. Without a transport, other nodes notice this
+    /// node's changes only when they poll.
     pub fn set_wake_transport(&self, transport: Arc<dyn WakeTransport>) {
         self.waking.set_transport(transport);
     }
 
-    /// Rings when another node has rung `Answers`, `Jobs` or `Tasks`; whoever changes such rows here rings it, too, and
-    /// calls `wake_others`.
+    /// Returns the notifier that fires when another node sends a wakeup for `Answers`, `Jobs` or `Tasks`.
+    /// Local code that changes such rows must both fire this notifier and call `wake_others`.
     pub fn notifier(&self, topic: Topic) -> Notifier {
         self.waking.notifier(topic)
     }
 
-    /// Rings at all other nodes. Returns at once.
+    /// Sends a wakeup to all other nodes, without waiting for delivery.
     pub fn wake_others(&self, topic: Topic) {
         self.waking.others(topic);
     }
 
-    /// Another node rang.
+    /// Handles a wakeup from another node. `topics` is a bit mask of `Topic` values.
     pub fn woken(&self, topics: u8) {
         for topic in TOPICS {
             if topics & topic as u8 == 0 {
@@ -403,27 +410,28 @@ impl Catalog {
         }
     }
 
-    /// The status addresses of the nodes this one would wake.
+    /// Returns the status addresses of the nodes to which this node sends wakeups.
     pub fn peer_addresses(&self) -> Vec<String> {
         self.waking.peer_addresses()
     }
 
-    /// Transactions that use tables, the oldest first.
+    /// Returns the open transactions that use tables, oldest first.
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         self.local.pins.open()
     }
 
-    /// The pins of one connection's transactions; with whom to name when others wait for one.
+    /// Creates the metadata lock set for one connection's transactions. `connection_id` and `user` are
+    /// reported when a transaction blocks a schema change.
     pub fn pins(&self, connection_id: u64, user: &str) -> TransactionPins {
         TransactionPins::new(self.local.clone(), connection_id, user.into())
     }
 
-    /// Told whenever settings were changed, on this node or another.
+    /// Returns a receiver that is notified whenever settings change, on this node or another.
     pub fn settings_changed(&self) -> watch::Receiver<u64> {
         self.settings_changed.subscribe()
     }
 
-    /// Looks whether settings have changed, at whichever node.
+    /// Checks the store for settings changes made by any node, and notifies subscribers.
     pub(crate) async fn look_at_settings(&self) -> Result<()> {
         let ts = self.store.timestamp().await?;
         let now = self.store.get(keys::SETTINGS, ts).await?;
@@ -436,12 +444,12 @@ impl Catalog {
         Ok(())
     }
 
-    /// Brings the view to the version the store has now. Cheap when there is nothing new.
+    /// Updates the cached schema to the store's current version. This is cheap if nothing has changed.
     pub async fn refresh(&self) -> Result<()> {
         self.refreshed().await.map(drop)
     }
 
-    /// `refresh`, and the view.
+    /// Does the same as `refresh`, and returns the resulting schema snapshot.
     pub(crate) async fn refreshed(&self) -> Result<Arc<SchemaView>> {
         let _turn = self.turn.lock().await;
         let loaded = self.load_newest().await;
@@ -449,7 +457,7 @@ impl Catalog {
         loaded
     }
 
-    /// Is there a table whose row could not be read, and is it time to try again?
+    /// Returns whether a table definition was unreadable and it is time to retry loading it.
     fn is_due_again(&self, view: &SchemaView) -> bool {
         let mut due = self.reread_at.lock();
         let is_due = view.has_unreadable() && *due <= Instant::now();
@@ -483,12 +491,13 @@ impl Catalog {
             }
         };
         let next = Arc::new(next);
-        // First: who writes by the new version must find no ids in hand that it has given to other rows.
+        // Discard stale id batches before publishing the version. A writer on the new version must not get
+        // cached ids that the schema change has assigned to other rows.
         match rebased {
             Some(rebased) => self.auto_ids.retain(&next, &rebased),
             None => self.auto_ids.clear(),
         }
-        // Before anyone looks for pins on older versions: see `mdl`.
+        // Publish the version before any check for metadata locks on older versions. See `mdl`.
         self.local.view.store(next.clone());
         METRICS.schema_version.set(version);
         METRICS.refresh_seconds.observe(began.elapsed().as_secs_f64());
@@ -496,8 +505,8 @@ impl Catalog {
         Ok(next)
     }
 
-    /// Names a failpoint of one node among several in a process: `return(a b)` makes the nodes of these addresses fail as
-    /// a store that is out of reach would.
+    /// Evaluates a failpoint that targets specific nodes within one process. `return(a b)` makes the nodes
+    /// with addresses `a` and `b` fail as if the store were unreachable.
     pub(crate) fn failpoint(&self, name: &'static str) -> Result<()> {
         fail::fail_point!(name, |nodes: Option<String>| {
             let nodes = nodes.unwrap_or_default();

@@ -1,17 +1,18 @@
-//! A node's own clock.
+//! Defines the local clock with which a node tracks its lease.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Counts up, from a moment of its own. What it says only spares a node useless attempts: that a node without its lease
-/// changes nothing is the store's to enforce, however wrong this clock is (it stands still while a machine sleeps).
+/// A monotonic clock with an arbitrary origin. It only saves a node from attempting commits that would fail.
+/// The store enforces the lease regardless of this clock, which can be wrong: it stops while the machine is
+/// suspended.
 pub trait Clock: Send + Sync + Debug + 'static {
     fn now(&self) -> Duration;
 }
 
-/// The machine's.
+/// The machine's monotonic clock.
 #[derive(Debug)]
 pub struct SystemClock {
     epoch: Instant,

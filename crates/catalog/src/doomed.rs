@@ -1,8 +1,12 @@
-//! Ranges of what was dropped are deleted with all their versions, whatever holds back garbage collection. Statements cannot reach them
-//! by then; backups and exports, which read for hours, or in the past, can.
+//! Coordinates the deletion of dropped key ranges with backups and exports.
 //!
-//! So who deletes a range says so first, and then looks for their holds; and they set their hold first, and then look for what was
-//! said. One of the two sees the other: the range waits, or the snapshot is refused.
+//! The key range of a dropped object is deleted with all its MVCC versions, even if a hold is blocking
+//! garbage collection. Statements can no longer reach the range by then. Backups and exports can, because
+//! they run for hours or read an old snapshot.
+//!
+//! The deleter therefore first records a pending deletion and then checks for GC holds. A backup or export
+//! first sets its GC hold and then checks for pending deletions. At least one side sees the other, so either
+//! the deletion waits or the snapshot is refused.
 
 use bytes::Bytes;
 use ilmenite_store::rows::{self, Change, RowError, Stored, encode};
@@ -10,19 +14,20 @@ use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &[u8] = b"i/doomed/";
-/// What the ids of holds begin with that ranges wait for.
+/// The id prefix of the GC holds that delay range deletion.
 pub const HOLD_PREFIX: &str = "backup/";
-/// Rows that are removed in one transaction.
+/// The maximum number of records deleted in one transaction.
 const AT_ONCE: usize = 1000;
 
 #[derive(Serialize, Deserialize)]
 struct Doomed {
     range: KeyRange,
-    /// No later snapshot has a table with what is in it.
+    /// The time at which the deletion was recorded. In later snapshots, no table uses the range.
     since: Timestamp,
 }
 
-/// Says that a range is to go, which no table has any more: whether it may now. `id` is of this deletion, however often it is asked.
+/// Records that `range`, which no table uses any more, is pending deletion. Returns whether it may be deleted
+/// now. `id` identifies the deletion and must be the same on every retry.
 pub async fn may_delete(store: &StoreRef, id: &[u8], range: &KeyRange) -> Result<bool, RowError> {
     let key = Bytes::from([PREFIX, id].concat());
     let since = match rows::read::<Doomed>(store, key.clone()).await? {
@@ -38,7 +43,7 @@ pub async fn may_delete(store: &StoreRef, id: &[u8], range: &KeyRange) -> Result
     Ok(oldest_reader(store).await?.is_none_or(|ts| ts > since))
 }
 
-/// The earliest snapshot that a backup or an export holds.
+/// Returns the timestamp of the oldest snapshot that a backup or an export holds.
 pub async fn oldest_reader(store: &StoreRef) -> Result<Option<Timestamp>, RowError> {
     let holds = store.gc_holds().await?.into_iter();
     Ok(holds
@@ -51,7 +56,8 @@ async fn all(store: &StoreRef) -> Result<Vec<Stored<Doomed>>, RowError> {
     rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await
 }
 
-/// The ranges that tables had at `ts` and that may be gone, to be asked for once `ts` is held.
+/// Returns the ranges that tables may have used at `ts` and that may already be deleted. Call this function
+/// after setting a GC hold on `ts`.
 pub async fn since(store: &StoreRef, ts: Timestamp) -> Result<Vec<KeyRange>, RowError> {
     let all = all(store).await?.into_iter().map(|stored| stored.value);
     Ok(all
@@ -60,7 +66,7 @@ pub async fn since(store: &StoreRef, ts: Timestamp) -> Result<Vec<KeyRange>, Row
         .collect())
 }
 
-/// Forgets what is older than any snapshot can be.
+/// Deletes the records of deletions that are older than the GC safe point, since no snapshot can be that old.
 pub async fn forget_old(store: &StoreRef) -> Result<(), RowError> {
     let mut old = all(store).await?;
     if old.is_empty() {

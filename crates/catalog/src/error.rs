@@ -1,4 +1,4 @@
-//! What can go wrong in the catalog.
+//! Defines the catalog's error type.
 
 use std::sync::Arc;
 
@@ -12,21 +12,22 @@ pub enum Error {
     Store(#[from] ilmenite_store::Error),
     #[error(transparent)]
     Codec(#[from] ilmenite_types::Error),
-    /// A row of the schema does not parse.
+    /// Stored schema metadata cannot be parsed.
     #[error("damaged schema metadata: {0}")]
     Damaged(String),
-    /// The node could not renew its lease in time: others may have moved on without it.
+    /// The node did not renew its lease in time, so other nodes may have changed the schema without it.
     #[error("this node has lost its lease: it takes no writes until it has rejoined")]
     LeaseLost,
-    /// A table that has what this program does not implement, or whose row it cannot read. Completes "Unsupported …".
+    /// The table uses a feature that this version does not implement, or its definition is unreadable. The
+    /// message is displayed after the word "Unsupported".
     #[error("use of table '{table}': {why}")]
     Unusable {
         table: String,
         why: Arc<str>,
-        /// It is read again, and may be usable then.
+        /// Whether the error may be transient, because the table's definition will be read again.
         passes: bool,
     },
-    /// Somebody else's schemas are in the store.
+    /// The store contains the schemas of a TiDB cluster.
     #[error(
         "this cluster belongs to a TiDB, and nothing was written to it: Ilmenite needs one of its own. What is possible here is \
          `ilmenite check --store tikv://…`, which compares TiDB's tables with their indexes and writes nothing"
@@ -38,10 +39,11 @@ pub enum Error {
     Exhausted,
     #[error("cancelled")]
     Cancelled,
-    /// Another node is the owner now, or none is.
+    /// This node is no longer the DDL owner.
     #[error("this node is not the owner of schema changes")]
     NotOwner,
-    /// They would misread what is upgraded.
+    /// The store needs a format upgrade, but running nodes of an older version would misread the upgraded
+    /// data.
     #[error(
         "the store has format {found}, and is to become {known}, but nodes of an older program are running ({nodes}): \
          stop them first, and start this one again"

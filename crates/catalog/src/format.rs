@@ -1,9 +1,11 @@
-//! The format of all durable rows above the store: the schema's, settings and accounts, jobs, tasks, notes, and what else is
-//! under `i/`. One number for all of them, in the row of the bootstrap, compared when a node opens.
+//! Versions and upgrades the format of all metadata in the store: schemas, settings, accounts, jobs, tasks
+//! and every other row under `i/`. One format number covers them all. It is stored in the bootstrap row and
+//! checked when a node starts.
 //!
-//! A new field that has a default is no new format: rows without it are read. A field that means something else, or a kind
-//! of job that an older program would misread, is one: a step in `UPGRADES`, which makes of the rows of one format those of
-//! the next, as JSON and bytes, since the types of the older program are gone.
+//! Adding a field with a default needs no new format, because rows without the field remain readable.
+//! Changing a field's meaning does, and so does adding a job type that an older version would misread. Each
+//! new format adds a step to `UPGRADES` that converts the rows of the previous format. Steps work on raw JSON
+//! and bytes, because the older version's Rust types no longer exist.
 
 mod locks;
 mod weights;
@@ -17,11 +19,11 @@ use ilmenite_store::{CommitOptions, Precondition, StoreRef, Timestamp};
 use crate::error::{Error, Result};
 use crate::keys;
 
-/// From one format to the next. A node may die in the middle of it, and another may do the same at the same time: so it is
-/// in transactions, and does nothing to what is of the next format already.
+/// An upgrade step from one format to the next. A node may crash partway, and several nodes may run the step
+/// concurrently. A step must therefore use transactions and leave already upgraded rows unchanged.
 pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 
-/// The first leads from format 1, that of 0.1.0, to 2.
+/// The upgrade steps in order. The first converts format 1, written by release 0.1.0, to format 2.
 pub(crate) const UPGRADES: &[Upgrade] = &[weights::keep, locks::gather, exclude_older_nodes];
 
 /// Format 4 changes no row. It adds job steps and retained columns, which a node of format 3 would misread or discard.
@@ -29,12 +31,13 @@ fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {
     Box::pin(async { Ok(()) })
 }
 
-/// The format that `upgrades` lead to.
+/// Returns the format number that results from applying all `upgrades`.
 pub(crate) const fn newest(upgrades: &[Upgrade]) -> u32 {
     1 + upgrades.len() as u32
 }
 
-/// The store's format, and its row. Errors: the store's `NewerFormat`, when it is beyond `known`.
+/// Returns the store's format and the raw bootstrap row. Fails with the store's `NewerFormat` error if the
+/// format is newer than `known`.
 pub(crate) async fn known_at(store: &StoreRef, ts: Timestamp, known: u32) -> Result<(Format, Bytes)> {
     let raw = store.get(keys::BOOTSTRAP, ts).await?;
     let raw = raw.ok_or_else(|| Error::Damaged("the row of the bootstrap is gone".into()))?;
@@ -43,8 +46,11 @@ pub(crate) async fn known_at(store: &StoreRef, ts: Timestamp, known: u32) -> Res
     Ok((found, raw))
 }
 
-/// Brings the rows to the newest format that this program knows, if they are older. `running`: the addresses of other nodes,
-/// which would misread what is upgraded. Errors: the store's `NewerFormat`; `OlderNodes`.
+/// Upgrades the store to the newest format that this version supports. `running` lists the addresses of other
+/// live nodes, which would misread upgraded rows.
+///
+/// Fails with `OlderNodes` if an upgrade is needed while such nodes run, or with the store's `NewerFormat`
+/// error.
 pub(crate) async fn upgrade(store: &StoreRef, upgrades: &[Upgrade], running: &[String]) -> Result<()> {
     let known = newest(upgrades);
     loop {
@@ -73,7 +79,8 @@ pub(crate) async fn upgrade(store: &StoreRef, upgrades: &[Upgrade], running: &[S
             value: Some(raw),
         });
         change.put(keys::BOOTSTRAP.into(), next.encode());
-        // Changed by another node that did the same: looked at again.
+        // A failed precondition means that another node finished the same step. The loop rereads the format
+        // either way.
         let _ = change.commit(store, CommitOptions::default()).await?;
     }
 }

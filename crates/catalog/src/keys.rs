@@ -1,12 +1,13 @@
-//! Where rows of our own stand that are not of the schema: nodes, the owner, waits.
+//! Defines the keys of Ilmenite's coordination rows, such as node registrations, the DDL owner and schema
+//! version waits.
 
 use bytes::Bytes;
 use ilmenite_store::KeyRange;
 
-/// The format of the rows, see `format`; set with the first databases.
+/// The key of the metadata format number (see `format`). It is written together with the first databases.
 pub(crate) const BOOTSTRAP: &[u8] = b"i/bootstrap";
 pub(crate) const OWNER: &[u8] = b"i/owner";
-/// Counts changes of settings.
+/// The key of the settings version, which changes with every settings update.
 pub(crate) const SETTINGS: &[u8] = b"i/settings";
 const NODES: &str = "i/node/";
 const WAITS: &str = "i/mdl/";
@@ -14,7 +15,7 @@ const REPORTS: &str = "i/sync/";
 const CALLS: &str = "i/call/";
 const PRIVATE: &str = "i/private/";
 const USER_LOCKS: &str = "i/user_lock/";
-/// The number that was given to a node last.
+/// The key of the most recently assigned node number.
 pub(crate) const NODE_NUMBER: &[u8] = b"i/node_number";
 
 pub(crate) fn node(id: &str) -> Bytes {
@@ -25,7 +26,7 @@ pub(crate) fn nodes() -> KeyRange {
     KeyRange::prefix(NODES.as_bytes())
 }
 
-/// What nodes ask each other, by who is asked.
+/// Returns the key range of all requests between nodes, ordered by target node.
 pub(crate) fn calls() -> KeyRange {
     KeyRange::prefix(CALLS.as_bytes())
 }
@@ -38,8 +39,9 @@ pub(crate) fn call(node: &str, call: &str) -> Bytes {
     format!("{CALLS}{node}/{call}").into()
 }
 
-/// What an owner waits for. The few slots are used again and again: every node scans them for every schema version, and
-/// would pass the removed row of each job that has been.
+/// Returns the key of one of the DDL owner's schema version waits. Keys use a few reusable slots rather than
+/// job ids, because every node scans them for each schema version and would otherwise have to skip a
+/// tombstone for every past job.
 pub(crate) fn wait(slot: usize) -> Bytes {
     format!("{WAITS}{slot}").into()
 }
@@ -48,7 +50,7 @@ pub(crate) fn waits() -> KeyRange {
     KeyRange::prefix(WAITS.as_bytes())
 }
 
-/// What a node answers to it.
+/// Returns the key of a node's report on a job's schema version wait.
 pub(crate) fn report(job_id: i64, node: &str) -> Bytes {
     format!("{REPORTS}{job_id}/{node}").into()
 }
@@ -61,7 +63,7 @@ pub(crate) fn all_reports() -> KeyRange {
     KeyRange::prefix(REPORTS.as_bytes())
 }
 
-/// Whose a table is that no schema knows.
+/// Returns the key of the record of which session owns a temporary table.
 pub(crate) fn private(table: i64) -> Bytes {
     format!("{PRIVATE}{table}").into()
 }
@@ -78,7 +80,7 @@ pub(crate) fn all_private() -> KeyRange {
     KeyRange::prefix(PRIVATE.as_bytes())
 }
 
-/// The rest of a key after the prefix that all keys of `range` have.
+/// Returns the rest of `key` after the prefix that all keys of `range` share.
 pub(crate) fn suffix<'a>(range: &KeyRange, key: &'a [u8]) -> &'a str {
     key.get(range.start.len()..)
         .and_then(|rest| std::str::from_utf8(rest).ok())

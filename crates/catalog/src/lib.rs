@@ -1,21 +1,29 @@
-//! Schemas, tables, indexes; schema states and versions; each node's cached view; node leases; the metadata lock.
+//! Stores schema metadata, caches it on each node, and coordinates schema versions across the cluster.
 //!
-//! - `model`, `meta`: what is stored, and where;
-//! - `bootstrap`: what a new store begins with; `format`: of which version its rows are, and how older ones become that;
-//! - `view`: one schema version as a node sees it;
-//! - `pins`, `mdl`: which transactions use which version of a table; `locks`: who keeps others from a table; `local`: what
-//!   they see of this node;
-//! - `doomed`: ranges that are to be deleted, and the snapshots that they wait for;
-//! - `wake`: telling other nodes that there is something new;
-//! - `catalog`: one node's catalog, with the background tasks. What it does stands by subject: `node`, `owner` (who is there,
-//!   and who decides), `sync` (the owner's wait for all others), `auto_id` (auto-increment values), `settings` (global
-//!   variables and users), `calls` (what nodes ask each other), `private` (tables of one session). Each has the state of its subject and the methods on it, and the catalog has all of them: so
-//!   these few files name each other.
+//! - `model`, `meta`: the stored definitions of databases, tables and indexes, and their keys.
+//! - `bootstrap`, `format`: initializing a new store, and upgrading the format of its metadata.
+//! - `view`: an in-memory snapshot of one schema version.
+//! - `pins`, `mdl`: metadata locks, which record the table versions that open transactions use.
+//! - `locks`, `user_locks`: cluster-wide table locks and `GET_LOCK` locks.
+//! - `local`: the node's in-memory state that transactions read.
+//! - `doomed`: key ranges pending deletion, which wait for backups and exports.
+//! - `wake`: notifying other nodes of changes.
+//! - `catalog`: one node's `Catalog` and its background tasks.
 //!
-//! Of jobs it knows an id, under which an owner's wait and whoever is in its way are shown, and that there is a topic to
-//! wake others for; nothing of what a job is or does.
+//! The methods of `Catalog` are split by topic. Each module below defines its own state, and `Catalog` holds
+//! all of that state, so these modules refer to each other.
+//!
+//! - `node`, `owner`: node registration and leases, and the election of the DDL owner.
+//! - `sync`: the owner's wait until every node uses a new schema version.
+//! - `auto_id`, `sequences`: AUTO_INCREMENT values, row ids and sequence values.
+//! - `settings`: global variables, accounts and SQL bindings.
+//! - `calls`: requests between nodes.
+//! - `private`: session temporary tables.
+//!
+//! This crate does not know what DDL jobs do. It only uses a job id to label a wait and its blockers, and
+//! provides a notification topic for jobs.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod auto_id;

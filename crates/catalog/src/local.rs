@@ -1,4 +1,5 @@
-//! What transactions see of this node without going to the store: the newest view, the lease, each other's pins.
+//! Holds the node state that transactions read without accessing the store: the newest schema snapshot, the
+//! lease and the metadata locks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,18 +37,19 @@ impl Local {
     }
 }
 
-/// The node's lease as the node knows it. What counts in the end is the store's time: no commit is made after `end`.
-/// The local clock only says when trying has become pointless.
+/// The node's local record of its lease. The store's clock is authoritative, and the store refuses any commit
+/// after `end`. The local clock only tells the node when attempting a commit has become pointless.
 #[derive(Debug)]
 pub(crate) struct Lease {
     clock: Arc<dyn Clock>,
-    /// See `CatalogConfig::alone`. What its row says has an end all the same, for whoever opens the store next.
+    /// See `CatalogConfig::alone`. The node's row still records a finite lease, for the next process that
+    /// opens the store.
     alone: bool,
-    /// Nanoseconds by that clock; 0 when not live.
+    /// The lease expiry in nanoseconds on `clock`, or 0 if the node has no lease.
     live_until: AtomicU64,
-    /// In store time.
+    /// The lease expiry as a store timestamp.
     end: AtomicU64,
-    /// Counts how often other nodes may have taken this one for dead.
+    /// A counter that increases each time other nodes may have considered this node dead.
     incarnation: AtomicU64,
 }
 
@@ -56,7 +58,8 @@ impl Lease {
         self.clock.now()
     }
 
-    /// `asked`: a moment before the timestamp was taken that the lease counts from.
+    /// Records a lease renewal. `asked` is a local clock reading taken before the store timestamp at which
+    /// the lease starts.
     pub(crate) fn renewed(&self, asked: Duration, lease: Duration, end: Timestamp) {
         let (until, end) = match self.alone {
             true => (u64::MAX, Timestamp::MAX),
@@ -82,7 +85,7 @@ impl Lease {
         self.incarnation.load(Ordering::SeqCst)
     }
 
-    /// Transactions begun before must not commit.
+    /// Starts a new incarnation, which prevents transactions that began earlier from committing.
     pub(crate) fn next_incarnation(&self) {
         self.incarnation.fetch_add(1, Ordering::SeqCst);
     }

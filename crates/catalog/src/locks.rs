@@ -1,5 +1,5 @@
-//! Locks of whole tables, over all nodes. They are rows of the schema, so that each version says who holds what, and
-//! whoever wants one knows when everybody has heard of it.
+//! Implements cluster-wide table locks. The locks are part of the schema metadata, so each schema version
+//! records their holders, and a requester can wait until every node has seen its lock.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,28 +7,28 @@ use crate::mdl::Pinned;
 use crate::pins::{Holding, Pin};
 use crate::{SchemaVersion, SchemaView, TableId};
 
-/// Stands for every table there is, or will be.
+/// The table id that stands for all tables, including those created later.
 pub const ALL_TABLES: TableId = 0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LockMode {
-    /// Nobody writes.
+    /// No session may write to the table.
     Read,
-    /// Only the holder uses the table.
+    /// Only the lock holder may read or write the table.
     Write,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LockHolder {
-    /// A schema change, while it waits for whoever uses the table already.
+    /// A DDL job, which keeps new users out of the table while it waits for the current ones to finish.
     Job(i64),
-    /// LOCK TABLES, or FLUSH TABLES WITH READ LOCK, of a connection.
+    /// A connection that ran LOCK TABLES or FLUSH TABLES WITH READ LOCK.
     Session(SessionId),
 }
 
-/// A connection, among those of all nodes.
+/// A cluster-wide identifier of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionId {
     /// The node's id.
@@ -36,35 +36,37 @@ pub struct SessionId {
     pub connection_id: u64,
 }
 
-/// Whose a table is that no schema knows.
+/// The ownership record of a session temporary table, which is not part of any schema.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrivateTable {
     pub id: TableId,
     pub session: SessionId,
-    /// Its rows are being removed: it can become nothing else any more.
+    /// Whether the table's rows are being deleted. The table can then no longer be converted into a regular
+    /// table.
     #[serde(default)]
     pub dropped: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableLock {
-    /// May be `ALL_TABLES`.
+    /// The locked table, or `ALL_TABLES`.
     pub table_id: TableId,
     pub mode: LockMode,
-    /// Several may hold it to read, one to write.
+    /// The lock's holders. A read lock may have several, and a write lock has one.
     pub holders: Vec<LockHolder>,
-    /// Its holder has worked on the table as one that nobody writes to: it gives way to no writer any more.
+    /// Whether the holder has already relied on the table having no writers. The lock then admits no writer,
+    /// not even to avoid a deadlock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub writers_gone: bool,
 }
 
-/// Who may write, on all nodes: the variables `read_only` and `super_read_only`.
+/// The cluster-wide read-only mode, set by the variables `read_only` and `super_read_only`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadOnly {
     #[default]
     Off,
-    /// Only administrators write.
+    /// Only administrators may write.
     Users,
     Everybody,
 }
@@ -75,14 +77,15 @@ impl TableLock {
         self.holders.iter().any(is_it)
     }
 
-    /// Is whoever does not hold it kept from such a use?
+    /// Returns whether this lock blocks a non-holder from writing (if `writes`) or reading the table.
     fn excludes(&self, writes: bool) -> bool {
         writes || self.mode == LockMode::Write
     }
 }
 
-/// The version by which a use of a table counts that begins now: the newest, but for a lock that gives way. Else what is
-/// in the way.
+/// Checks table locks for a new use of `table`, and returns the schema version to record for that use. This
+/// is the newest version, unless a pending lock lets the transaction through at an older one (see `before`).
+/// Returns `Locked` or `Deadlocked` if a lock blocks the use.
 pub(crate) fn admitted(
     session: &SessionId,
     holding: &Holding,
@@ -109,8 +112,9 @@ fn of_table(view: &SchemaView, table: TableId) -> impl Iterator<Item = &TableLoc
     [view.lock(table), view.lock(ALL_TABLES)].into_iter().flatten()
 }
 
-/// A lock that is not granted yet gives way to a transaction that its holder waits for in any case, since it uses another
-/// table that the same holder locks: would the one wait for the other in turn, neither came to an end.
+/// Decides whether a pending lock lets a transaction through to avoid a deadlock. This applies if the lock's
+/// holder already waits for the transaction because of another table that it locks. Returns the oldest schema
+/// version at which the transaction pinned such a table, or `None` if the transaction must wait.
 fn before(lock: &TableLock, holding: &Holding, view: &SchemaView) -> Option<SchemaVersion> {
     let same_holder = |other: &TableLock| other.holders.iter().any(|h| lock.holders.contains(h));
     let waited_for = |pin: &&Pin| {
@@ -124,8 +128,8 @@ fn before(lock: &TableLock, holding: &Holding, view: &SchemaView) -> Option<Sche
         .min()
 }
 
-/// Does a use of a table hold up whoever waits for `tables` at `version`? Where these are locked to be read, only to write
-/// them does.
+/// Returns whether `pin` blocks a wait for `tables` to reach `version`. If the tables are read-locked, only
+/// writers block the wait.
 pub(crate) fn is_in_the_way(
     pin: &Pin,
     view: &SchemaView,

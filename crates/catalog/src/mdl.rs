@@ -1,12 +1,14 @@
-//! The metadata lock: which open transactions go by which version of which table.
+//! Implements metadata locks (MDL), which record the version of each table that an open transaction uses.
 //!
-//! A transaction pins a table before it touches it; it then goes by that version of it to its end. The owner of schema
-//! changes waits until nobody goes by an older one. A pin is made under the mutex of its transaction, and against the
-//! view that is the newest at that moment. Whoever looks for old pins has made the new view visible before, and takes
-//! each transaction's mutex: so either it sees a pin, or that pin was made against the new view.
+//! A transaction pins a table before accessing it, and uses that version of the table until it ends. The DDL
+//! owner waits until no transaction uses an older version. A pin is created under the transaction's mutex,
+//! against the newest schema snapshot at that moment. The check for old pins first publishes the new snapshot
+//! and then takes each transaction's mutex. The check therefore either sees a pin, or that pin was created
+//! against the new snapshot.
 //!
-//! What takes a table's name away (DROP, TRUNCATE, RENAME) locks it first, with a version of its own: from then on only
-//! transactions that were there before use the table, and once they have ended nobody is left to see it go.
+//! A statement that removes a table's name (DROP, TRUNCATE, RENAME) first locks the table in a separate
+//! schema version. From then on only earlier transactions can use the table. After they have ended, no
+//! transaction can see the table disappear.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,25 +22,26 @@ use crate::locks::admitted;
 use crate::pins::{Cell, Holding, Pin};
 use crate::{SchemaView, SessionId, TableId, TableRef};
 
-/// Between two attempts to end a transaction of unknown outcome.
+/// The delay between attempts to resolve a transaction whose commit outcome is unknown.
 const LINGER_PAUSE: Duration = Duration::from_millis(100);
 
-/// What `TransactionPins::pin` says.
+/// The result of `TransactionPins::pin`.
 #[derive(Debug, Clone)]
 pub enum Pinned {
-    /// Go by this to the end of the transaction.
+    /// The table is pinned. Use this definition until the transaction ends.
     As(TableRef),
-    /// The table changed, or went, since the caller's view was taken: resolve its name again in the newest one. It is
-    /// not pinned.
+    /// The table was changed or dropped after the caller's schema snapshot, and was not pinned. Resolve its
+    /// name again in the newest snapshot.
     Changed,
-    /// Somebody keeps others from it: to be tried again with the next schema version. It is not pinned, or not to be
-    /// written to.
+    /// A table lock blocks the requested access, so the table was not pinned for it. Retry with the next
+    /// schema version.
     Locked,
-    /// The same, but who keeps it waits for this transaction: one of them has to end.
+    /// A table lock blocks the requested access, and the lock's holder is waiting for this transaction. One
+    /// of the two must abort.
     Deadlocked,
 }
 
-/// The tables a connection's open transaction goes by. Dropping it lets go of all.
+/// The metadata locks of a connection's open transaction. Dropping the value releases them all.
 pub struct TransactionPins {
     local: Arc<Local>,
     session: SessionId,
@@ -55,7 +58,7 @@ impl TransactionPins {
         TransactionPins { local, session, cell }
     }
 
-    /// What the transaction does now, for whoever has to wait for it.
+    /// Records the current statement, which is reported if the transaction blocks a schema change.
     pub fn set_statement(&self, statement: Arc<str>) {
         self.cell.holding.lock().statement = statement;
     }
@@ -64,8 +67,9 @@ impl TransactionPins {
         self.cell.holding.lock().user = user.into();
     }
 
-    /// Pins `table`, found in `view`, until `clear`; `writes`: to write to it. Pinned before, it stays as it is, whatever
-    /// `view` says.
+    /// Takes a metadata lock on `table`, which the caller resolved in `view`, until `clear` is called.
+    /// `writes` requests write access. A table that is already pinned keeps its pinned definition, regardless
+    /// of `view`.
     pub fn pin(&mut self, view: &SchemaView, table: TableId, writes: bool) -> Pinned {
         let mut guard = self.cell.holding.lock();
         let holding = &mut *guard;
@@ -75,7 +79,8 @@ impl TransactionPins {
         {
             return Pinned::As(holding.pins[at].table.clone());
         }
-        // Read before the view: should the node join again in between, the view is the newer for it.
+        // Read the incarnation before the schema snapshot. If the node rejoins in between, the snapshot is
+        // then newer than the incarnation, which is safe.
         let incarnation = self.local.lease.incarnation();
         let newest = self.local.view.load();
         if let Some(at) = known {
@@ -110,18 +115,18 @@ impl TransactionPins {
         Pinned::As(now.clone())
     }
 
-    /// The connection, as locks of tables name it.
+    /// Returns the id under which this connection holds table locks.
     pub fn session(&self) -> &SessionId {
         &self.session
     }
 
-    /// Does the transaction go by any table yet?
+    /// Returns whether the transaction has pinned any table.
     pub fn any(&self) -> bool {
         !self.cell.holding.lock().pins.is_empty()
     }
 
-    /// Has the node been taken for dead since the first pin? Then others went on without it, and the transaction must
-    /// not commit.
+    /// Returns whether the node may have been considered dead since the transaction's first pin. If so, the
+    /// schema may have changed without waiting for the transaction, which must not commit.
     pub fn lease_was_lost(&self) -> bool {
         let holding = self.cell.holding.lock();
         self.outlived(&holding)
@@ -131,14 +136,15 @@ impl TransactionPins {
         !holding.pins.is_empty() && holding.incarnation != self.local.lease.incarnation()
     }
 
-    /// The version of a table the transaction goes by, when it pinned it.
+    /// Returns the definition of `table` that the transaction pinned, if any.
     pub fn pinned(&self, table: TableId) -> Option<TableRef> {
         let holding = self.cell.holding.lock();
         let pin = holding.pins.iter().find(|pin| pin.table.id == table);
         pin.map(|pin| pin.table.clone())
     }
 
-    /// The same, for the table that has its rows under that id: itself, or a partition of it.
+    /// Returns the pinned table that stores rows under the id `physical`, which is the table's own id or a
+    /// partition's id.
     pub fn table_of(&self, physical: TableId) -> Option<TableRef> {
         let holding = self.cell.holding.lock();
         let mut tables = holding.pins.iter().map(|pin| &pin.table);
@@ -165,11 +171,11 @@ impl TransactionPins {
         }))
     }
 
-    /// What the transaction must commit with: the store refuses it once the node's lease has ended.
-    /// Errors: `LeaseLost`, when it must roll back.
+    /// Returns the options that the transaction must commit with. They make the store refuse the commit after
+    /// the node's lease has expired. Fails with `LeaseLost` if the transaction must roll back.
     pub fn commit_options(&self) -> Result<CommitOptions> {
         let holding = self.cell.holding.lock();
-        // The lease's end first: read after the check, it could be that of a later incarnation.
+        // Read the lease expiry before the check, because afterwards it could belong to a later incarnation.
         let options = self.local.lease.commit_options();
         if !self.local.lease.is_live() || self.outlived(&holding) {
             return Err(Error::LeaseLost);
@@ -177,8 +183,9 @@ impl TransactionPins {
         Ok(options)
     }
 
-    /// Had the node its lease when the store gave this timestamp? Otherwise what was read as of it was read by definitions that
-    /// others may have left behind: rows may lie elsewhere by now. A node whose clock slept with it learns so only by this.
+    /// Returns whether the node still held its lease at store timestamp `ts`. If not, reads at `ts` may have
+    /// used outdated table definitions, and the rows may have moved. This check is the only way for a node to
+    /// notice the loss if its clock stopped while it was suspended.
     pub fn lasted_until(&self, ts: Timestamp) -> bool {
         let options = self.commit_options();
         options.is_ok_and(|options| {
@@ -186,9 +193,12 @@ impl TransactionPins {
         })
     }
 
-    /// Nobody knows whether the transaction's commit has taken effect, and it may yet: a request that was given up can
-    /// still be under way. So its tables stay pinned until it is ended for certain, or until the store would refuse it
-    /// (`limit`, its `max_commit_ts`). What comes next on the connection begins with nothing pinned.
+    /// Keeps the metadata locks of a transaction whose commit outcome is unknown, because the abandoned
+    /// commit request may still take effect.
+    ///
+    /// A background task holds the locks until the transaction has certainly ended, or until the store's time
+    /// passes `limit`, the transaction's `max_commit_ts`. The connection's next transaction starts with no
+    /// locks.
     pub fn linger(&mut self, store: &StoreRef, start_ts: Timestamp, limit: Option<Timestamp>) {
         let user = self.cell.holding.lock().user.clone();
         let fresh = TransactionPins::new(self.local.clone(), self.cell.connection_id, user);
@@ -206,7 +216,7 @@ impl TransactionPins {
         });
     }
 
-    /// The transaction has ended: lets go of all.
+    /// Releases all metadata locks at the end of the transaction.
     pub fn clear(&mut self) {
         let mut holding = self.cell.holding.lock();
         if holding.pins.is_empty() {

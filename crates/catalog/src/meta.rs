@@ -1,12 +1,14 @@
-//! Schema metadata in the store, under TiDB's keys and in TiDB's JSON.
+//! Reads and writes schema metadata in the store, using TiDB's keys and JSON format.
 //!
-//! - string `NextGlobalID`: the last id given to a database, table or job, in decimal
-//! - string `SchemaVersionKey`: the schema version; string `Diff:<version>`: what that version changed
-//! - hash `DBs`: `DB:<id>` → `SchemaInfo`
-//! - hash `DB:<id>`: `Table:<id>` → `TableInfo`; `TID:<id>` → the last auto-increment value reserved, in decimal;
-//!   `RowID:<id>` → the last hidden row id reserved
-//! - hash `IlmeniteSequences`: `<counter>` → how many values nodes have taken
-//! - strings `IlmeniteLocks:<n>`: the list of all `TableLock`s, cut into pieces; string `IlmeniteReadOnly`: `ReadOnly`
+//! - String `NextGlobalID`: the last id assigned to a database, table or job, in decimal.
+//! - String `SchemaVersionKey`: the current schema version.
+//! - String `Diff:<version>`: the changes made by that version.
+//! - Hash `DBs`: `DB:<id>` → `SchemaInfo`.
+//! - Hash `DB:<id>`: `Table:<id>` → `TableInfo`; `TID:<id>` → the last reserved AUTO_INCREMENT value, in
+//!   decimal; `RowID:<id>` → the last reserved hidden row id.
+//! - Hash `IlmeniteSequences`: `<counter>` → the number of values that nodes have reserved.
+//! - Strings `IlmeniteLocks:<n>`: the list of all `TableLock`s, split into chunks.
+//! - String `IlmeniteReadOnly`: the `ReadOnly` mode.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +30,17 @@ const NEXT_GLOBAL_ID: &[u8] = b"NextGlobalID";
 const SCHEMA_VERSION: &[u8] = b"SchemaVersionKey";
 const TIDB_BOOTSTRAP: &[u8] = b"BootstrapKey";
 
-/// Locks share rows. With a row for each, every table that was ever dropped would leave a removed one in the way of who reads
-/// them, until its versions are collected. They are cut by bytes: a lock grows with its holders, and a store limits a row's size.
+/// The chunk size of the table lock list.
+///
+/// All locks share one list, because with one row per lock every dropped table would leave a tombstone that
+/// slows down scans until garbage collection. The list is split by bytes, because a lock grows with its
+/// number of holders and the store limits the size of a row.
 pub(crate) const LOCKS_PIECE_BYTES: usize = 256 << 10;
 
-/// Diffs older than so many versions are removed: a node that far behind loads everything.
+/// The number of schema versions whose diffs are retained. A node that is further behind does a full reload.
 pub(crate) const DIFFS_KEPT: SchemaVersion = 1024;
 
-/// What one schema version changed: enough to bring a loaded view up to date.
+/// The changes made by one schema version, in enough detail to update a cached schema incrementally.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SchemaDiff {
     pub version: SchemaVersion,
@@ -43,32 +48,32 @@ pub struct SchemaDiff {
     #[serde(rename = "type")]
     pub kind: u8,
     pub schema_id: SchemaId,
-    /// 0: the database itself changed.
+    /// The changed table, or 0 if the database itself changed.
     pub table_id: TableId,
-    /// The id a table had before, for TRUNCATE; 0 otherwise.
+    /// The table's previous id for TRUNCATE, and 0 otherwise.
     #[serde(default)]
     pub old_table_id: TableId,
-    /// The database a table was in before, for RENAME; 0 otherwise.
+    /// The table's previous database for RENAME, and 0 otherwise.
     #[serde(default)]
     pub old_schema_id: SchemaId,
-    /// More tables changed by the same version (DROP TABLE a, b).
+    /// Additional tables changed by the same version, as in `DROP TABLE a, b`.
     #[serde(rename = "affected_options", default, deserialize_with = "null_as_empty")]
     pub affected: Vec<AffectedTable>,
-    /// TiDB's, of versions that do not say what they changed.
+    /// Whether a full reload is required. TiDB sets this for versions that do not list their changes.
     #[serde(
         rename = "regenerate_schema_map",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub everything: bool,
-    /// Who has locked tables, or may write, changed.
+    /// Whether table locks or the read-only mode changed.
     #[serde(
         rename = "ilmenite_locks",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub locks: bool,
-    /// Auto-increment counters were set: what nodes hold of them counts no more.
+    /// Whether AUTO_INCREMENT counters were reset, which invalidates the id batches that nodes have cached.
     #[serde(
         rename = "ilmenite_auto_ids",
         default,
@@ -88,7 +93,7 @@ pub struct AffectedTable {
 }
 
 impl SchemaDiff {
-    /// All tables it names, the main one first.
+    /// Returns all tables in the diff, starting with the main table.
     pub fn tables(&self) -> impl Iterator<Item = AffectedTable> + '_ {
         let main = AffectedTable {
             schema_id: self.schema_id,
@@ -99,7 +104,8 @@ impl SchemaDiff {
         std::iter::once(main).chain(self.affected.iter().cloned())
     }
 
-    /// (schema, table) of everything to load anew, repetitions included; table 0: the schema and all in it.
+    /// Returns the (schema id, table id) pairs to reload, possibly with duplicates. Table id 0 means the
+    /// database and all its tables.
     pub(crate) fn touched(&self) -> impl Iterator<Item = (SchemaId, TableId)> + '_ {
         let or = |old, new| if old == 0 { new } else { old };
         self.tables()
@@ -111,8 +117,9 @@ impl SchemaDiff {
     }
 }
 
-/// Keys by which one sees whose schemas are in a store: ours is the first, the others are there where a TiDB was started, or began
-/// to be. (The schema version we have as well.)
+/// Returns the keys that show which system initialized a store. The first is Ilmenite's bootstrap key. If it
+/// is absent, either of the others means that TiDB has at least begun to bootstrap. Ilmenite also writes the
+/// third key, the schema version.
 pub(crate) fn owner_marks() -> [Bytes; 3] {
     let [tidb, version] = [TIDB_BOOTSTRAP, SCHEMA_VERSION].map(|name| Bytes::from(string_key(name)));
     [Bytes::from_static(crate::keys::BOOTSTRAP), tidb, version]
@@ -130,12 +137,14 @@ pub(crate) fn auto_id_key(schema: SchemaId, table: TableId) -> Vec<u8> {
     hash_key(&schema_field(schema), format!("TID:{table}").as_bytes())
 }
 
-/// Ours: TiDB counts row ids where it counts auto-increment values.
+/// Returns the key of a table's row id counter. This key is specific to Ilmenite: TiDB uses one counter for
+/// row ids and AUTO_INCREMENT values.
 pub(crate) fn row_id_key(schema: SchemaId, table: TableId) -> Vec<u8> {
     hash_key(&schema_field(schema), format!("RowID:{table}").as_bytes())
 }
 
-/// Ours: TiDB counts by the value itself, and rounds beside it.
+/// Returns the key that counts a sequence's reserved values. This key is specific to Ilmenite: TiDB stores
+/// the current value and a separate cycle count.
 pub(crate) fn sequence_key(counter: i64) -> Vec<u8> {
     hash_key(SEQUENCES, counter.to_string().as_bytes())
 }
@@ -162,9 +171,9 @@ pub(crate) fn parse_decimal(raw: Option<Bytes>) -> Result<i64> {
     }
 }
 
-/// A table's row, with what keeps this program from using the table.
+/// Decodes a table definition and records any reason why this version cannot use the table.
 fn read_table(id: TableId, key: &[u8], raw: &[u8]) -> TableInfo {
-    /// What a row says of the table, whatever else it has.
+    /// The table's name alone, for a definition that does not parse in full.
     #[derive(Deserialize)]
     struct Named {
         name: Name,
@@ -186,19 +195,20 @@ fn read_table(id: TableId, key: &[u8], raw: &[u8]) -> TableInfo {
     }
 }
 
-/// Did an Ilmenite write the table's row? TiDB drops the fields it does not know.
+/// Returns whether Ilmenite wrote this table definition. The check works because TiDB drops unknown fields
+/// when it rewrites a definition.
 fn is_our_own(raw: &[u8]) -> bool {
     const OURS: &[u8] = b"\"ilmenite_rows_since\"";
     raw.windows(OURS.len()).any(|part| part == OURS)
 }
 
-/// Where metadata is read from: a snapshot, or a transaction with its own writes.
+/// The source of metadata reads: a snapshot, or a transaction including its own writes.
 enum Source<'a> {
     Snapshot(&'a StoreRef, Timestamp),
     Transaction(&'a Transaction),
 }
 
-/// Reads metadata.
+/// A reader of schema metadata.
 pub struct MetaReader<'a> {
     source: Source<'a>,
 }
@@ -235,7 +245,8 @@ impl<'a> MetaReader<'a> {
         field_prefix: &[u8],
         decode: impl Fn(&[u8], &[u8]) -> Result<T>,
     ) -> Result<Vec<T>> {
-        // Fields are stored in groups of eight bytes, so one of up to eight is a prefix of the stored field too.
+        // Field names are encoded in groups of eight bytes, so a prefix of up to eight bytes is also a prefix
+        // of the encoded field.
         let range = KeyRange::prefix(&[&hash_prefix(name), field_prefix].concat());
         let mut scan = match self.source {
             Source::Snapshot(store, ts) => store.scan(range, ts, ScanOptions::default())?,
@@ -266,7 +277,8 @@ impl<'a> MetaReader<'a> {
         self.row(&hash_key(DBS, &schema_field(id))).await
     }
 
-    /// One whose row does not parse is there too: see `TableInfo::is_unreadable`.
+    /// Returns the tables of a database, including placeholders for unparsable definitions. See
+    /// `TableInfo::is_unreadable`.
     pub async fn tables(&self, schema: SchemaId) -> Result<Vec<TableInfo>> {
         let hash = schema_field(schema);
         self.fields(&hash, b"Table:", |key, raw| {
@@ -279,17 +291,18 @@ impl<'a> MetaReader<'a> {
         .await
     }
 
-    /// Also where its row does not parse: see `TableInfo::is_unreadable`.
+    /// Returns a table's definition, or a placeholder if the definition is unparsable. See
+    /// `TableInfo::is_unreadable`.
     pub async fn table(&self, schema: SchemaId, id: TableId) -> Result<Option<TableInfo>> {
         let key = table_key(schema, id);
         let raw = self.get(&key).await?;
         Ok(raw.map(|raw| read_table(id, &key, &raw)))
     }
 
-    /// The last AUTO_INCREMENT value and the last row id of the table that were given out.
+    /// Returns the table's last reserved AUTO_INCREMENT value and last reserved row id.
     pub async fn counters(&self, schema: SchemaId, table: TableId) -> Result<(u64, u64)> {
         let auto_id = self.get(&auto_id_key(schema, table)).await?;
-        // They had one counter once.
+        // Tables written by older versions have one counter for both.
         let row_id = self
             .get(&row_id_key(schema, table))
             .await?
@@ -297,12 +310,12 @@ impl<'a> MetaReader<'a> {
         Ok((parse_decimal(auto_id)? as u64, parse_decimal(row_id)? as u64))
     }
 
-    /// How many values were taken of a sequence, by its counter.
+    /// Returns the number of values reserved from the sequence counter `counter`.
     pub async fn sequence_taken(&self, counter: i64) -> Result<u64> {
         Ok(parse_decimal(self.get(&sequence_key(counter)).await?)? as u64)
     }
 
-    /// By table.
+    /// Returns all table locks, keyed by table id.
     pub async fn locks(&self) -> Result<BTreeMap<TableId, TableLock>> {
         let text = self.locks_text().await?;
         if text.is_empty() {
@@ -339,7 +352,7 @@ impl<'a> Meta<'a> {
         Meta { txn }
     }
 
-    /// Reads with the transaction's own writes.
+    /// Returns a reader that sees the transaction's own writes.
     pub fn read(&self) -> MetaReader<'_> {
         MetaReader {
             source: Source::Transaction(self.txn),
@@ -354,7 +367,7 @@ impl<'a> Meta<'a> {
         Ok(self.txn.delete(key, Check::Unchanged)?)
     }
 
-    /// Takes `n` ids that nothing else has had or will have; returns the first.
+    /// Allocates `n` consecutive, globally unique ids and returns the first.
     pub async fn alloc_global_ids(&mut self, n: i64) -> Result<i64> {
         let key = string_key(NEXT_GLOBAL_ID);
         let last = parse_decimal(self.txn.get(&key).await?)?;
@@ -365,7 +378,8 @@ impl<'a> Meta<'a> {
         Ok(last + 1)
     }
 
-    /// The next schema version, with what it changes; `diff.version` is filled in.
+    /// Increments the schema version and stores `diff` for it, with `diff.version` filled in. Returns the new
+    /// version.
     pub async fn bump_schema_version(&mut self, mut diff: SchemaDiff) -> Result<SchemaVersion> {
         fail_point!("catalog::version::before", |kind| Err(Error::Store(
             ilmenite_store::Error::injected(
@@ -408,7 +422,7 @@ impl<'a> Meta<'a> {
         self.delete(auto_id_key(schema, id))
     }
 
-    /// All that there are from now on, by table.
+    /// Replaces all table locks with `locks`, which is keyed by table id.
     pub async fn set_locks(&mut self, locks: &BTreeMap<TableId, TableLock>) -> Result<()> {
         let before = self.read().locks_text().await?.len();
         let locks: Vec<&TableLock> = locks.values().collect();
@@ -429,30 +443,30 @@ impl<'a> Meta<'a> {
         self.put(string_key(READ_ONLY), encode(&read_only)?)
     }
 
-    /// The last auto-increment value reserved for the table.
+    /// Returns the last AUTO_INCREMENT value reserved for the table.
     pub async fn auto_id(&self, schema: SchemaId, table: TableId) -> Result<u64> {
         Ok(parse_decimal(self.txn.get(&auto_id_key(schema, table)).await?)? as u64)
     }
 
-    /// The last auto-increment value reserved for the table will have been `last`, be it less or more than before. Row
-    /// ids go on where they are.
+    /// Sets the table's last reserved AUTO_INCREMENT value, which may be lower or higher than before. Row ids
+    /// are not affected.
     pub async fn set_auto_id(&mut self, schema: SchemaId, table: TableId, last: u64) -> Result<()> {
         self.part_counters(schema, table).await?;
         self.put_counter(auto_id_key(schema, table), last)
     }
 
-    /// The last row id given out will have been `last`.
+    /// Sets the table's last reserved row id.
     pub async fn set_row_id(&mut self, schema: SchemaId, table: TableId, last: u64) -> Result<()> {
         self.put_counter(row_id_key(schema, table), last)
     }
 
-    /// The last row id given out.
+    /// Returns the table's last reserved row id.
     pub async fn row_id(&mut self, schema: SchemaId, table: TableId) -> Result<u64> {
         self.part_counters(schema, table).await?;
         Ok(parse_decimal(self.txn.get(&row_id_key(schema, table)).await?)? as u64)
     }
 
-    /// Row ids that are given out from now on are greater than `least`.
+    /// Ensures that row ids reserved from now on are greater than `least`.
     pub async fn raise_row_id(&mut self, schema: SchemaId, table: TableId, least: u64) -> Result<()> {
         match self.row_id(schema, table).await? < least {
             true => self.set_row_id(schema, table, least).await,
@@ -460,8 +474,9 @@ impl<'a> Meta<'a> {
         }
     }
 
-    /// AUTO_INCREMENT values and row ids had one counter once. Gives row ids their own, behind what was given out, before
-    /// the other moves.
+    /// Creates a separate row id counter for a table that still shares one counter between AUTO_INCREMENT
+    /// values and row ids, as older versions did. The new counter starts at the shared value. Call this
+    /// before changing the AUTO_INCREMENT counter.
     pub(crate) async fn part_counters(&mut self, schema: SchemaId, table: TableId) -> Result<()> {
         let row_ids = row_id_key(schema, table);
         if self.txn.get(&row_ids).await?.is_none() {
@@ -471,7 +486,8 @@ impl<'a> Meta<'a> {
         Ok(())
     }
 
-    /// Removes the note of whose the table is.
+    /// Deletes a temporary table's ownership record. Fails with `NotFound` if the table is gone or being
+    /// deleted.
     pub(crate) async fn take_private(&mut self, table: TableId) -> Result<()> {
         let key = crate::keys::private(table);
         let noted: Option<crate::PrivateTable> = self.read().row(&key).await?;
@@ -481,21 +497,21 @@ impl<'a> Meta<'a> {
         }
     }
 
-    /// A new counter of a sequence's values, of which so many are taken.
+    /// Creates a sequence counter with `taken` values already reserved, and returns its id.
     pub async fn begin_sequence(&mut self, taken: u64) -> Result<i64> {
         let counter = self.alloc_global_ids(1).await?;
         self.put_counter(sequence_key(counter), taken)?;
         Ok(counter)
     }
 
-    /// Nobody takes values by it any more. Returns how many were taken.
+    /// Deletes a sequence counter, and returns the number of values that were reserved from it.
     pub async fn end_sequence(&mut self, counter: i64) -> Result<u64> {
         let taken = parse_decimal(self.txn.get(&sequence_key(counter)).await?)?;
         self.delete(sequence_key(counter))?;
         Ok(taken as u64)
     }
 
-    /// Takes the table's counters along to another schema.
+    /// Moves the table's id counters to another database.
     pub async fn move_counters(&mut self, from: SchemaId, to: SchemaId, table: TableId) -> Result<()> {
         for key in [auto_id_key, row_id_key] {
             if let Some(last) = self.txn.get(&key(from, table)).await? {
@@ -506,7 +522,7 @@ impl<'a> Meta<'a> {
         Ok(())
     }
 
-    /// What is beyond the signed integers is stored as a negative number, as TiDB does.
+    /// Writes an id counter. As in TiDB, values above `i64::MAX` are stored as negative numbers.
     pub(crate) fn put_counter(&mut self, key: Vec<u8>, last: u64) -> Result<()> {
         self.put(key, (last as i64).to_string().into_bytes())
     }

@@ -1,4 +1,4 @@
-//! What the catalog counts, in the default Prometheus registry under `ilmenite_catalog_…`.
+//! Defines the catalog's Prometheus metrics, whose names start with `ilmenite_catalog_`.
 
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ pub(crate) struct Metrics {
     pub lease_renewals_failed: IntCounter,
     pub leases_lost: IntCounter,
     pub owner_terms: IntCounter,
-    /// Waits for metadata locks that found somebody to wait for.
+    /// The number of metadata lock waits that were blocked by a transaction or node.
     pub mdl_waits: IntCounter,
     pub mdl_wait_seconds: Histogram,
     pub auto_id_batches: IntCounter,
@@ -63,7 +63,7 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
 });
 
-/// From 50 microseconds to about 100 seconds.
+/// Returns histogram buckets from 50 microseconds to about 100 seconds.
 fn latency_buckets() -> Vec<f64> {
     exponential_buckets(0.000_05, 2.0, 22)
 }

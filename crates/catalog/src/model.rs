@@ -1,4 +1,5 @@
-//! Schemas, tables, columns and indexes as stored: TiDB's JSON, field for field where we have the field.
+//! Defines the stored form of databases, tables, columns and indexes. Fields that TiDB also has use TiDB's
+//! JSON names and encoding.
 
 mod check;
 mod division;
@@ -34,18 +35,18 @@ pub type ColumnId = i64;
 pub type IndexId = i64;
 pub type SchemaVersion = i64;
 
-/// Fields of a row that this program knows nothing of: written by TiDB or by a newer program, and kept when it is
-/// rewritten.
+/// JSON fields that this version does not know, written by TiDB or by a newer Ilmenite. They are preserved
+/// when the definition is rewritten.
 pub type UnknownFields = serde_json::Map<String, serde_json::Value>;
 
-/// For lists. Go writes an empty one as null.
+/// Deserializes a list, treating `null` as empty, because Go writes an empty list as `null`.
 pub(crate) fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
 ) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(input)?.unwrap_or_default())
 }
 
-/// For defaults. TiDB gives some of those that are numbers as numbers.
+/// Deserializes a column default as a string. TiDB stores some numeric defaults as JSON numbers.
 fn as_text<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
     Ok(match serde_json::Value::deserialize(input)? {
         serde_json::Value::Null => None,
@@ -54,7 +55,7 @@ fn as_text<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Err
     })
 }
 
-/// How much of a schema object is in effect. The numbers are TiDB's.
+/// The state of a schema object during an online schema change. The numeric values match TiDB's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]
@@ -69,7 +70,7 @@ pub enum SchemaState {
 }
 
 impl SchemaState {
-    /// As ADMIN SHOW DDL JOBS prints it.
+    /// Returns the state's name as shown by ADMIN SHOW DDL JOBS.
     pub fn as_str(self) -> &'static str {
         match self {
             SchemaState::None => "none",
@@ -81,12 +82,12 @@ impl SchemaState {
         }
     }
 
-    /// Must DML remove this object's entries when it removes or changes a row?
+    /// Returns whether DML must delete this object's entries when it deletes or updates a row.
     pub fn deletes(self) -> bool {
         self != SchemaState::None
     }
 
-    /// Must DML write this object's entries?
+    /// Returns whether DML must write this object's entries.
     pub fn writes(self) -> bool {
         matches!(
             self,
@@ -120,7 +121,7 @@ impl From<SchemaState> for u8 {
     }
 }
 
-/// A name as written, and lower-cased for comparison: identifiers are case-insensitive.
+/// An identifier in its original spelling and in lower case. Identifiers are compared case-insensitively.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Name {
     #[serde(rename = "O")]
@@ -161,32 +162,34 @@ pub struct SchemaInfo {
 pub struct ColumnInfo {
     pub id: ColumnId,
     pub name: Name,
-    /// Position in `TableInfo::columns`.
+    /// The column's position in `TableInfo::columns`.
     pub offset: usize,
     #[serde(rename = "type")]
     pub field_type: FieldType,
     pub state: SchemaState,
-    /// The default as text, or as an expression when `default_is_expr` (CURRENT_TIMESTAMP and so on).
+    /// The default value as a string, or an expression such as CURRENT_TIMESTAMP if `default_is_expr` is set.
     #[serde(default, deserialize_with = "as_text")]
     pub default: Option<String>,
     #[serde(default)]
     pub default_is_expr: bool,
-    /// What rows written before the column existed read as: the default at ADD COLUMN, as text.
+    /// The value read for rows that were written before the column existed. It is the default at the time of
+    /// ADD COLUMN, as a string.
     #[serde(default, deserialize_with = "as_text")]
     pub origin_default: Option<String>,
     #[serde(default)]
     pub comment: String,
-    /// The type it is to have as soon as all rows are known to fit: until then what is written has to fit both.
+    /// The column's new type while existing rows are being validated against it. Until then, written values
+    /// must fit both types.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changing_type: Option<FieldType>,
-    /// The name that a running job gives it. The job's new expressions use that name already.
+    /// The new name that a running job will give the column. The job's new expressions already use that name.
     #[serde(
         rename = "ilmenite_changing_name",
         default,
         skip_serializing_if = "Option::is_none"
     )]
     pub changing_name: Option<Name>,
-    /// The id that it had at first, where a change of its type has given it another.
+    /// The column's original id, if a type change has assigned it a new one.
     #[serde(
         rename = "ilmenite_first_id",
         default,
@@ -205,7 +208,7 @@ impl ColumnInfo {
         self.first_id.unwrap_or(self.id)
     }
 
-    /// As a statement gives it: its place in a table is still to be found.
+    /// Creates a column that is not yet part of a table, so its id and offset are still unassigned.
     pub fn new(name: impl Into<String>, field_type: FieldType) -> Self {
         ColumnInfo {
             id: 0,
@@ -229,11 +232,11 @@ impl ColumnInfo {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexColumn {
     pub name: Name,
-    /// Position in `TableInfo::columns`.
+    /// The column's position in `TableInfo::columns`.
     pub offset: usize,
-    /// Prefix length in characters (bytes for binary strings); -1 for the whole column.
+    /// The prefix length in characters (bytes for binary strings), or -1 for the whole column.
     pub length: i32,
-    /// The greatest value comes first.
+    /// Whether this key part is sorted in descending order.
     #[serde(rename = "desc", default, skip_serializing_if = "std::ops::Not::not")]
     pub descending: bool,
     #[serde(flatten)]
@@ -256,31 +259,36 @@ pub struct IndexInfo {
     pub primary: bool,
     #[serde(rename = "is_invisible", default)]
     pub invisible: bool,
-    /// Only rows for which this holds have entries; empty: all. In a text that reads the same under every `sql_mode`.
+    /// The predicate of a partial index, or empty if the index covers all rows. The SQL text parses the same
+    /// under every `sql_mode`.
     #[serde(
         rename = "condition_expr_string",
         default,
         skip_serializing_if = "String::is_empty"
     )]
     pub condition: String,
-    /// One of its columns is an array, of which it has an entry for each element.
+    /// Whether this is a multi-valued index: one key part is an array, and each element gets an entry.
     #[serde(rename = "mv_index", default, skip_serializing_if = "std::ops::Not::not")]
     pub multi_valued: bool,
-    /// Layout of its entries' values: 1 for every index we make now; but where handles are columns the table's
-    /// `common_handle_version` says it, unless this is 2: then entries have nothing of these columns that is not the index's own.
+    /// The version of the index entries' value encoding, normally 1 for a new index. For a table with common
+    /// handles, the table's `common_handle_version` decides instead, unless this field is 2. In version 2,
+    /// values carry no data for primary key columns that are not part of the index.
     #[serde(rename = "ilmenite_value_version", default)]
     pub value_version: u16,
-    /// The commit timestamp its entries were ingested at: an older snapshot must not read through it.
+    /// The commit timestamp at which the index's entries were ingested. Older snapshots must not use the
+    /// index.
     #[serde(rename = "ilmenite_readable_since", default)]
     pub readable_since: u64,
-    /// The job that builds it, until public: DML notes what it writes to a unique index under this id.
+    /// The id of the job that is building the index. While it is set, DML records its writes to a unique
+    /// index under this id.
     #[serde(
         rename = "ilmenite_building_job",
         default,
         skip_serializing_if = "Option::is_none"
     )]
     pub building_job: Option<i64>,
-    /// It was created implicitly for a foreign key, so a later index that covers its columns replaces it.
+    /// Whether the index was created implicitly for a foreign key. A later index that covers its columns
+    /// replaces it.
     #[serde(
         rename = "ilmenite_implicit",
         default,
@@ -294,38 +302,40 @@ pub struct IndexInfo {
 }
 
 impl IndexInfo {
-    /// Has it an entry of every row, and no more than one?
+    /// Returns whether the index has exactly one entry per row, so it is neither partial nor multi-valued.
     pub fn has_each_row(&self) -> bool {
         self.condition.is_empty() && !self.multi_valued
     }
 
-    /// Are its first key parts all of the other's, as long and in the same direction?
+    /// Returns whether the key parts of `other` are a prefix of this index's key parts, with the same lengths
+    /// and directions.
     pub fn begins_with(&self, other: &IndexInfo) -> bool {
         let part = |c: &IndexColumn| (c.offset, c.length, c.descending);
         let first = self.columns.iter().take(other.columns.len());
         first.map(part).eq(other.columns.iter().map(part))
     }
 
-    /// Is it complete, and but to be made visible?
+    /// Returns whether the index is fully built and only waits to be made public.
     pub fn awaits_publish(&self) -> bool {
         self.state == SchemaState::WriteReorganization && self.building_job.is_none()
     }
 }
 
-/// A table. Columns and indexes that are not public are in the lists too: go through `public_columns` and the like. So are
-/// columns that only indexes have, which nobody is shown.
+/// The definition of a table, view or sequence. Its lists include non-public columns and indexes, and the
+/// hidden columns of expression indexes. Use accessors such as `public_columns` to get the visible ones.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct TableInfo {
     pub id: TableId,
     pub name: Name,
     pub charset: String,
     pub collate: String,
-    /// Those that are shown first, in order; then hidden ones, and those being added or dropped.
+    /// All columns. Visible columns come first, in order, followed by hidden columns and those being added or
+    /// dropped.
     #[serde(rename = "cols", default, deserialize_with = "null_as_empty")]
     pub columns: Vec<ColumnInfo>,
     #[serde(rename = "index_info", default, deserialize_with = "null_as_empty")]
     pub indexes: Vec<IndexInfo>,
-    /// Dropped, and to be had again: in no other list.
+    /// Dropped indexes that are retained so that the drop can be undone. They are not in `indexes`.
     #[serde(
         rename = "ilmenite_kept_indexes",
         default,
@@ -342,16 +352,17 @@ pub struct TableInfo {
     #[serde(rename = "ilmenite_undone", default, skip_serializing_if = "Undone::is_empty")]
     pub undone: Undone,
     pub state: SchemaState,
-    /// The primary key is one integer column, and its value is the row's handle.
+    /// Whether the primary key is a single integer column whose value is the row handle.
     pub pk_is_handle: bool,
-    /// The primary key is something else and clustered: its encoded columns are the handle. It is in `indexes` too,
-    /// as `primary`, but has no entries of its own.
+    /// Whether the table has any other kind of clustered primary key, whose encoded columns form the row
+    /// handle. That key is listed in `indexes` as `primary`, but has no index entries.
     pub is_common_handle: bool,
-    /// 1 for every table we make; decides the layout of its indexes' values, where its key is clustered. It outlasts such a key:
-    /// see `has_common_row_ids`.
+    /// The version of the index value encoding for a table with common handles. Ilmenite creates such tables
+    /// with version 1. The value remains set after the clustered key is dropped: see `has_common_row_ids`.
     #[serde(default)]
     pub common_handle_version: u16,
-    /// Some row ids are the values of a dropped primary key, so they cannot serve as generated ids.
+    /// Whether some row ids are values of a dropped primary key, so that row ids cannot serve as generated
+    /// ids.
     #[serde(
         rename = "ilmenite_keyed_row_ids",
         default,
@@ -360,44 +371,48 @@ pub struct TableInfo {
     pub keyed_row_ids: bool,
     #[serde(default)]
     pub comment: String,
-    /// AUTO_INCREMENT = n given at creation; the running allocator is in its own meta key. The bits of an unsigned number, as TiDB has it.
+    /// The AUTO_INCREMENT option given at creation. The live counter is stored under its own key. As in TiDB,
+    /// the field holds the bits of an unsigned number.
     #[serde(default)]
     pub auto_inc_id: i64,
-    /// AUTO_ID_CACHE: automatic ids that a node takes at once; 0 when not said.
+    /// The AUTO_ID_CACHE option: the number of ids that a node reserves in one batch, or 0 if unspecified.
     #[serde(default)]
     pub auto_id_cache: i64,
     pub max_col_id: ColumnId,
     pub max_idx_id: IndexId,
-    /// When the table was made, or its rows were last written again in another form: older snapshots do not have them.
+    /// The timestamp at which the table was created or its rows were last rewritten. Older snapshots do not
+    /// contain the rows in their current form.
     #[serde(rename = "ilmenite_rows_since", default)]
     pub rows_since: u64,
-    /// Version of the schema at the last change of this table.
+    /// The store timestamp of the last change to this table's definition.
     #[serde(rename = "update_timestamp", default)]
     pub update_ts: u64,
-    /// Options that change nothing here and are shown as they were given: name, upper case, and value.
+    /// Table options that have no effect and are only echoed back, as pairs of upper-case name and value.
     #[serde(rename = "ilmenite_options", default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<(String, String)>,
-    /// It has no rows of its own, but those of a query.
+    /// The view definition, if this object is a view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub view: Option<Box<ViewInfo>>,
-    /// It has no rows, but gives numbers.
+    /// The sequence definition, if this object is a sequence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<Box<SequenceInfo>>,
-    /// Its rows are divided, and none has its own id in its key.
+    /// The partitioning scheme, if the table is partitioned. Row keys then contain a partition's id instead
+    /// of the table's id.
     #[serde(
         default,
         deserialize_with = "partition::unless_off",
         skip_serializing_if = "Option::is_none"
     )]
     pub partition: Option<Box<PartitionInfo>>,
-    /// Its rows are being copied to where they will be.
+    /// The target partitioning scheme, while the table's rows are being copied for repartitioning.
     #[serde(
         rename = "ilmenite_new_division",
         default,
         skip_serializing_if = "Option::is_none"
     )]
     pub new_division: Option<Box<NewDivision>>,
-    /// CREATE GLOBAL TEMPORARY TABLE: each transaction has rows of its own in it, which nobody else sees and which end with it.
+    /// Whether this is a global temporary table (CREATE GLOBAL TEMPORARY TABLE). Its rows are private to each
+    /// transaction and vanish when that transaction ends.
     #[serde(
         rename = "temp_table_type",
         default,
@@ -411,21 +426,22 @@ pub struct TableInfo {
     pub checks: Checks,
     #[serde(flatten)]
     pub unknown: UnknownFields,
-    /// Why no statement may use it.
+    /// The reason why statements cannot use this table, if any.
     #[serde(skip)]
     pub obstacle: Option<Obstacle>,
 }
 
-/// The handle's id in rows of tables without a usable primary key: `_tidb_rowid`.
+/// The column id of `_tidb_rowid`, the hidden handle of tables without a clustered primary key.
 pub const EXTRA_HANDLE_ID: ColumnId = -1;
 
 impl TableInfo {
-    /// Public, and not hidden.
+    /// Returns the columns that are public and not hidden.
     pub fn public_columns(&self) -> impl Iterator<Item = &ColumnInfo> {
         self.columns.iter().filter(|c| c.is_shown())
     }
 
-    /// Sets one of `options`; `None`, and what MySQL takes for that, removes it.
+    /// Sets an entry of `options`. `None` removes the entry. As in MySQL, so does `0`, except for the
+    /// `STATS_*` options.
     pub fn set_option(&mut self, name: &str, value: Option<&str>) {
         self.options.retain(|(known, _)| known != name);
         if let Some(value) = value.filter(|value| *value != "0" || name.starts_with("STATS_")) {
@@ -433,7 +449,7 @@ impl TableInfo {
         }
     }
 
-    /// As MySQL names what it is.
+    /// Returns the object's type as MySQL names it in `TABLE_TYPE`.
     pub fn kind(&self) -> &'static str {
         match (&self.view, &self.sequence) {
             (Some(_), _) => "VIEW",
@@ -442,17 +458,19 @@ impl TableInfo {
         }
     }
 
-    /// Does it have rows that outlive their transaction?
+    /// Returns whether the object stores persistent rows. Views, sequences and global temporary tables do
+    /// not.
     pub fn has_rows(&self) -> bool {
         self.kind() == "BASE TABLE" && !self.ends_with_transaction
     }
 
-    /// Without what is being added to it, taken from it or changed, and without what is only kept.
+    /// Returns the definition without in-progress schema changes and without objects that are retained only
+    /// for undo.
     #[must_use]
     pub fn settled(mut self) -> TableInfo {
         let is_public = |state: SchemaState| state == SchemaState::Public;
         self.indexes.retain(|index| is_public(index.state));
-        // Those that are not public stand last, so no offset changes when they go.
+        // Non-public columns come last, so removing them changes no offsets.
         self.columns.retain(|column| is_public(column.state));
         for column in &mut self.columns {
             (column.changing_type, column.changing_name) = (None, None);
@@ -466,7 +484,8 @@ impl TableInfo {
         self
     }
 
-    /// Indexes that DML must look after: all but the clustered primary key, which is the row itself.
+    /// Returns the indexes that DML must maintain. The clustered primary key is excluded because it is the
+    /// row itself.
     pub fn maintained_indexes(&self) -> impl Iterator<Item = &IndexInfo> {
         self.all_indexes()
             .filter(|i| i.state != SchemaState::None && !self.is_clustered(i))
@@ -476,12 +495,13 @@ impl TableInfo {
         index.primary && self.has_clustered_key()
     }
 
-    /// Are its rows' keys made of the primary key? Otherwise they are row ids.
+    /// Returns whether row keys are built from the primary key rather than from hidden row ids.
     pub fn has_clustered_key(&self) -> bool {
         self.pk_is_handle || self.is_common_handle
     }
 
-    /// Its rows' keys were made of columns once, and are row ids now: bytes that say nothing, as new ones are, too.
+    /// Returns whether the table's row ids are opaque byte strings. This is the case after a common-handle
+    /// primary key was dropped: existing rows keep their keys, and new rows get generated byte strings.
     pub fn has_common_row_ids(&self) -> bool {
         !self.is_common_handle && self.common_handle_version > 0
     }
@@ -500,12 +520,12 @@ impl TableInfo {
         self.indexes.iter().find(|i| i.name.lower == lower)
     }
 
-    /// Be it one that is only kept.
+    /// Returns the index with this id, including dropped indexes that are retained for undo.
     pub fn index_by_id(&self, id: IndexId) -> Option<&IndexInfo> {
         self.all_indexes().find(|i| i.id == id)
     }
 
-    /// The column that is the handle (`pk_is_handle`).
+    /// Returns the column that serves as the row handle, if `pk_is_handle` is set.
     pub fn handle_column(&self) -> Option<&ColumnInfo> {
         use ilmenite_types::FieldFlags;
         self.pk_is_handle
@@ -517,7 +537,7 @@ impl TableInfo {
             .flatten()
     }
 
-    /// The primary key's index (`is_common_handle`, or not clustered).
+    /// Returns the primary key's index. It exists if the key is a common handle or is not clustered.
     pub fn primary_index(&self) -> Option<&IndexInfo> {
         self.indexes.iter().find(|i| i.primary)
     }

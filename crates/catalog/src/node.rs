@@ -1,12 +1,13 @@
-//! The registry of nodes, with a lease for each, in store time.
+//! Maintains the registry of nodes and their leases, which are measured in store timestamps.
 //!
-//! A node writes its row anew well before its lease ends, and every commit it makes carries the lease's end as the
-//! latest timestamp it may get. So once the store's time is past the end of a lease as it stands in the row, that node
-//! changes nothing any more, whatever its clock says: nobody has to wait for it. A node that finds its lease ended
-//! joins again: it writes its row, loads the schemas as they are after that, and only then lets transactions begin.
+//! A node renews its row well before its lease expires, and every commit carries the lease expiry as its
+//! maximum commit timestamp. After the store's time passes the expiry recorded in the row, the node cannot
+//! change anything, whatever its own clock shows, so other nodes need not wait for it. A node that finds its
+//! lease expired rejoins: it writes its row, then loads the current schemas, and only then lets transactions
+//! begin.
 //!
-//! Where there can be no other node (`CatalogConfig::alone`), nobody is to be protected from this one: it renews its row
-//! like others, but nothing rests on that.
+//! If there can be no other node (`CatalogConfig::alone`), fencing is unnecessary. The node still renews its
+//! row, but correctness does not depend on that.
 
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
@@ -26,16 +27,16 @@ use crate::metrics::METRICS;
 use crate::wake::Topic;
 use crate::{Catalog, SchemaVersion, format, keys};
 
-/// Tells rows of this process from those of earlier ones.
+/// A random id that distinguishes this process's node rows from those of other processes.
 #[expect(
     clippy::disallowed_methods,
     reason = "drawn once a process, so it is not for a seed to say"
 )]
 static PROCESS: LazyLock<String> = LazyLock::new(|| uuid::Uuid::new_v4().to_string());
 
-/// Where the nodes of other processes are that run at that time.
+/// Returns the addresses of the nodes in other processes that are live at `now`.
 pub(crate) async fn running_nodes(store: &StoreRef, now: Timestamp) -> Result<Vec<String>> {
-    // In an exclusive store rows of nodes are of processes that are over, or of this one.
+    // In an exclusive store, every node row belongs to this process or to one that has exited.
     if store.exclusive() {
         return Ok(Vec::new());
     }
@@ -44,11 +45,11 @@ pub(crate) async fn running_nodes(store: &StoreRef, now: Timestamp) -> Result<Ve
     Ok(of_others.map(|node| node.address).collect())
 }
 
-/// Nodes have numbers below this one.
+/// The exclusive upper bound of node numbers.
 pub const NODE_NUMBERS: u16 = 1 << 11;
 
-/// The number for a node that starts: the one after that of whoever started last, so that one is used again as late as
-/// can be.
+/// Assigns a number to a starting node. Numbers are assigned round-robin, so that each is reused as late as
+/// possible.
 pub(crate) async fn node_number(store: &StoreRef) -> Result<u16> {
     if store.exclusive() {
         return Ok(0);
@@ -73,15 +74,16 @@ pub(crate) async fn node_number(store: &StoreRef) -> Result<u16> {
     .await
 }
 
-/// A node's row.
+/// A node's row in the registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfo {
-    /// Unique for each start of a node.
+    /// The node's id, which is new on every start.
     pub id: String,
-    /// No other node has it, from 1 on. 0: the node has the store to itself.
+    /// A small number that is unique among the nodes, starting at 1. It is 0 if the node has exclusive use of
+    /// the store.
     #[serde(default)]
     pub number: u16,
-    /// Where clients connect to, `host:port`.
+    /// The address that clients connect to, as `host:port`.
     pub address: String,
     pub status_address: String,
     pub version: String,
@@ -89,54 +91,55 @@ pub struct NodeInfo {
     /// See `CatalogConfig::local_id`.
     #[serde(default)]
     pub local_id: String,
-    /// How many subtasks it can work on at once.
+    /// The number of subtasks that the node can run concurrently.
     pub slots: u32,
-    /// Its program can sort the ranges of a shuffle.
+    /// Whether the node's version supports sorting the key ranges of a shuffle.
     #[serde(default)]
     pub shuffles: bool,
-    /// Milliseconds since 1970, in store time.
+    /// The node's start time, in milliseconds since the Unix epoch according to the store's clock.
     pub start_ms: u64,
-    /// The newest it held at the last renewal: for people, nothing rests on it.
+    /// The node's schema version at its last lease renewal. It is informational only.
     pub schema_version: SchemaVersion,
     pub lease_end: Timestamp,
     process: String,
-    /// As of the last renewal.
+    /// The node's latency and throttling figures at its last lease renewal.
     #[serde(default)]
     pub pace: NodePace,
     #[serde(default)]
     pub health: NodeHealth,
 }
 
-/// How a node is, for people: nothing rests on it. `None`: it does not know.
+/// A node's health figures, which are informational only. `None` means that a figure is unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeHealth {
-    /// Of its machine's processors, whoever uses them.
+    /// The CPU utilization of the whole machine, including other processes.
     pub busy_percent: Option<u8>,
     pub memory_bytes: Option<u64>,
     pub memory_limit_bytes: Option<u64>,
-    /// What builds have taken of `ilmenite_ddl_memory_budget`, and that.
+    /// The memory that index builds are using. `build_budget_bytes` is their limit,
+    /// `ilmenite_ddl_memory_budget`.
     pub build_bytes: u64,
     pub build_budget_bytes: u64,
-    /// Of a store in its own process.
+    /// The store's resource usage, if the store is embedded in this node's process.
     pub store: Option<Usage>,
-    /// What the last renewal of its lease took, a read and a commit.
+    /// The duration of the last lease renewal, which is one read and one commit, in microseconds.
     pub store_micros: Option<u64>,
-    /// Requests to object storage that had to be repeated, since its start.
+    /// The number of object storage requests that were retried since the node started.
     pub object_retries: u64,
 }
 
-/// How statements fare on a node, and builds because of that while they are held to a target.
+/// A node's statement latency, and the resulting throttling of index builds while a latency target is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodePace {
-    /// What a statement of a hundred takes longer than; 0: hardly one comes.
+    /// The p99 statement latency in microseconds, or 0 if there are almost no statements.
     pub p99_micros: u64,
-    /// What builds may have of the time, in thousandths; 0: nothing is said of that.
+    /// The share of time that builds may use, in thousandths, or 0 if no share is reported.
     pub share: u32,
-    /// They are at work, with a share that statements may feel.
+    /// Whether builds are running with a share that is high enough to affect statement latency.
     #[serde(default)]
     pub hinders: bool,
-    /// `p99_micros` without any builds, where that misses the target; otherwise 0.
+    /// The baseline p99 latency without any builds, in microseconds, if it exceeds the target. Otherwise 0.
     #[serde(default)]
     pub anyway_micros: u64,
 }
@@ -147,21 +150,21 @@ impl NodeInfo {
     }
 }
 
-/// Where a node is reached.
+/// A node's network addresses.
 #[derive(Debug, Clone)]
 pub(crate) struct Addresses {
     pub mysql: String,
     pub status: String,
 }
 
-/// All rows, dead nodes' too, as of `ts`.
+/// Returns all node rows as of `ts`, including those of dead nodes.
 pub(crate) async fn nodes_at(store: &StoreRef, ts: Timestamp) -> Result<Vec<NodeInfo>> {
     let rows = rows::scan_at(store, keys::nodes(), ts, ScanOptions::default()).await?;
     Ok(rows.into_iter().map(|row| row.value).collect())
 }
 
 impl Catalog {
-    /// This node's id: unique for each start.
+    /// Returns this node's id, which is new on every start.
     pub fn node_id(&self) -> &str {
         &self.local.node_id
     }
@@ -180,13 +183,14 @@ impl Catalog {
         self.service_scope.lock().clone()
     }
 
-    /// Shows to other nodes with the next renewal, which this brings about at once.
+    /// Sets the node's service scope, and triggers an immediate lease renewal to publish it to other nodes.
     pub fn set_service_scope(&self, scope: &str) {
         *self.service_scope.lock() = scope.to_owned();
         self.renew_now.notify_one();
     }
 
-    /// Shows to other nodes with the next renewal, which `at_once` brings about.
+    /// Sets the latency and throttling figures that the next lease renewal publishes. `at_once` triggers that
+    /// renewal immediately.
     pub fn show_pace(&self, pace: NodePace, at_once: bool) {
         *self.pace.lock() = pace;
         if at_once {
@@ -194,7 +198,8 @@ impl Catalog {
         }
     }
 
-    /// Shows to other nodes with the next renewal. What is of the store is known here.
+    /// Sets the health figures that the next lease renewal publishes. The catalog fills in the store's
+    /// figures itself.
     pub fn show_health(&self, health: NodeHealth) {
         let store = self.store.usage();
         let mut shown = self.health.lock();
@@ -205,12 +210,13 @@ impl Catalog {
         };
     }
 
-    /// Can there be no other node?
+    /// Returns whether this is guaranteed to be the store's only node.
     pub fn is_alone(&self) -> bool {
         self.config.alone
     }
 
-    /// The ports are known only once they are bound. Shows to other nodes as `set_service_scope` does.
+    /// Sets the node's addresses, whose ports are known only after binding. An immediate lease renewal
+    /// publishes them to other nodes.
     pub fn set_addresses(&self, address: &str, status_address: &str) {
         *self.addresses.lock() = Addresses {
             mysql: address.to_owned(),
@@ -220,19 +226,19 @@ impl Catalog {
         self.renew_now.notify_one();
     }
 
-    /// May this node write? False once its lease ended, until it has joined again.
+    /// Returns whether this node may write. It may not from the expiry of its lease until it has rejoined.
     pub fn is_live(&self) -> bool {
         self.local.lease.is_live()
     }
 
-    /// The store has refused a commit for the end of the lease, although this node took it to last: it slept, and its
-    /// clock with it. Then it learns so, and joins again, at once.
+    /// Triggers an immediate lease check after the store refused a commit because the lease had expired. The
+    /// node's own clock can miss the expiry if the machine was suspended. The check makes the node rejoin.
     pub fn lease_refused(&self) {
         self.renew_now.notify_one();
     }
 
-    /// Has the lease lasted until now, by the store's time? Then the schemas were not two versions on when something was
-    /// read before this call. Errors: `LeaseLost`; the store's.
+    /// Confirms against the store's clock that the lease is still valid. If so, the cluster's schema was at
+    /// most one version ahead during any read made before this call. Fails with `LeaseLost` or a store error.
     pub async fn confirm_lease(&self) -> Result<()> {
         if self.store.exclusive() {
             return Ok(());
@@ -245,13 +251,14 @@ impl Catalog {
         Err(Error::LeaseLost)
     }
 
-    /// The latest commit timestamp this node may get. Of a node that lost its lease, it lies in the past.
+    /// Returns the highest commit timestamp that this node may use. It is in the past if the node has lost
+    /// its lease.
     pub fn lease_end(&self) -> Timestamp {
         self.local.lease.end()
     }
 
-    /// For commits that rest on no table's definition; others take theirs from `TransactionPins`.
-    /// Errors: `LeaseLost`.
+    /// Returns the options for commits that depend on no table definition. Other commits must get theirs from
+    /// `TransactionPins`. Fails with `LeaseLost` if the lease has expired.
     pub fn commit_options(&self) -> Result<CommitOptions> {
         if self.is_live() {
             Ok(self.local.lease.commit_options())
@@ -260,17 +267,17 @@ impl Catalog {
         }
     }
 
-    /// The nodes whose lease has not ended, by id.
+    /// Returns the nodes whose lease has not expired, ordered by id.
     pub async fn live_nodes(&self) -> Result<Vec<NodeInfo>> {
         let ts = self.store.timestamp().await?;
         let mut nodes = nodes_at(&self.store, ts).await?;
-        // Of itself a node knows better than its row does.
+        // For this node, the in-memory lease is more current than the stored row.
         let is_self = |node: &NodeInfo| node.id == self.local.node_id && self.lease_end() >= ts;
         nodes.retain(|node| node.is_live_at(ts) || is_self(node));
         Ok(nodes)
     }
 
-    /// The node's row as it is now.
+    /// Returns this node's registry row with its current values.
     pub fn node_info(&self) -> NodeInfo {
         self.node_row(self.lease_end())
     }
@@ -296,18 +303,23 @@ impl Catalog {
         }
     }
 
-    /// Writes the node's row anew, and begins to take part. Transactions begun before are doomed, unless this node has
-    /// been the owner all the time, which waits for its own in any case, and no schema has changed since its lease ended.
+    /// Joins or rejoins the cluster by writing the node's row and loading the schemas.
+    ///
+    /// Transactions that began earlier can no longer commit, with one exception: this node has stayed the DDL
+    /// owner, which always waits for its own transactions, and the schema has not changed since the lease
+    /// expired.
     pub(crate) async fn join(&self) -> Result<()> {
         self.failpoint("catalog::renew::before")?;
         if self.is_behind.load(Ordering::Relaxed) {
-            // Others would wait in vain for a node that cannot load the schemas.
+            // Do not join while the schemas cannot be loaded, because other nodes would wait for this node in
+            // vain.
             self.refresh().await?;
         }
         let asked = self.local.lease.clock();
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let now = txn.start_ts();
-        // A node without a lease keeps nobody from upgrading the store.
+        // Check the format again, because another node may have upgraded the store while this node had no
+        // lease.
         format::known_at(&self.store, now, format::newest(format::UPGRADES)).await?;
         if self.store.exclusive() {
             for node in nodes_at(&self.store, now).await? {
@@ -337,15 +349,18 @@ impl Catalog {
                 self.owner.set(None);
                 return Err(Error::NotOwner);
             }
-            // Nobody waits for the row, and a store that is full can be read, and emptied.
+            // No other node depends on the row. Starting without it lets the user read a full store and free
+            // up space.
             Err(e @ StoreError::DiskFull(_)) if self.config.alone => {
                 tracing::warn!(error = %e, "joining without the node's row");
             }
             Err(e) => return Err(e.into()),
         }
-        // Whoever changes schemas from here on sees the row and waits for us; what changed before is loaded now.
+        // Any schema change from now on sees the row and waits for this node. Earlier changes are loaded
+        // here.
         let version = self.refreshed().await?.version();
-        // Another program on the same store may change schemas without being our owner. What cannot be read any more may have changed.
+        // Other software on the same store, such as TiDB, may change schemas without being the DDL owner. If
+        // the version at lease expiry is no longer readable, assume that it has changed.
         let at_its_end = MetaReader::at(&self.store, self.lease_end().min(now));
         if term.is_none()
             || !at_its_end
@@ -360,8 +375,9 @@ impl Catalog {
         Ok(())
     }
 
-    /// `LeaseLost` when it is too late. A node that cannot load the newest version lets its lease run out: then it writes
-    /// nothing any more, and whoever waits for it to have that version goes on.
+    /// Renews the lease, or fails with `LeaseLost` if it has already expired. A node that cannot load the
+    /// newest schema version lets its lease expire. It then stops writing, and the DDL owner stops waiting
+    /// for it.
     async fn renew(&self) -> Result<()> {
         self.failpoint("catalog::renew::before")?;
         if self.is_behind.load(Ordering::Relaxed) && !self.config.alone {
@@ -371,13 +387,13 @@ impl Catalog {
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let key = keys::node(&self.local.node_id);
         if !self.config.alone && txn.get(&key).await?.is_none() {
-            // Taken for dead, and cleaned up after.
+            // The DDL owner considered this node dead and deleted its row.
             return Err(Error::LeaseLost);
         }
         let end = txn.start_ts().plus(self.config.lease);
         txn.put(key, encode(&self.node_row(end))?, Check::Unchanged)?;
         let options = CommitOptions {
-            // Not after others may have taken this node for dead.
+            // The renewal must not commit after other nodes may have considered this node dead.
             max_commit_ts: Some(self.lease_end()),
             durability: Durability::Relaxed,
         };
@@ -392,7 +408,8 @@ impl Catalog {
         }
     }
 
-    /// One round of the lease's task: renew, or join again. Returns how long to wait for the next.
+    /// Runs one round of the lease task, which renews the lease or rejoins the cluster. Returns the delay
+    /// before the next round.
     pub(crate) async fn keep_lease(&self) -> Duration {
         let lease = self.config.lease;
         let failed = if self.is_live() {
@@ -435,7 +452,8 @@ impl Catalog {
         }
     }
 
-    /// Removes the node's row, so that nobody waits for it, provided no transaction is open: one could still commit.
+    /// Deletes the node's row so that other nodes do not wait for it. The row stays if any transaction is
+    /// open, because that transaction could still commit.
     pub(crate) async fn leave(&self) -> Result<()> {
         self.local.lease.lost();
         if self.local.pins.any() {
@@ -451,7 +469,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// The owner's: removes rows of nodes long dead. A node that comes back finds its row gone and joins again.
+    /// Deletes the rows of nodes that have been dead for a long time. The DDL owner runs this periodically. A
+    /// node that comes back finds its row gone and rejoins.
     pub(crate) async fn remove_dead_nodes(&self, guard: ilmenite_store::Precondition) -> Result<()> {
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let now = txn.start_ts();

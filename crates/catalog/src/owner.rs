@@ -1,7 +1,8 @@
-//! The owner: the one node that changes schemas and plans tasks, and the terms it does so in.
+//! Elects the DDL owner, the one node that changes schemas and schedules tasks.
 //!
-//! The row's bytes stay the same during a term and are others in every later one. So a commit that requires them is
-//! refused once the term is over, however late it comes.
+//! Ownership is divided into terms. The owner row is constant during a term and different in every later
+//! term, so it serves as a fencing token. A commit that has the row as a precondition is refused after the
+//! term ends, however late it arrives.
 
 use std::time::Duration;
 
@@ -16,16 +17,16 @@ use crate::error::Result;
 use crate::metrics::METRICS;
 use crate::{Catalog, NodeInfo, keys};
 
-/// The owner's row.
+/// The stored row that names the DDL owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerInfo {
-    /// Empty when the last owner resigned.
+    /// The owner's node id, or empty if the last owner resigned.
     pub node_id: String,
-    /// One more with each owner.
+    /// The term number, which increases by one with each new owner.
     pub epoch: u64,
 }
 
-/// A term of this node as owner.
+/// One term of this node as the DDL owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnerTerm {
     pub epoch: u64,
@@ -33,7 +34,7 @@ pub struct OwnerTerm {
 }
 
 impl OwnerTerm {
-    /// Holds exactly as long as the term lasts.
+    /// Returns a commit precondition that holds exactly as long as this term lasts.
     pub fn guard(&self) -> Precondition {
         Precondition {
             key: Bytes::from_static(keys::OWNER),
@@ -42,18 +43,18 @@ impl OwnerTerm {
     }
 }
 
-/// What this node knows of its own ownership.
+/// This node's local record of whether it is the DDL owner.
 pub(crate) struct Ownership {
     terms: Mutex<Terms>,
-    /// Rings when what is announced changes.
+    /// The notifier that fires when the announced term changes.
     changed: Notifier,
 }
 
 #[derive(Default)]
 struct Terms {
-    /// The term it holds as far as it knows, be it cut off just now or not.
+    /// The term that this node believes it holds, even while its lease is expired.
     held: Option<OwnerTerm>,
-    /// The same, `None` while cut off.
+    /// The term reported to the rest of the node. It equals `held`, but is `None` while the lease is expired.
     announced: Option<OwnerTerm>,
 }
 
@@ -86,19 +87,19 @@ impl Ownership {
         });
     }
 
-    /// The node is back.
+    /// Reports the held term again after the node has rejoined.
     pub(crate) fn announce(&self) {
         self.change(|terms| terms.announced = terms.held.clone());
     }
 
-    /// The node is cut off.
+    /// Stops reporting the held term because the node has lost its lease.
     pub(crate) fn silence(&self) {
         self.change(|terms| terms.announced = None);
     }
 }
 
 impl Catalog {
-    /// This node's term, while it is the owner and its lease holds.
+    /// Returns this node's term, if it is the DDL owner and its lease is valid.
     pub fn owner_term(&self) -> Option<OwnerTerm> {
         if self.is_live() {
             self.owner.terms.lock().announced.clone()
@@ -107,23 +108,24 @@ impl Catalog {
         }
     }
 
-    /// Told whenever this node becomes the owner, ceases to be it, or begins another term.
+    /// Returns a subscription that fires when this node gains or loses ownership, or begins a new term.
     pub fn owner_changed(&self) -> Subscription {
         self.owner.changed.subscribe()
     }
 
-    /// Who is the owner by the store; `None` when nobody was yet, or the last one resigned.
+    /// Reads the current DDL owner from the store. Returns `None` if there has never been an owner or the
+    /// last one resigned.
     pub async fn owner(&self) -> Result<Option<OwnerInfo>> {
         let row: Option<Stored<OwnerInfo>> = rows::read(&self.store, keys::OWNER.into()).await?;
         Ok(row.map(|row| row.value).filter(|info| !info.node_id.is_empty()))
     }
 
-    /// How often the owner's row is looked at.
+    /// Returns the interval at which the owner row is polled.
     pub(crate) fn campaign_interval(&self) -> Duration {
         (self.config.lease / 3).min(Duration::from_secs(1))
     }
 
-    /// Finds out who is the owner, and becomes it when nobody is.
+    /// Checks which node is the DDL owner, and takes over if there is no live owner.
     pub(crate) async fn campaign(&self) -> Result<()> {
         if !self.is_live() {
             return Ok(());
@@ -138,13 +140,14 @@ impl Catalog {
                     row: row.raw.clone(),
                 };
                 if self.owner.held().as_ref() != Some(&term) {
-                    // Begun without this node's knowing that it was.
+                    // This node's election committed without the node learning the outcome.
                     self.asked.lock().of_others();
                     self.owner.set(Some(term));
                 }
                 return Ok(());
             }
-            // Also what came of a term that was thought to last.
+            // Another node is or was the owner, so discard any term that this node believed it held, along
+            // with that term's waits.
             self.owner.set(None);
             self.asked.lock().forget();
             let node: Option<Stored<NodeInfo>> =
@@ -156,7 +159,7 @@ impl Catalog {
         self.begin_term(row.map(|row| row.value)).await
     }
 
-    /// Follows the owner `before`, if it still is what the row says.
+    /// Begins a new term for this node, provided that the owner row still equals `before`.
     async fn begin_term(&self, before: Option<OwnerInfo>) -> Result<()> {
         self.failpoint("catalog::campaign::before")?;
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
@@ -173,7 +176,7 @@ impl Catalog {
         txn.put(keys::OWNER, row.clone(), Check::Unchanged)?;
         match txn.commit(self.commit_options()?).await {
             Ok(_) => {}
-            // Another node was faster.
+            // Another node won the election.
             Err(StoreError::WriteConflict { .. }) => return Ok(()),
             Err(e) => return Err(e.into()),
         }
@@ -183,7 +186,7 @@ impl Catalog {
         };
         METRICS.owner_terms.inc();
         tracing::info!(node = %self.local.node_id, epoch = info.epoch, "this node is the owner now");
-        // Nobody of an earlier term waits for answers any more.
+        // Schema version waits from earlier terms are obsolete, so delete their rows.
         self.asked.lock().of_others();
         if let Err(e) = self.clear_questions(&term).await {
             tracing::warn!(error = %e, "removing what earlier owners waited for failed; tried again later");
@@ -192,7 +195,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Ends this node's term, so that another one can begin at once.
+    /// Ends this node's term, so that another node can take over immediately.
     pub(crate) async fn resign(&self) -> Result<()> {
         let Some(term) = self.owner.held() else {
             return Ok(());

@@ -1,4 +1,5 @@
-//! The pins of all open transactions of a node, and who of them is in the way of a schema change.
+//! Tracks the metadata locks (pins) of all open transactions on a node, and finds the transactions that block
+//! a schema change.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,24 +15,25 @@ use tokio::time::Instant;
 use crate::locks::is_in_the_way;
 use crate::{SchemaVersion, SchemaView, TableId, TableRef};
 
-/// Transactions are spread over so many maps, so that beginning one rarely waits for another.
+/// The number of shards in the transaction map. Sharding reduces lock contention when transactions begin.
 const SHARDS: usize = 32;
 
-/// A transaction, or a node, that a schema change waits for.
+/// A transaction or node that blocks a schema change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blocker {
     /// The node's id.
     pub node: String,
-    /// 0: it is the node itself that has not answered yet.
+    /// The blocking connection, or 0 if the blocker is a node that has not reported yet.
     pub connection_id: u64,
     pub user: String,
-    /// The statement it runs, or ran last.
+    /// The transaction's current or most recent statement.
     pub statement: String,
-    /// Since the transaction's first pin, in milliseconds; for a node, how long it has been waited for.
+    /// The milliseconds since the transaction took its first metadata lock. For a node, the duration of the
+    /// wait so far.
     pub age_ms: u64,
-    /// The table it holds.
+    /// The table on which the transaction holds a metadata lock.
     pub table_id: TableId,
-    /// `schema.table`
+    /// The table's name, as `schema.table`.
     pub table: String,
 }
 
@@ -39,23 +41,23 @@ pub struct Blocker {
 pub(crate) struct Pin {
     pub table: TableRef,
     pub version: SchemaVersion,
-    /// The version at which the transaction first wrote to it.
+    /// The schema version at which the transaction first pinned the table for writing.
     pub written: Option<SchemaVersion>,
 }
 
-/// What a transaction holds, for whoever waits for it.
+/// A transaction's metadata locks, with the details that are reported when it blocks a schema change.
 #[derive(Debug)]
 pub(crate) struct Holding {
     pub user: Arc<str>,
     pub statement: Arc<str>,
-    /// When the first of the pins was made.
+    /// The time at which the first metadata lock was taken.
     pub since: Option<Instant>,
     pub pins: Vec<Pin>,
-    /// The incarnation of the node the first pin was made in.
+    /// The node's lease incarnation when the first metadata lock was taken.
     pub incarnation: u64,
 }
 
-/// An open transaction.
+/// An open transaction's entry in the `PinTable`.
 #[derive(Debug)]
 pub(crate) struct Cell {
     id: u64,
@@ -63,25 +65,25 @@ pub(crate) struct Cell {
     pub holding: Mutex<Holding>,
 }
 
-/// A transaction that goes by an old version of a table.
+/// A transaction that holds a metadata lock on an old version of a table.
 #[derive(Debug, Clone)]
 pub(crate) struct Holder {
     pub connection_id: u64,
     pub user: Arc<str>,
-    /// What it runs now, or ran last.
+    /// The transaction's current or most recent statement.
     pub statement: Arc<str>,
-    /// Since the transaction's first pin.
+    /// The time since the transaction took its first metadata lock.
     pub age: Duration,
     pub table: TableRef,
 }
 
-/// A transaction of this node that uses tables, for people to look at.
+/// A description of a local transaction that uses tables, for display.
 #[derive(Debug, Clone)]
 pub struct OpenTransaction {
     pub id: u64,
     pub connection_id: u64,
     pub user: Arc<str>,
-    /// Since it first used a table.
+    /// The time since the transaction first used a table.
     pub age: Duration,
     pub tables: Vec<UsedTable>,
 }
@@ -89,16 +91,16 @@ pub struct OpenTransaction {
 #[derive(Debug, Clone)]
 pub struct UsedTable {
     pub table: TableRef,
-    /// Or may be.
+    /// Whether the transaction has pinned the table for writing. It may not have written yet.
     pub written: bool,
 }
 
-/// Every open transaction of the node.
+/// The registry of all open transactions on the node and their metadata locks.
 #[derive(Debug)]
 pub(crate) struct PinTable {
     shards: Vec<Mutex<BTreeMap<u64, Arc<Cell>>>>,
     next_id: AtomicU64,
-    /// Those who want to be told when pins go.
+    /// The number of tasks that want a notification when metadata locks are released.
     waiters: AtomicUsize,
     gone: Notify,
 }
@@ -117,7 +119,7 @@ impl PinTable {
         &self.shards[id as usize % SHARDS]
     }
 
-    /// Another open transaction, with nothing pinned yet.
+    /// Registers a new transaction that holds no metadata locks yet.
     pub(crate) fn begin(&self, connection_id: u64, user: Arc<str>) -> Arc<Cell> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let cell = Arc::new(Cell {
@@ -135,15 +137,15 @@ impl PinTable {
         cell
     }
 
-    /// It has ended.
+    /// Unregisters a transaction that has ended.
     pub(crate) fn end(&self, cell: &Cell) {
         let removed = self.shard(cell.id).lock().remove(&cell.id);
         drop(removed);
         self.tell();
     }
 
-    /// Who goes by a version of one of `tables` older than `version`, the longest-running first. `view`: at least that
-    /// version, and the newest there is.
+    /// Returns the transactions that use one of `tables` at a version older than `version`, longest-running
+    /// first. `view` must be the newest schema snapshot, at `version` or later.
     pub(crate) fn holders_older_than(
         &self,
         view: &SchemaView,
@@ -174,7 +176,7 @@ impl PinTable {
         holders
     }
 
-    /// Those that use tables, the oldest first.
+    /// Returns the open transactions that use tables, oldest first.
     pub(crate) fn open(&self) -> Vec<OpenTransaction> {
         let mut found = Vec::new();
         for shard in &self.shards {
@@ -200,7 +202,7 @@ impl PinTable {
         found
     }
 
-    /// Is any transaction open that pinned something?
+    /// Returns whether any open transaction holds a metadata lock.
     pub(crate) fn any(&self) -> bool {
         self.shards.iter().any(|shard| {
             shard
@@ -210,20 +212,20 @@ impl PinTable {
         })
     }
 
-    /// Pins that go are told of as long as the guard lives.
+    /// Enables lock release notifications for as long as the returned guard lives.
     pub(crate) fn watch(&self) -> Watch<'_> {
         self.waiters.fetch_add(1, Ordering::SeqCst);
         Watch { table: self }
     }
 
-    /// Completes when a transaction let go after this call. To be called under a guard of `watch`, and before looking
-    /// at the holders, so that none that goes in between is missed.
+    /// Returns a future that completes when any transaction releases its locks after this call. Call it while
+    /// holding a `watch` guard and before checking the holders, so that no release in between is missed.
     pub(crate) fn gone(&self) -> impl Future<Output = ()> + '_ {
-        // Registered at its creation, not at its first poll: `notify_waiters` reaches it from here on.
+        // `notify_waiters` reaches the future from its creation, even before its first poll.
         self.gone.notified()
     }
 
-    /// A transaction let go of its pins.
+    /// Notifies waiters that a transaction has released its metadata locks.
     pub(crate) fn tell(&self) {
         if self.waiters.load(Ordering::SeqCst) > 0 {
             self.gone.notify_waiters();

@@ -1,5 +1,6 @@
-//! Tables of one session's own: no schema knows them. Their rows are in the store like any others; a note beside them says
-//! whose they are, so that what a dead node leaves can be cleared away.
+//! Manages session temporary tables, which are not part of any schema. Their rows are in the store like those
+//! of any table. An ownership record names each table's session, so that the tables of a dead node can be
+//! cleaned up.
 
 use futures::FutureExt;
 use ilmenite_codec::key::table_range;
@@ -11,8 +12,8 @@ use crate::meta::Meta;
 use crate::{Catalog, PrivateTable, SessionId, TableId, TableInfo, keys};
 
 impl Catalog {
-    /// Ids in a row, for so many tables and partitions of the session's own: the first of them. They are noted before there are
-    /// rows.
+    /// Allocates `count` consecutive ids for a session's temporary tables and their partitions, and returns
+    /// the first. The ownership records are written here, before any rows exist.
     pub async fn new_private_tables(&self, session: &SessionId, count: usize) -> Result<TableId> {
         let session = session.clone();
         run_txn(&self.store, self.commit_options()?, move |txn| {
@@ -21,33 +22,36 @@ impl Catalog {
         .await
     }
 
-    /// Is the table still a session's own?
+    /// Returns whether `table` is still a session temporary table.
     pub async fn is_private(&self, table: TableId) -> Result<bool> {
         let noted = ilmenite_store::rows::read::<PrivateTable>(&self.store, keys::private(table)).await?;
         Ok(noted.is_some_and(|noted| !noted.value.dropped))
     }
 
-    /// Another number each time that others may have taken the node for dead, and cleared its tables away; `None`: they may now.
+    /// Returns the node's lease incarnation. It changes whenever other nodes may have considered this node
+    /// dead and deleted its temporary tables. Returns `None` while the lease is expired, when that cleanup
+    /// may happen at any time.
     pub fn incarnation(&self) -> Option<u64> {
         self.is_live().then(|| self.local.lease.incarnation())
     }
 
-    /// Automatic ids of a session's own table are counted in memory.
+    /// Sets up in-memory AUTO_INCREMENT and row id counters for a session temporary table.
     pub fn count_privately(&self, table: &TableInfo) {
         self.auto_ids.put_private(table);
     }
 
-    /// The last AUTO_INCREMENT value and the last row id that a session's own table was given.
+    /// Returns the last AUTO_INCREMENT value and the last row id allocated for a session temporary table.
     pub fn private_counters(&self, table: TableId) -> (u64, u64) {
         self.auto_ids.private_counters(table)
     }
 
-    /// The table is not the session's own any more, or not there.
+    /// Drops the in-memory counters of a temporary table that was dropped or converted into a regular table.
     pub fn forget_private_counters(&self, table: TableId) {
         self.auto_ids.forget(table);
     }
 
-    /// Removes the rows and the note, unless the table became one of the schema. Nobody may use it any more.
+    /// Deletes a temporary table's rows and ownership record, unless the table has been converted into a
+    /// regular table. The table must no longer be in use.
     pub async fn delete_private_table(&self, table: TableId) -> Result<()> {
         self.forget_private_counters(table);
         let options = CommitOptions::default;
@@ -62,7 +66,7 @@ impl Catalog {
         .await
     }
 
-    /// All there are, of all nodes.
+    /// Returns the ownership records of all temporary tables on all nodes.
     pub async fn private_tables(&self) -> Result<Vec<PrivateTable>> {
         let ts = self.store.timestamp().await?;
         let mut scan = self.store.scan(keys::all_private(), ts, ScanOptions::default())?;
@@ -89,7 +93,7 @@ async fn note(txn: &mut Transaction, session: SessionId, count: i64) -> Result<T
     Ok(first)
 }
 
-/// Whether there is such a table. From now on it will be removed.
+/// Marks a temporary table as being deleted. Returns whether the table has an ownership record.
 async fn condemn(txn: &mut Transaction, table: TableId) -> Result<bool> {
     let key = keys::private(table);
     let Some(stored) = txn.get(&key).await? else {
@@ -102,7 +106,8 @@ async fn condemn(txn: &mut Transaction, table: TableId) -> Result<bool> {
 }
 
 impl Meta<'_> {
-    /// A session's own table becomes one of the schema: `NotFound` if it was cleared away meanwhile. `row_ids`: the last one given.
+    /// Converts a session temporary table into a regular table of `schema`. `row_ids` is the last row id that
+    /// was allocated for it. Fails with `NotFound` if the table has been cleaned up in the meantime.
     pub async fn adopt_private(
         &mut self,
         schema: crate::SchemaId,

@@ -1,10 +1,12 @@
-//! Values of sequences: numbers that nobody else gets, as the sequence makes values of them. Nodes take several at once.
+//! Allocates sequence values. Nodes reserve batches of unique ordinals, and the sequence's definition maps
+//! each ordinal to a value.
 
 use crate::auto_id::Counter;
 use crate::error::{Error, Result};
 use crate::{Catalog, MetaReader, SequenceInfo, TableId};
 
-/// Times a request starts anew because the sequence was altered.
+/// The maximum number of attempts for one request. An attempt is repeated if the sequence was altered
+/// concurrently.
 const MAX_ATTEMPTS: u32 = 16;
 
 impl Catalog {
@@ -16,7 +18,8 @@ impl Catalog {
             .ok_or_else(|| Error::NotFound(format!("sequence {id}")))
     }
 
-    /// The next value; `None`: it has run out. Errors: `NotFound`, the store's.
+    /// Returns the sequence's next value, or `None` if the sequence is exhausted. Fails with `NotFound` or a
+    /// store error.
     pub async fn next_value(&self, id: TableId) -> Result<Option<i64>> {
         for _ in 0..MAX_ATTEMPTS {
             let sequence = self.sequence(id)?;
@@ -24,7 +27,7 @@ impl Catalog {
             match numbers.alloc(1, 1, 1).await {
                 Ok(number) => return Ok(Some(sequence.value(number))),
                 Err(Error::Exhausted) => return Ok(None),
-                // Altered meanwhile: it has another counter.
+                // The sequence was altered concurrently and has a new counter, so retry.
                 Err(Error::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -32,15 +35,17 @@ impl Catalog {
         Err(Error::NotFound(format!("sequence {id}")))
     }
 
-    /// How many values all nodes together have taken, given out or not.
+    /// Returns the number of values that all nodes have reserved, including cached values that are still
+    /// unused.
     pub async fn values_taken(&self, sequence: &SequenceInfo) -> Result<u64> {
         let ts = self.store().timestamp().await?;
         let reader = MetaReader::at(self.store(), ts);
         reader.sequence_taken(sequence.counter).await
     }
 
-    /// Values that follow are behind this one; `false`: they are so already, and nothing changes. What other nodes have taken they go
-    /// on to give.
+    /// Advances the sequence so that later values come after `value`, as SETVAL does. Returns `false` and
+    /// changes nothing if the sequence is already past `value`. Other nodes keep using the batches that they
+    /// have cached.
     pub async fn set_value(&self, id: TableId, value: i64) -> Result<bool> {
         for _ in 0..MAX_ATTEMPTS {
             let sequence = self.sequence(id)?;

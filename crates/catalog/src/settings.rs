@@ -1,5 +1,5 @@
-//! Small named values of the whole cluster: global variables (`i/var/<name>`) and users (`i/user/<name>@<host>`).
-//! What a value means is its user's business.
+//! Stores small, named, cluster-wide values, such as global variables (`i/var/<name>`) and accounts
+//! (`i/user/<name>@<host>`). The values are opaque to this module.
 
 use bytes::Bytes;
 use ilmenite_store::rows::pairs_at;
@@ -10,20 +10,20 @@ use crate::error::{Error, Result};
 use crate::wake::Topic;
 use crate::{Catalog, keys};
 
-/// A family of named values.
+/// A namespace of cluster-wide settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Settings {
     Variables,
     Users,
-    /// Hints for statements, under `i/binding/`.
+    /// SQL bindings, which attach optimizer hints to statements. They are stored under `i/binding/`.
     Bindings,
 }
 
 impl Settings {
     pub const ALL: [Settings; 3] = [Settings::Variables, Settings::Users, Settings::Bindings];
 
-    /// All values of the family as they were then, by name.
+    /// Returns all values in this namespace as of `ts`, ordered by name.
     pub async fn read_at(self, store: &StoreRef, ts: Timestamp) -> Result<Vec<(String, Bytes)>> {
         let range = KeyRange::prefix(self.prefix());
         let rows = pairs_at(store, range, ts, ScanOptions::default()).await?;
@@ -50,12 +50,12 @@ impl Settings {
     }
 }
 
-/// A moment between two changes of settings.
+/// A token that identifies one version of the settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SettingsMark(Option<Bytes>);
 
 impl SettingsMark {
-    /// Greater with each change.
+    /// Returns a number that increases with every settings change.
     pub fn version(&self) -> u64 {
         let text = self.0.as_deref().and_then(|text| std::str::from_utf8(text).ok());
         text.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -63,13 +63,14 @@ impl SettingsMark {
 }
 
 impl Catalog {
-    /// Taken before settings are read, it tells whether anything of them has changed since.
+    /// Returns a token for the current version of the settings. Take the token before reading settings, in
+    /// order to detect later changes.
     pub async fn settings_mark(&self) -> Result<SettingsMark> {
         let ts = self.store().timestamp().await?;
         Ok(SettingsMark(self.store().get(keys::SETTINGS, ts).await?))
     }
 
-    /// All values of a family, by name.
+    /// Returns all values in a namespace, ordered by name.
     pub async fn settings(&self, of: Settings) -> Result<Vec<(String, Bytes)>> {
         let ts = self.store().timestamp().await?;
         of.read_at(self.store(), ts).await
@@ -80,13 +81,14 @@ impl Catalog {
         Ok(self.store().get(&of.key(name), ts).await?)
     }
 
-    /// Sets (`Some`) or removes (`None`) values, all or none. Tells everyone on this node at once, and on others with
-    /// their next look.
+    /// Atomically sets (`Some`) or removes (`None`) values. Subscribers on this node are notified
+    /// immediately, and those on other nodes at their next check.
     pub async fn put_settings(&self, of: Settings, values: Vec<(String, Option<Bytes>)>) -> Result<()> {
         self.put_settings_since(None, of, values).await.map(|_| ())
     }
 
-    /// The same, unless settings were changed since the mark: whether it was done. For values that follow from what was read.
+    /// Does the same as `put_settings`, but only if no setting has changed since `mark`. Returns whether the
+    /// values were written. Use this for read-modify-write updates.
     pub async fn put_settings_since(
         &self,
         mark: Option<&SettingsMark>,
@@ -107,7 +109,8 @@ impl Catalog {
                         None => txn.delete(of.key(&name), Check::None)?,
                     }
                 }
-                // Unique, whoever writes it: that is all the others look at. Of two at once the later begins anew, and sees it.
+                // The start timestamp is unique across nodes, and other nodes poll only this key. If two
+                // updates run concurrently, the later one conflicts here, retries and sees the earlier one.
                 txn.put(keys::SETTINGS, txn.start_ts().to_string(), Check::Unchanged)?;
                 Ok::<_, Error>(true)
             })

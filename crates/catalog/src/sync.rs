@@ -1,8 +1,9 @@
-//! Waiting until a schema version is everywhere: every node holds it, and no transaction goes by an older one.
+//! Waits until every node has loaded a schema version and no transaction uses an older version of the changed
+//! tables.
 //!
-//! On the owner's own node that is a matter of memory. For the others the owner writes what it waits for
-//! (`i/mdl/<slot>`); each node answers once its transactions allow (`i/sync/<job>/<node>`), or says who is in the way.
-//! A node that does not answer is waited for until its lease ends, and no longer.
+//! The DDL owner checks its own node in memory. For other nodes it writes a sync request to `i/mdl/<slot>`.
+//! Each node writes a report to `i/sync/<job>/<node>`, which either confirms the version or lists the
+//! blocking transactions. The owner waits for an unresponsive node only until that node's lease expires.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -23,18 +24,19 @@ use crate::pins::Holder;
 use crate::wake::Topic;
 use crate::{Blocker, Catalog, SchemaVersion, TableId, keys};
 
-/// How often the owner looks for answers of other nodes.
+/// The interval at which the DDL owner polls for other nodes' reports.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(20);
-/// How often it looks again while only transactions of its own node are in the way: these wake it.
+/// The polling interval while only local transactions block the wait. It can be long because those
+/// transactions wake the waiter when they end.
 const OWN_INTERVAL: Duration = Duration::from_secs(1);
-/// Passing errors of the store in a row that a wait bears.
+/// The number of consecutive transient store errors that a wait tolerates.
 const MAX_ERRORS: u32 = 20;
-/// Blockers a node names.
+/// The maximum number of blockers that one node reports.
 const MAX_BLOCKERS: usize = 256;
-/// Characters of a blocker's statement that are kept.
+/// The maximum length of a blocker's reported statement, in characters.
 const MAX_STATEMENT: usize = 1024;
 
-/// But for the age, which always changes.
+/// Returns whether two blocker lists are equal apart from their ages, which always change.
 fn same(a: &[Blocker], b: &[Blocker]) -> bool {
     let ageless = |b: &Blocker| Blocker {
         age_ms: 0,
@@ -43,10 +45,11 @@ fn same(a: &[Blocker], b: &[Blocker]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| ageless(a) == ageless(b))
 }
 
-/// What an owner waits for.
+/// A sync request: the schema version and tables that the DDL owner is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct WaitRow {
-    /// 0 in what was left behind in format 2: nobody waits for that, and the first owner clears it away.
+    /// The waiting job. It is 0 in rows left over from metadata format 2, which no job waits for and the next
+    /// owner deletes.
     #[serde(default)]
     job_id: i64,
     owner: String,
@@ -55,28 +58,29 @@ struct WaitRow {
     table_ids: Vec<TableId>,
 }
 
-/// A node's answer.
+/// A node's report in response to a sync request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ReportRow {
     version: SchemaVersion,
-    /// Empty: the node holds the version, and so do all its transactions on those tables.
+    /// The blocking transactions. An empty list means that the node has loaded the version and no transaction
+    /// uses an older version of the tables.
     blockers: Vec<Blocker>,
 }
 
-/// What this node has answered to an owner's question.
+/// A sync request from the DDL owner, with the blockers that this node last reported for it.
 struct Answered {
     question: Bytes,
     blockers: Vec<Blocker>,
 }
 
-/// What a node's follower remembers between its rounds.
+/// The state that the schema polling task keeps between rounds.
 #[derive(Default)]
 pub(crate) struct Follower {
     answered: BTreeMap<i64, Answered>,
     incarnation: u64,
 }
 
-/// A wait going on. Its blockers are shown as long as it lasts.
+/// A guard for a schema version wait in progress. The job's blockers are listed until the guard is dropped.
 struct Waiting<'a> {
     catalog: &'a Catalog,
     job_id: i64,
@@ -89,24 +93,24 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// Questions to other nodes that this node may have in the store.
+/// The sync requests that this node, as DDL owner, may have in the store.
 #[derive(Default)]
 pub(crate) struct Asked {
     jobs: BTreeMap<i64, Question>,
-    /// Those of earlier terms may be there too.
+    /// Whether requests from earlier owner terms may also be in the store.
     of_others: bool,
 }
 
 #[derive(Clone, Copy)]
 struct Question {
-    /// Where it stands. No other job has the slot until the question is cleared away.
+    /// The request's key slot. No other job uses the slot until the request is deleted.
     slot: usize,
-    /// The job still waits for the answers.
+    /// Whether the job is still waiting for reports.
     waits: bool,
 }
 
 impl Asked {
-    /// The slot for the job's question.
+    /// Marks the job as waiting, and returns the key slot for its sync request.
     fn ask(&mut self, job_id: i64) -> usize {
         let mut free = 0;
         while self.jobs.values().any(|question| question.slot == free) {
@@ -123,7 +127,7 @@ impl Asked {
         }
     }
 
-    /// Another node is the owner: what is left is its to clear away.
+    /// Forgets all requests after another node has become the owner. The new owner deletes their rows.
     pub(crate) fn forget(&mut self) {
         *self = Asked::default();
     }
@@ -134,10 +138,13 @@ impl Asked {
 }
 
 impl Catalog {
-    /// Waits, after a step of a job, until every node holds `version` and no transaction that touched one of
-    /// `table_ids` goes by an older one. `on_blocked` gets all who are in the way at once, and again whenever they
-    /// change; once nobody is any more, an empty list.
-    /// Errors: `Cancelled` as soon as `cancel` fires; `NotOwner`, `LeaseLost`; the store's.
+    /// Waits, after a job step, until every node has loaded `version` and no transaction uses an older
+    /// version of any of `table_ids`.
+    ///
+    /// `on_blocked` receives the full list of blockers as soon as the wait is blocked, and again whenever the
+    /// list changes. It receives an empty list when a blocked wait completes.
+    ///
+    /// Fails with `Cancelled` as soon as `cancel` fires, or with `NotOwner`, `LeaseLost` or a store error.
     pub async fn wait_synced(
         &self,
         job_id: i64,
@@ -182,7 +189,8 @@ impl Catalog {
                         }
                         self.blockers.lock().insert(job_id, blockers.clone());
                         on_blocked(blockers.clone());
-                        // Other nodes answered in the store; they can read there what is in the way here, too.
+                        // Publish the local blockers in the store alongside the other nodes' reports, so that
+                        // every node can list them.
                         if let Err(e) = self
                             .report_own(job_id, version, table_ids, &blockers[..own])
                             .await
@@ -241,7 +249,8 @@ impl Catalog {
         };
         let mut change = Change::guarded(term.guard());
         change.put(keys::report(job_id, &self.local.node_id), encode(&report)?);
-        // Only as long as the question is there: answers are removed with it.
+        // Write the report only while the request exists, because reports are cleaned up together with their
+        // request.
         change.require(Precondition {
             key: keys::wait(slot),
             value: Some(self.question(job_id, version, table_ids, &term)?),
@@ -249,7 +258,8 @@ impl Catalog {
         self.commit_as_owner(change).await
     }
 
-    /// Whoever jobs wait for, as all nodes have reported it to the owner: for those who are not. Ages are as of the report.
+    /// Returns the blockers of all jobs from the reports in the store, for use on nodes other than the DDL
+    /// owner. Ages are as of each report.
     pub async fn reported_blockers(&self) -> Result<Vec<(i64, Blocker)>> {
         let ts = self.store.timestamp().await?;
         let range = keys::all_reports();
@@ -268,7 +278,7 @@ impl Catalog {
         Ok(blockers)
     }
 
-    /// Whoever jobs wait for just now, on this node as their owner: (job, blocker).
+    /// Returns the current blockers of the jobs that this node runs as DDL owner, as (job id, blocker) pairs.
     pub fn blockers(&self) -> Vec<(i64, Blocker)> {
         let blockers = self.blockers.lock();
         let of_job = |(job, list): (&i64, &Vec<Blocker>)| {
@@ -300,7 +310,8 @@ impl Catalog {
         holders.into_iter().take(MAX_BLOCKERS).map(blocker).collect()
     }
 
-    /// Other nodes that are live and have not answered, or whose transactions are in the way.
+    /// Returns the blockers on other nodes: live nodes that have not reported yet, and the transactions that
+    /// nodes have reported.
     async fn others_in_the_way(
         &self,
         job_id: i64,
@@ -311,7 +322,7 @@ impl Catalog {
         if !self.is_live() {
             return Err(Error::LeaseLost);
         }
-        // A node that joins later than this loads the version before it does anything.
+        // A node that joins after this timestamp loads the new version before it serves anything.
         let ts = self.store.timestamp().await?;
         let mut others = nodes_at(&self.store, ts).await?;
         others.retain(|node| node.id != self.local.node_id && node.is_live_at(ts));
@@ -381,13 +392,15 @@ impl Catalog {
 
     async fn commit_as_owner(&self, change: Change) -> Result<()> {
         match self.commit_relaxed(change).await? {
-            // Nobody waits for the answer any more.
+            // `Changed` means that the sync request is gone or was replaced, so the write is no longer
+            // needed.
             Outcome::Written | Outcome::Changed => Ok(()),
             Outcome::Fenced => Err(Error::NotOwner),
         }
     }
 
-    /// Rows that mean nothing after a crash, or are written again: no need to wait for the disk.
+    /// Commits without waiting for a disk sync. Use this for rows that are meaningless after a crash or that
+    /// will be rewritten.
     pub(crate) async fn commit_relaxed(&self, change: Change) -> Result<Outcome> {
         let options = CommitOptions {
             durability: Durability::Relaxed,
@@ -404,8 +417,8 @@ impl Catalog {
         Ok(reports.into_iter().map(by_node).collect())
     }
 
-    /// Removes questions, with their answers, that nobody waits for any more: what a wait that was given up has left, or
-    /// an earlier owner. The owner's, from time to time.
+    /// Deletes obsolete sync requests and their reports, left by finished or abandoned waits or by an earlier
+    /// owner. The DDL owner runs this periodically.
     pub(crate) async fn clear_questions(&self, term: &OwnerTerm) -> Result<()> {
         let (of_others, over) = {
             let asked = self.asked.lock();
@@ -414,7 +427,7 @@ impl Catalog {
             (asked.of_others, over)
         };
         if of_others {
-            // One that is asked just now is asked again.
+            // This may also delete a current request, but its waiter writes the request again.
             self.forget(keys::waits(), term).await?;
             self.forget(keys::all_reports(), term).await?;
             self.asked.lock().of_others = false;
@@ -431,9 +444,9 @@ impl Catalog {
     }
 
     async fn forget_wait(&self, job_id: i64, slot: usize, term: &OwnerTerm) -> Result<()> {
-        // The question first: without it no answer is written any more, so that none is missed.
+        // Delete the request first. No report can be written without it, so the cleanup misses none.
         let question: Option<Stored<WaitRow>> = rows::read(&self.store, keys::wait(slot)).await?;
-        // Somebody else may have cleared it away, and another job has the slot by now.
+        // A concurrent cleanup may have deleted the request, and another job may now use the slot.
         if let Some(question) = question.filter(|question| question.value.job_id == job_id) {
             let mut change = Change::guarded(term.guard());
             change.remove(&question);
@@ -450,14 +463,14 @@ impl Catalog {
         }
         let mut change = Change::guarded(term.guard());
         for (key, _) in found {
-            // An answer may be written anew meanwhile; it goes all the same.
+            // Delete unconditionally, even if a node rewrites its report concurrently.
             change.delete(key);
         }
         self.commit_as_owner(change).await
     }
 
-    /// One round of a node's follower: takes over a new version, and answers owners' questions. Says whether a question
-    /// is open because of transactions of this node.
+    /// Runs one round of the schema polling task, which loads any new version and answers the DDL owner's
+    /// sync requests. Returns whether local transactions still block a request.
     pub(crate) async fn follow(&self, follower: &mut Follower) -> Result<bool> {
         if !self.is_live() {
             return Ok(false);
@@ -471,15 +484,15 @@ impl Catalog {
         let mut waits: Vec<Stored<WaitRow>> =
             rows::scan_at(&self.store, keys::waits(), ts, ScanOptions::default()).await?;
         waits.retain(|wait| wait.value.owner != self.local.node_id);
-        // What was asked earlier for the same job may still stand in another slot, by an earlier owner or by a commit that came
-        // late: the newest counts.
+        // An older request for the same job may remain in another slot, from an earlier owner or a delayed
+        // commit. The newest request takes precedence.
         waits.sort_by_key(|wait| (wait.value.epoch, wait.value.version));
         let questions: BTreeMap<i64, Stored<WaitRow>> =
             waits.into_iter().map(|wait| (wait.value.job_id, wait)).collect();
         follower
             .answered
             .retain(|job_id, _| questions.contains_key(job_id));
-        // After the questions: so it is at least as new as any of them.
+        // Refresh after reading the requests, so that the schema snapshot is at least as new as all of them.
         let view = self.refreshed().await?;
         let mut open = false;
         for (job_id, question) in questions {
@@ -494,7 +507,8 @@ impl Catalog {
             let blockers = self.blockers_of(holders);
             open |= !blockers.is_empty();
             let known = follower.answered.get(&job_id);
-            // The answer may have been cleared away with an earlier question of the same words.
+            // Check that the report still exists, because it may have been deleted along with an earlier,
+            // identical request.
             if known.is_some_and(|a| a.question == question.raw && same(&a.blockers, &blockers))
                 && self
                     .store
@@ -520,7 +534,7 @@ impl Catalog {
         Ok(open)
     }
 
-    /// False when nobody waits for the answer any more.
+    /// Writes this node's report. Returns `false` if the sync request has since been deleted or replaced.
     async fn answer(&self, question: &Stored<WaitRow>, report: &ReportRow) -> Result<bool> {
         let job_id = question.value.job_id;
         let mut change = Change::default();

@@ -1,5 +1,5 @@
-//! Named locks of users among several nodes: a row for each, which counts as long as the lease of its holder's node does. Who of one
-//! node's connections has a lock is that node's own affair.
+//! Implements cluster-wide named locks for `GET_LOCK`. Each lock is a row that is valid as long as the lease
+//! of its holder's node. Each node arbitrates among its own connections separately.
 
 use ilmenite_store::rows::{self, Change, Outcome, encode};
 use ilmenite_store::{Precondition, ScanOptions};
@@ -8,17 +8,18 @@ use serde::{Deserialize, Serialize};
 use crate::error::Result;
 use crate::{Catalog, SessionId, keys};
 
-/// What `GET_LOCK` took.
+/// A named lock taken with `GET_LOCK`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserLock {
     pub name: String,
     pub session: SessionId,
-    /// Another one each time that the node takes a lock: giving back an earlier one leaves it alone.
+    /// A number that is different for each acquisition on the node, so that a late release of an earlier
+    /// acquisition does not remove this one.
     pub ticket: u64,
 }
 
 impl Catalog {
-    /// Who has the lock on another node that is alive.
+    /// Returns the named lock if a session on another live node holds it.
     pub async fn user_lock_elsewhere(&self, name: &str) -> Result<Option<UserLock>> {
         let row = rows::read::<UserLock>(&self.store, keys::user_lock(name)).await?;
         match row {
@@ -27,7 +28,8 @@ impl Catalog {
         }
     }
 
-    /// Whether it is this node's now: not while another that is alive has it.
+    /// Tries to acquire the lock for this node, and returns whether it succeeded. It does not succeed while
+    /// another live node holds the lock.
     pub async fn take_user_lock(&self, lock: &UserLock) -> Result<bool> {
         let key = keys::user_lock(&lock.name);
         let row = rows::read::<UserLock>(&self.store, key.clone()).await?;
@@ -46,7 +48,7 @@ impl Catalog {
         Ok(change.commit(&self.store, self.commit_options()?).await? == Outcome::Written)
     }
 
-    /// Removes its row, unless the lock was taken again.
+    /// Deletes the lock's row, unless the lock has been acquired again since.
     pub async fn give_back_user_lock(&self, lock: &UserLock) -> Result<()> {
         let row = rows::read::<UserLock>(&self.store, keys::user_lock(&lock.name)).await?;
         if let Some(row) = row.filter(|row| row.value == *lock) {
@@ -57,7 +59,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// All that have a row, of dead nodes too.
+    /// Returns all stored named locks, including those of dead nodes.
     pub async fn user_locks(&self) -> Result<Vec<UserLock>> {
         let found = rows::scan(&self.store, keys::user_locks(), ScanOptions::default()).await?;
         Ok(found.into_iter().map(|row| row.value).collect())

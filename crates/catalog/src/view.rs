@@ -1,4 +1,5 @@
-//! All schemas as of one version, in memory: immutable, shared, and cheap to derive the next one from.
+//! Holds all schemas of one version in memory. The snapshot is immutable and shared, and the next version is
+//! cheap to derive from it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,41 +15,42 @@ use crate::{
     TableLock, TableRef,
 };
 
-/// Tables by id are kept in so many maps, of which a new version copies only those it changes.
+/// The number of buckets in the map of tables by id. A new version copies only the buckets that it changes.
 const BUCKETS: usize = 64;
-/// A node further behind than this loads everything.
+/// The maximum number of diffs applied incrementally. A node that is further behind does a full reload.
 const MAX_DIFFS: SchemaVersion = 256;
 
-/// TiDB's number of ALTER TABLE … AUTO_INCREMENT = n.
+/// TiDB's job type number for ALTER TABLE … AUTO_INCREMENT = n.
 const REBASE_AUTO_ID: u8 = 13;
 
 type Bucket = AHashMap<TableId, (SchemaId, TableRef)>;
 
-/// A view derived from an older one.
+/// The result of applying schema diffs to an older snapshot.
 pub(crate) struct Advanced {
     pub view: SchemaView,
-    /// Tables whose counter of automatic ids was set: what a node holds of them is out of date.
+    /// The tables whose id counters were reset, so that the node's cached id batches are stale.
     pub rebased: Vec<TableId>,
 }
 
 #[derive(Debug, Clone)]
 struct SchemaEntry {
     info: SchemaRef,
-    /// By lower-cased name; tables that are not public too.
+    /// The database's tables by lower-case name, including non-public tables.
     tables: BTreeMap<Arc<str>, TableRef>,
 }
 
-/// The schemas as of one version. Names are found whatever their case.
+/// An immutable snapshot of all schemas at one version. Name lookups are case-insensitive.
 #[derive(Debug, Clone)]
 pub struct SchemaView {
     version: SchemaVersion,
     schemas: BTreeMap<SchemaId, Arc<SchemaEntry>>,
     names: BTreeMap<Arc<str>, SchemaId>,
     tables: Vec<Arc<Bucket>>,
-    /// By table. As good as always empty.
+    /// The table locks by table id. The map is almost always empty.
     locks: BTreeMap<TableId, TableLock>,
     read_only: ReadOnly,
-    /// Tables that are not to be used, see `Obstacle`, and where they are. As good as always empty.
+    /// The ids of unusable tables (see `Obstacle`), mapped to their databases. The map is almost always
+    /// empty.
     obstructed: BTreeMap<TableId, SchemaId>,
 }
 
@@ -65,7 +67,7 @@ fn bucket_of(id: TableId) -> usize {
 }
 
 impl SchemaView {
-    /// Version 0: nothing, not even the databases of the bootstrap.
+    /// Returns the snapshot of version 0, which does not even contain the bootstrap databases.
     pub fn empty() -> Self {
         SchemaView {
             version: 0,
@@ -87,18 +89,18 @@ impl SchemaView {
         self.schemas.get(id).map(|e| &**e)
     }
 
-    /// A public schema.
+    /// Returns the database with this name, if it is public.
     pub fn schema(&self, name: &str) -> Option<&SchemaRef> {
         let info = &self.entry(name)?.info;
         (info.state == SchemaState::Public).then_some(info)
     }
 
-    /// In whatever state.
+    /// Returns the database with this id, in any schema state.
     pub fn schema_by_id(&self, id: SchemaId) -> Option<&SchemaRef> {
         self.schemas.get(&id).map(|e| &e.info)
     }
 
-    /// Public schemas by name.
+    /// Returns the public databases, ordered by name.
     pub fn schemas(&self) -> impl Iterator<Item = &SchemaRef> {
         self.names
             .values()
@@ -107,18 +109,18 @@ impl SchemaView {
             .filter(|info| info.state == SchemaState::Public)
     }
 
-    /// A public table.
+    /// Returns the table with this name, if it is public.
     pub fn table(&self, schema: &str, table: &str) -> Option<&TableRef> {
         let table = self.entry(schema)?.tables.get(&*lower(table))?;
         (table.state == SchemaState::Public).then_some(table)
     }
 
-    /// In whatever state.
+    /// Returns the table with this id, in any schema state.
     pub fn table_by_id(&self, id: TableId) -> Option<&TableRef> {
         self.tables[bucket_of(id)].get(&id).map(|(_, table)| table)
     }
 
-    /// May statements use the table? Errors: `Unusable`, with the reason.
+    /// Checks that statements may use `table`. Otherwise fails with `Unusable` and the reason.
     pub fn check_usable(&self, table: &TableInfo) -> Result<()> {
         if self.obstructed.is_empty() && table.obstacle.is_none() {
             return Ok(());
@@ -150,8 +152,8 @@ impl SchemaView {
         })
     }
 
-    /// A name that leads to no table of the schema: may one be told that there is none? Errors: `Unusable`, with the table
-    /// whose row does not even say its name.
+    /// Checks that a failed name lookup in `schema` may be reported as a missing table. Fails with `Unusable`
+    /// if the database has a table whose name is unreadable, because that table could be the requested one.
     pub fn check_absent(&self, schema: &str) -> Result<()> {
         if self.obstructed.is_empty() {
             return Ok(());
@@ -163,7 +165,7 @@ impl SchemaView {
         }
     }
 
-    /// Tables whose rows could not be read.
+    /// Returns the tables whose definitions are unreadable.
     fn unreadable(&self) -> impl Iterator<Item = (SchemaId, TableId)> + '_ {
         let unreadable = |id| self.table_by_id(id).is_some_and(|table| table.is_unreadable());
         let all = self.obstructed.iter();
@@ -171,7 +173,7 @@ impl SchemaView {
             .map(|(id, schema)| (*schema, *id))
     }
 
-    /// Is there a table whose row could not be read?
+    /// Returns whether any table's definition is unreadable.
     pub fn has_unreadable(&self) -> bool {
         self.unreadable().next().is_some()
     }
@@ -180,7 +182,7 @@ impl SchemaView {
         self.locks.get(&table)
     }
 
-    /// All of them, by table.
+    /// Returns all table locks, ordered by table id.
     pub fn locks(&self) -> impl Iterator<Item = &TableLock> {
         self.locks.values()
     }
@@ -195,19 +197,19 @@ impl SchemaView {
         Ok(())
     }
 
-    /// The schema a table is in.
+    /// Returns the database that contains `table`.
     pub fn schema_of(&self, table: TableId) -> Option<&SchemaRef> {
         let (schema, _) = self.tables[bucket_of(table)].get(&table)?;
         self.schema_by_id(*schema)
     }
 
-    /// `schema.table` as people write it, while there is such a table.
+    /// Returns the table's name as `schema.table`, or `None` if the table does not exist.
     pub fn qualified_name(&self, table: TableId) -> Option<String> {
         let (schema, info) = self.tables[bucket_of(table)].get(&table)?;
         Some(format!("{}.{}", self.schema_by_id(*schema)?.name, info.name))
     }
 
-    /// The public tables of a schema, by name.
+    /// Returns the public tables of a database, ordered by name.
     pub fn tables(&self, schema: &str) -> impl Iterator<Item = &TableRef> {
         self.entry(schema)
             .into_iter()
@@ -215,7 +217,7 @@ impl SchemaView {
             .filter(|t| t.state == SchemaState::Public)
     }
 
-    /// The tables of a schema in whatever state, by name.
+    /// Returns the tables of a database in any schema state, ordered by name.
     pub fn tables_of(&self, schema: SchemaId) -> impl Iterator<Item = &TableRef> {
         self.schemas
             .get(&schema)
@@ -223,7 +225,7 @@ impl SchemaView {
             .flat_map(|e| e.tables.values())
     }
 
-    /// Of all schemas, in whatever state and in no order.
+    /// Returns the tables of all databases, in any schema state and in no particular order.
     pub fn all_tables(&self) -> impl Iterator<Item = &TableRef> {
         let tables = self.tables.iter().flat_map(|bucket| bucket.values());
         tables.map(|(_, table)| table)
@@ -260,7 +262,8 @@ impl SchemaView {
         }
     }
 
-    /// The table may have been loaded into another schema already.
+    /// Removes `table` from the map by id, unless the table has already been loaded into a database other
+    /// than `schema`.
     fn forget_id(&mut self, schema: SchemaId, table: TableId) {
         let bucket = &mut self.tables[bucket_of(table)];
         if bucket.get(&table).is_some_and(|(at, _)| *at == schema) {
@@ -301,7 +304,7 @@ impl SchemaView {
         self.forget_id(schema, id);
     }
 
-    /// Everything, as of `ts`.
+    /// Loads all schemas as of `ts`.
     pub(crate) async fn load(store: &StoreRef, ts: Timestamp) -> Result<SchemaView> {
         let meta = MetaReader::at(store, ts);
         let mut view = SchemaView::empty();
@@ -317,8 +320,9 @@ impl SchemaView {
         Ok(view)
     }
 
-    /// This view brought to `version`, the one in force at `ts`, by loading what changed since, and what could not be read
-    /// before; `None` when that is not known any more.
+    /// Advances this snapshot to `version`, the current version at `ts`, by reloading the objects that
+    /// changed or were unreadable. Returns `None` if a full reload is needed because the diffs are
+    /// unavailable or too many.
     pub(crate) async fn advance(
         &self,
         store: &StoreRef,
@@ -344,8 +348,9 @@ impl SchemaView {
             touched.extend(diff.touched());
             locks |= diff.locks;
         }
-        // What the rows say now counts, whichever of the versions wrote them. So nothing hangs on the order, but for
-        // one thing: everything old goes first, since a name may have gone from one object to another.
+        // Only the current definitions matter, not which version wrote them, so the order of the diffs is
+        // irrelevant. However, all old entries must be removed before any are added, because a name may have
+        // passed from one object to another.
         let mut next = self.clone();
         let (mut schemas, mut tables) = (Vec::new(), Vec::new());
         for (schema, table) in touched {
@@ -388,7 +393,7 @@ impl Default for SchemaView {
     }
 }
 
-/// Equal when they hold the same, wherever it was loaded from.
+/// Two snapshots are equal if their contents are equal, however they were loaded.
 impl PartialEq for SchemaView {
     fn eq(&self, other: &Self) -> bool {
         self.version == other.version

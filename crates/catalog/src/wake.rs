@@ -1,8 +1,8 @@
-//! Waking other nodes: whoever writes rows that others wait for rings their bells, so that nobody has to poll.
+//! Sends wakeups to other nodes after writing rows that they wait for, so that they need not poll frequently.
 //!
-//! A ring is a hint and never the news itself: what is true stands in the store. One that is lost costs the time until
-//! the next poll, one too many costs a read. So nothing is retried, and what a slow node has not taken yet is merged
-//! into one: at most one call to a node is under way.
+//! A wakeup is only a hint, and the actual state is always in the store. A lost wakeup delays a node until
+//! its next poll, and a spurious one costs one read. Wakeups are therefore never retried. At most one call to
+//! each node is in flight, and further wakeups for a slow node are merged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,25 +14,25 @@ use ilmenite_base::Notifier;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A call that takes longer is given up.
+/// The timeout for sending one wakeup.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between looks at what another node ought to have woken this one for.
+/// The fallback polling interval, which covers lost wakeups.
 const SAFETY_NET: Duration = Duration::from_millis(500);
 
-/// What there may be something new of.
+/// The kind of change that a wakeup announces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Topic {
-    /// Nodes: one came, went, or moved.
+    /// A node joined, left or changed its address.
     Nodes = 1,
-    /// A schema version, an owner's question about one, or a setting.
+    /// A new schema version, a sync request from the DDL owner, or a changed setting.
     Schema = 2,
-    /// An answer to an owner's question.
+    /// A node's report in response to the DDL owner's sync request.
     Answers = 4,
-    /// DDL jobs.
+    /// A change to DDL jobs.
     Jobs = 8,
-    /// Tasks and subtasks.
+    /// A change to tasks or subtasks.
     Tasks = 16,
-    /// What one node asks others.
+    /// A request from another node.
     Calls = 32,
 }
 
@@ -44,35 +44,36 @@ pub(crate) const TOPICS: [Topic; 6] = [
     Topic::Tasks,
     Topic::Calls,
 ];
-/// A call to the node is under way.
+/// The bit in `Peer::pending` that is set while a call to the node is in flight.
 const BUSY: u8 = 128;
 
-/// How a node is reached.
+/// The transport that delivers wakeups to other nodes.
 #[async_trait]
 pub trait WakeTransport: Send + Sync + 'static {
-    /// Has the node at `status_address` call `Catalog::woken(topics)`. Errors are for the log.
+    /// Makes the node at `status_address` call `Catalog::woken(topics)`. Errors are only logged.
     async fn wake(&self, status_address: &str, topics: u8) -> Result<(), String>;
 }
 
-/// Another node, and what it has not been told yet.
+/// Another node, with the topics that have not been sent to it yet.
 struct Peer {
     status_address: String,
     pending: AtomicU8,
 }
 
-/// This node's part in waking and being woken.
+/// This node's state for sending and receiving wakeups.
 #[derive(Default)]
 pub(crate) struct Waking {
     transport: Mutex<Option<Arc<dyn WakeTransport>>>,
-    /// By node id.
+    /// The other nodes, by node id.
     peers: Mutex<BTreeMap<String, Arc<Peer>>>,
-    /// Has the other nodes looked at now.
+    /// A signal that triggers an immediate refresh of the peer list.
     pub look_at_peers_now: Arc<Notify>,
-    /// Has what others ask this node looked at now.
+    /// A signal that triggers an immediate check for requests from other nodes.
     pub look_at_mailbox_now: Arc<Notify>,
-    /// The next renewal shows something new of this node.
+    /// Whether the next lease renewal publishes changed information about this node.
     renewal_shows: AtomicBool,
-    /// It was shown: others are to be told, once they are known.
+    /// Whether such a change has been published, so that peers must be woken after the next refresh of the
+    /// peer list.
     announce: AtomicBool,
     answers: Notifier,
     jobs: Notifier,
@@ -80,7 +81,8 @@ pub(crate) struct Waking {
 }
 
 impl Waking {
-    /// How this node reaches others. Without one it wakes nobody, and others find its changes when they poll.
+    /// Sets the transport for sending wakeups. Without a transport, other nodes notice this node's changes
+    /// only when they poll.
     pub(crate) fn set_transport(&self, transport: Arc<dyn WakeTransport>) {
         *self.transport.lock() = Some(transport);
         self.look_at_peers_now.notify_one();
@@ -88,7 +90,7 @@ impl Waking {
 
     pub(crate) fn notifier(&self, topic: Topic) -> Notifier {
         match topic {
-            // Background tasks with wake-ups of their own.
+            // These topics wake background tasks through their own signals.
             Topic::Nodes | Topic::Schema | Topic::Calls => Notifier::default(),
             Topic::Answers => self.answers.clone(),
             Topic::Jobs => self.jobs.clone(),
@@ -96,7 +98,8 @@ impl Waking {
         }
     }
 
-    /// How often to look at what other nodes write: `polled`, where nobody wakes this node.
+    /// Returns the interval for polling other nodes' writes. It is `polled` if there is no wakeup transport,
+    /// and otherwise at least the fallback interval.
     pub(crate) fn look_interval(&self, polled: Duration) -> Duration {
         match &*self.transport.lock() {
             Some(_) => polled.max(SAFETY_NET),
@@ -104,12 +107,13 @@ impl Waking {
         }
     }
 
-    /// What this node shows of itself is about to change.
+    /// Records that the next lease renewal changes this node's published information.
     pub(crate) fn announce_soon(&self) {
         self.renewal_shows.store(true, Ordering::Release);
     }
 
-    /// The node's row was written.
+    /// Records that the node's row was written, and schedules a wakeup for peers if the row contained an
+    /// announced change.
     pub(crate) fn shown(&self) {
         if self.renewal_shows.swap(false, Ordering::AcqRel) {
             self.announce.store(true, Ordering::Release);
@@ -117,13 +121,13 @@ impl Waking {
         }
     }
 
-    /// The status addresses of the nodes this one would wake.
+    /// Returns the status addresses of the nodes to which this node sends wakeups.
     pub(crate) fn peer_addresses(&self) -> Vec<String> {
         let peers = self.peers.lock();
         peers.values().map(|peer| peer.status_address.clone()).collect()
     }
 
-    /// Rings at all other nodes. Returns at once.
+    /// Sends a wakeup to all other nodes, without waiting for delivery.
     pub(crate) fn others(&self, topic: Topic) {
         let peers = self.peers.lock();
         if peers.is_empty() {
@@ -139,12 +143,12 @@ impl Waking {
         }
     }
 
-    /// Does anyone wake others here?
+    /// Returns whether a wakeup transport is configured.
     pub(crate) fn reaches_others(&self) -> bool {
         self.transport.lock().is_some()
     }
 
-    /// The other nodes as they are now, by id and status address, so that they can be woken.
+    /// Replaces the peer list with the given pairs of node id and status address.
     pub(crate) fn set_peers(&self, nodes: impl Iterator<Item = (String, String)>) {
         let mut peers = self.peers.lock();
         let mut known = std::mem::take(&mut *peers);
@@ -166,7 +170,7 @@ impl Waking {
 }
 
 impl Peer {
-    /// Tells the node what is pending, until nothing is.
+    /// Sends the pending topics to the node until none are left.
     async fn tell(self: Arc<Self>, transport: Arc<dyn WakeTransport>) {
         loop {
             let topics = self.pending.fetch_and(BUSY, Ordering::AcqRel) & !BUSY;
@@ -246,7 +250,7 @@ mod tests {
         }
         let merged = Topic::Tasks as u8 | Topic::Schema as u8;
         assert_eq!(*transport.calls.lock(), [Topic::Jobs as u8, merged]);
-        // And a later ring is told, too.
+        // A later wakeup is delivered too.
         notify(&peer, &transport, Topic::Nodes);
         while peer.pending.load(Ordering::SeqCst) != 0 {
             tokio::task::yield_now().await;

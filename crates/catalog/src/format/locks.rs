@@ -1,5 +1,5 @@
-//! From format 2 to 3: the locks of tables, which had a row each, are one list. A job that has locked its table relies on that
-//! when it goes on.
+//! Upgrades format 2 to 3 by merging the per-table lock rows into one list. The locks must be preserved,
+//! because a job that resumes relies on the table locks that it took earlier.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -24,7 +24,7 @@ async fn gather_in(txn: &mut Transaction) -> Result<()> {
     }
     let mut locks = Meta::new(txn).read().locks().await?;
     for row in old {
-        // Of two nodes that do this at once, one finds nothing left the second time.
+        // If two nodes run this concurrently, one conflicts here and finds no old rows when it retries.
         txn.delete(row.key, Check::Unchanged)?;
         locks.insert(row.value.table_id, row.value);
     }

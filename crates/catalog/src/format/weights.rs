@@ -1,5 +1,7 @@
-//! From format 1 to 2: columns whose collation weighed letters otherwise keep those weights, since their keys are made of
-//! them. Columns are in tables, in jobs and in tasks, each as JSON.
+//! Upgrades format 1 to 2, in which some collations got new sort weights.
+//!
+//! Existing columns are marked to keep the old weights, because their keys are encoded with those weights.
+//! Column definitions appear in the JSON of tables, jobs and tasks.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,7 +14,7 @@ use serde_json::Value;
 use crate::error::Result;
 use crate::keys;
 
-/// Where the schema is, and all rows of our own.
+/// The key prefixes of schema metadata and of Ilmenite's own rows.
 const ROWS: [&[u8]; 2] = [b"m", b"i/"];
 
 pub(super) fn keep(store: &StoreRef) -> BoxFuture<'_, Result<()>> {
@@ -25,10 +27,12 @@ pub(super) fn keep(store: &StoreRef) -> BoxFuture<'_, Result<()>> {
     .boxed()
 }
 
-/// Marks the columns in a range of rows. False: other rows were changed meanwhile, by a node that does the same.
+/// Marks the column definitions in the rows of `range`. Returns `false` if the pass must be repeated because
+/// another upgrading node changed rows concurrently.
 async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
     let ts = store.timestamp().await?;
-    // Once another node is done, there may be new columns with new weights.
+    // After another node has finished the upgrade, new columns may use the new weights and must not be
+    // marked.
     let bootstrap = Precondition {
         key: keys::BOOTSTRAP.into(),
         value: store.get(keys::BOOTSTRAP, ts).await?,
@@ -44,7 +48,7 @@ async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
         let mut change = Change::default();
         let mut marked = false;
         for (key, raw) in batch.iter() {
-            // What is not JSON has no columns.
+            // A row that is not JSON contains no column definitions.
             let Ok(mut row) = serde_json::from_slice::<Value>(raw) else {
                 continue;
             };
@@ -68,7 +72,7 @@ async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
     Ok(true)
 }
 
-/// Marks the types of columns wherever they stand; true if there were any to be marked.
+/// Marks every affected column type in `value`, at any depth. Returns whether anything changed.
 fn mark(value: &mut Value) -> bool {
     match value {
         Value::Array(items) => items.iter_mut().fold(false, |any, item| mark(item) | any),
@@ -87,7 +91,8 @@ fn mark(value: &mut Value) -> bool {
     }
 }
 
-/// As the type of a column is read.
+/// The JSON field that marks a column type as using the old weights. It must match the name that `FieldType`
+/// deserializes.
 const MARK: &str = "IlmeniteFirstWeights";
 
 #[cfg(test)]

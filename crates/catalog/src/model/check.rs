@@ -1,4 +1,4 @@
-//! CHECK constraints.
+//! Defines the stored form of CHECK constraints.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,19 +11,19 @@ pub struct CheckInfo {
     pub name: Name,
     #[serde(rename = "tbl_name")]
     pub table: Name,
-    /// Those that the condition reads.
+    /// The columns that the condition references.
     #[serde(rename = "constraint_cols", default, deserialize_with = "null_as_empty")]
     pub columns: Vec<Name>,
     pub enforced: bool,
-    /// It was written with a column's definition.
+    /// Whether the constraint was declared inside a column definition.
     pub in_column: bool,
-    /// In a text that reads the same under every `sql_mode`.
+    /// The condition, as SQL text that parses the same under every `sql_mode`.
     #[serde(rename = "expr_string")]
     pub condition: String,
     pub state: SchemaState,
 }
 
-/// The constraints of a table.
+/// The CHECK constraints of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Checks {

@@ -1,28 +1,30 @@
-//! A table whose rows are being copied, to be divided otherwise.
+//! Describes a table whose rows are being copied for repartitioning.
 
 use serde::{Deserialize, Serialize};
 
 use super::{IndexInfo, PartitionInfo, SchemaState, TableId, TableInfo};
 
-/// How the table will be divided.
+/// The target layout of a repartitioning that is in progress.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NewDivision {
-    /// Whether writers only remove copies yet, or write them, too.
+    /// The state of the new partitions, which determines whether DML only deletes from them or also writes to
+    /// them.
     pub state: SchemaState,
-    /// `None`: it will be in one piece.
+    /// The new partitioning scheme, or `None` if the table will be unpartitioned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<Box<PartitionInfo>>,
-    /// Those that are over all partitions, or will be, as they will be: under ids of their own, since their entries lie beside those
-    /// that there are.
+    /// The new definitions of indexes that are or will become global. They have new ids, because their
+    /// entries coexist with the old entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexInfo>,
-    /// Rows of two partitions may have the same row id, up to this one: they get others, a range of them for each partition.
+    /// The size of the new row id range reserved for each source partition. It is set only if rows in
+    /// different partitions may share a row id, in which case the copied rows are renumbered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_ids: Option<i64>,
 }
 
 impl TableInfo {
-    /// The table as it will be, once its rows are copied.
+    /// Returns the table's definition as it will be after the repartitioning in progress, if there is one.
     pub fn divided_anew(&self) -> Option<TableInfo> {
         let new = self.new_division.as_ref()?;
         let mut table = TableInfo {
@@ -38,7 +40,8 @@ impl TableInfo {
         Some(table)
     }
 
-    /// Its partitions, or the table in one piece, that the other table has not.
+    /// Returns this table's physical ids (of its partitions, or its own id if unpartitioned) that `other`
+    /// does not have.
     pub fn ids_not_in(&self, other: &TableInfo) -> Vec<TableId> {
         let others: std::collections::BTreeSet<TableId> = other.physical_ids().collect();
         self.physical_ids().filter(|id| !others.contains(id)).collect()

@@ -1,6 +1,9 @@
-//! Foreign keys. The table that has one keeps it under TiDB's names, and where the rows it refers to are found; the table
-//! referred to keeps who refers to it. So a writer of either knows from its own table alone what to look for, and whoever
-//! changes one of the two changes both, in one version.
+//! Defines the stored form of foreign keys.
+//!
+//! The child table stores each foreign key under TiDB's field names, along with the access path to the parent
+//! rows. The parent table stores a back reference. DML on either table therefore needs only that table's
+//! definition to know what to check. A schema change that affects a foreign key must update both tables in
+//! one schema version.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,19 +12,20 @@ use super::{
     null_as_empty,
 };
 
-/// What becomes of rows that refer to one that goes, or whose key changes. The numbers are TiDB's.
+/// The action on child rows when their parent row is deleted or its key is updated. The numeric values match
+/// TiDB's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]
 pub enum ReferentialAction {
-    /// Nothing said: as NO ACTION.
+    /// No action was specified. This behaves like NO ACTION.
     #[default]
     None = 0,
     Restrict = 1,
     Cascade = 2,
     SetNull = 3,
     NoAction = 4,
-    /// Kept and shown, but refuses as RESTRICT does: so does InnoDB.
+    /// Stored and displayed, but enforced like RESTRICT, as in InnoDB.
     SetDefault = 5,
 }
 
@@ -45,7 +49,7 @@ impl ReferentialAction {
         }
     }
 
-    /// Does it change the rows that refer to a key, rather than keep the key where it is?
+    /// Returns whether the action modifies the child rows instead of rejecting the change to the parent.
     pub fn changes_rows(self) -> bool {
         matches!(self, ReferentialAction::Cascade | ReferentialAction::SetNull)
     }
@@ -68,30 +72,31 @@ impl From<ReferentialAction> for u8 {
     }
 }
 
-/// By what a table's rows are found that have given values in some columns.
+/// The access path for looking up a table's rows by the values of foreign key columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyPath {
-    /// The column is the integer that is the row's handle.
+    /// The single column is the integer primary key that serves as the row handle.
     IntHandle,
-    /// They are the clustered primary key.
+    /// The columns are the whole clustered primary key.
     Clustered,
-    /// The clustered primary key begins with them.
+    /// The columns are a prefix of the clustered primary key.
     ClusteredPrefix,
-    /// They are all columns of a unique index.
+    /// The columns are the whole key of a unique index.
     Unique(IndexId),
-    /// An index begins with them.
+    /// The columns are a prefix of an index.
     Index(IndexId),
 }
 
 impl KeyPath {
-    /// At most one row has the values, and their key is its own.
+    /// Returns whether the lookup is a point get: the values form a complete unique key, so at most one row
+    /// matches.
     pub fn is_exact(self) -> bool {
         !matches!(self, KeyPath::ClusteredPrefix | KeyPath::Index(_))
     }
 }
 
-/// Where rows of another table are found.
+/// The table at the other end of a foreign key, and the access path to its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeyOf {
     pub table: TableId,
@@ -103,7 +108,7 @@ pub struct ForeignKey {
     pub id: i64,
     #[serde(rename = "fk_name")]
     pub name: Name,
-    /// The table referred to, as it is called now.
+    /// The current database name of the parent table.
     pub ref_schema: Name,
     pub ref_table: Name,
     #[serde(rename = "ref_cols", default, deserialize_with = "null_as_empty")]
@@ -115,10 +120,11 @@ pub struct ForeignKey {
     #[serde(default)]
     pub on_update: ReferentialAction,
     pub state: SchemaState,
-    /// TiDB's: 1 for those that are enforced.
+    /// TiDB's foreign key version, which is 1 for enforced keys.
     #[serde(default)]
     pub version: i64,
-    /// `None`: there is no such table, so that no row may refer to one of it.
+    /// The parent table and its access path. `None` means that the parent table does not exist, so no child
+    /// row can reference it.
     #[serde(rename = "ilmenite_parent", default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<KeyOf>,
     /// The ids of `columns` while the key is not public, because the same ALTER TABLE may add, rename or rewrite them.
@@ -132,19 +138,19 @@ pub struct ForeignKey {
     pub unknown: UnknownFields,
 }
 
-/// A foreign key of another table, or of the table itself, as the table that it refers to knows it.
+/// The parent table's record of a foreign key that references it. The child may be the same table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Referral {
-    /// Where the rows that refer are found, by the values of `columns`.
+    /// The child table, and the access path for finding child rows by the values of `columns`.
     pub child: KeyOf,
     pub foreign_key: i64,
-    /// The columns referred to, in the order of the foreign key.
+    /// The referenced columns, in the foreign key's order.
     pub columns: Vec<ColumnId>,
     pub on_delete: ReferentialAction,
     pub on_update: ReferentialAction,
 }
 
-/// All that a table has to do with foreign keys. Most have nothing.
+/// A table's own foreign keys and those that reference it. Both lists are empty for most tables.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ForeignKeys {
     #[serde(rename = "fk_info", default, deserialize_with = "null_as_empty")]
@@ -168,7 +174,7 @@ impl ForeignKeys {
         self.own.iter().find(|key| key.id == id)
     }
 
-    /// The other tables that a row of this one is checked with.
+    /// Returns the parent and child tables against which this table's rows are checked.
     pub fn relatives(&self) -> impl Iterator<Item = TableId> + '_ {
         let parents = self.own.iter().filter_map(|key| Some(key.parent?.table));
         parents.chain(self.referred_by.iter().map(|referral| referral.child.table))
@@ -188,7 +194,8 @@ impl ForeignKey {
         }
     }
 
-    /// As SHOW CREATE TABLE and errors have it. `schema`: where the table is that has it.
+    /// Returns the constraint clause as shown by SHOW CREATE TABLE and in error messages. `schema` is the
+    /// child table's database.
     pub fn clause(&self, schema: &str) -> String {
         let quoted = |name: &Name| format!("`{}`", name.original.replace('`', "``"));
         let list = |names: &[Name]| names.iter().map(quoted).collect::<Vec<_>>().join(", ");
@@ -215,7 +222,8 @@ impl ForeignKey {
         text
     }
 
-    /// Where the rows it refers to are found; of a table that does not exist, nowhere.
+    /// Returns the access path to the parent rows. If the parent table does not exist, returns a placeholder
+    /// that matches no rows.
     pub fn parent_key(&self) -> KeyOf {
         self.parent.unwrap_or(KeyOf {
             table: 0,
@@ -225,12 +233,15 @@ impl ForeignKey {
 }
 
 impl TableInfo {
-    /// By what rows are found that have given values in these columns: the first of an index, in its order.
+    /// Returns an access path for looking up rows by `columns`, which must be the leading columns of an
+    /// index, in order. Point lookups are preferred.
     pub fn path_by(&self, columns: &[ColumnId]) -> Option<KeyPath> {
         if self.handle_column().is_some_and(|handle| columns == [handle.id]) {
             return Some(KeyPath::IntHandle);
         }
-        // One on some of the rows does not lead to all; and values are looked up as the other table's keys have them.
+        // Partial and multi-valued indexes are unusable because they do not have one entry per row. So are
+        // prefix and descending key parts, because lookups use the values as the other table's keys encode
+        // them.
         let leads = |i: &&IndexInfo| i.state == SchemaState::Public && i.has_each_row();
         let public = self.indexes.iter().filter(leads);
         let paths = public.filter_map(|index| {

@@ -1,4 +1,4 @@
-//! What makes a column one whose value follows from others.
+//! Defines the stored form of generated columns.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,31 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ColumnInfo, SchemaState};
 
-/// All of it is empty in a column that is given its values.
+/// The generation attributes of a column. All fields are empty for an ordinary column.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Generated {
-    /// The expression, over columns by name, in a text that reads the same under every `sql_mode`.
+    /// The generation expression, as SQL text that refers to columns by name and parses the same under every
+    /// `sql_mode`.
     #[serde(rename = "generated_expr_string", skip_serializing_if = "String::is_empty")]
     pub expression: String,
-    /// Rows have the value; otherwise it is computed by whoever reads it, and only index entries have it.
+    /// Whether the value is stored in the row. A virtual column is computed on read and stored only in index
+    /// entries.
     #[serde(rename = "generated_stored", skip_serializing_if = "std::ops::Not::not")]
     pub stored: bool,
-    /// The columns it is computed from, in lower case.
+    /// The lower-case names of the columns that the expression references.
     #[serde(
         rename = "dependences",
         skip_serializing_if = "BTreeMap::is_empty",
         deserialize_with = "null_as_none"
     )]
     pub reads: BTreeMap<String, Present>,
-    /// No column of the user's, but a part of an index that is an expression.
+    /// Whether this is a hidden column that backs a key part of an expression index.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
 }
 
-/// `{}`: Go's way to say that a key is in a set.
+/// The empty JSON object `{}`, which Go uses as the value in a map that represents a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Present {}
 
@@ -37,17 +39,17 @@ fn null_as_none<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, 
 }
 
 impl ColumnInfo {
-    /// Is its value computed from other columns?
+    /// Returns whether the column's value is computed from other columns.
     pub fn is_generated(&self) -> bool {
         !self.generated.expression.is_empty()
     }
 
-    /// Do statements see it?
+    /// Returns whether the column is visible to statements.
     pub fn is_shown(&self) -> bool {
         self.state == SchemaState::Public && !self.generated.hidden
     }
 
-    /// Generated, and not in the rows.
+    /// Returns whether the column is generated and not stored in the row.
     pub fn is_virtual(&self) -> bool {
         self.is_generated() && !self.generated.stored
     }

@@ -1,17 +1,19 @@
-//! Indexes over all partitions of a table together.
+//! Defines global indexes, which span all partitions of a table.
 
 use serde::{Deserialize, Serialize};
 
 use super::{IndexInfo, TableId, TableInfo};
 
-/// Nothing of it is set where each partition has an index of its own.
+/// The global index attributes. All fields are unset for a local (per-partition) index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Global {
-    /// Its keys are under the table's own id, and entries say in which partition their rows are.
+    /// Whether the index is global. Its keys then use the table's own id, and each entry records its row's
+    /// partition.
     #[serde(rename = "is_global", skip_serializing_if = "std::ops::Not::not")]
     pub given: bool,
-    /// Of its keys: from 1 on they have the partition before a row's handle, which may be another partition's, too.
+    /// The key format version. From version 1, the partition id precedes the row handle in the key, because
+    /// rows in different partitions may share a handle.
     #[serde(rename = "global_index_version", skip_serializing_if = "is_zero")]
     pub version: u8,
 }
@@ -21,14 +23,15 @@ fn is_zero(version: &u8) -> bool {
 }
 
 impl IndexInfo {
-    /// Has it the rows of all partitions?
+    /// Returns whether the index spans all partitions.
     pub fn is_global(&self) -> bool {
         self.global.given
     }
 }
 
 impl TableInfo {
-    /// The tables that keys of an index speak of: as of the rows, but of an index over all partitions this one.
+    /// Returns the table ids that prefix the keys of `index`: the table's own id for a global index, and the
+    /// physical ids otherwise.
     pub fn ids_of_index(&self, index: &IndexInfo) -> Vec<TableId> {
         match index.is_global() {
             true => vec![self.id],
@@ -36,7 +39,8 @@ impl TableInfo {
         }
     }
 
-    /// All that keys of the table speak of, whatever indexes it has or had.
+    /// Returns every table id that can prefix this table's keys, including the keys of current and former
+    /// global indexes.
     pub fn ids_in_keys(&self) -> Vec<TableId> {
         let own = self.partition.is_some().then_some(self.id);
         own.into_iter().chain(self.physical_ids()).collect()

@@ -6,41 +6,43 @@ use serde::{Deserialize, Serialize};
 
 use super::{ColumnId, ColumnInfo, IndexId, IndexInfo, TableInfo};
 
-/// A dropped index that writers go on with. Nobody reads it, it has no name to anyone, and it forbids nothing: so it can be there
-/// again, or go for good, in one schema version.
+/// A dropped index that DML still maintains during the undo window. Queries do not use it, its name is free,
+/// and it enforces no uniqueness. It can therefore be restored, or removed permanently, in one schema
+/// version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeptIndex {
-    /// As it was, but for its state.
+    /// The index's definition before the drop, apart from its state.
     pub index: IndexInfo,
-    /// The job that dropped it.
+    /// The id of the job that dropped the index.
     pub job: i64,
-    /// When it goes for good, in milliseconds since 1970 of the store's time.
+    /// The end of the undo window, in milliseconds since the Unix epoch according to the store's clock.
     pub until_ms: u64,
 }
 
 /// A dropped column whose values are retained. An update copies the value from the old row, and an insert stores `fill`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeptColumn {
-    /// Its definition before the drop.
+    /// The column's definition before the drop.
     pub column: ColumnInfo,
     /// The default's value at the time of the drop, in the form of `ColumnInfo::origin_default`.
     pub fill: Option<String>,
-    /// The job that dropped it.
+    /// The id of the job that dropped the column.
     pub job: i64,
-    /// The end of the undo window, in milliseconds since 1970 of the store's time.
+    /// The end of the undo window, in milliseconds since the Unix epoch according to the store's clock.
     pub until_ms: u64,
 }
 
-/// The jobs of a table that cannot be undone any more, by their ids.
+/// The ids of a table's DDL jobs that can no longer be undone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undone {
-    /// All before this one.
+    /// The watermark: no job with a lower id can be undone.
     before: i64,
     jobs: BTreeSet<i64>,
 }
 
 impl Undone {
-    /// Of more the oldest is forgotten, and none before it is undone.
+    /// The maximum number of ids stored individually. Beyond that, the oldest id is dropped and the `before`
+    /// watermark moves past it.
     const MAX_JOBS: usize = 64;
 
     pub fn all_before(job: i64) -> Self {
@@ -76,7 +78,7 @@ impl TableInfo {
         self.kept_indexes.iter().find(|kept| kept.index.id == id)
     }
 
-    /// Those that it has a name for, and those kept.
+    /// Returns the table's indexes, including dropped indexes that are retained for undo.
     pub(super) fn all_indexes(&self) -> impl Iterator<Item = &IndexInfo> {
         let kept = self.kept_indexes.iter().map(|kept| &kept.index);
         self.indexes.iter().chain(kept)

@@ -1,6 +1,8 @@
-//! What keeps this program from using a table: features that TiDB, or a newer program, has given it, and rows that do not
-//! parse. Such a table is listed, and every use of it refused: taken for an ordinary one, its rows would be read and written
-//! where nobody else looks for them.
+//! Detects tables that this version cannot use, because TiDB or a newer Ilmenite gave them an unsupported
+//! feature or because their definition does not parse.
+//!
+//! Such a table is still listed, but every use of it is refused. Treating it as an ordinary table would read
+//! and write its rows under keys where other software does not expect them.
 
 use std::sync::Arc;
 
@@ -8,26 +10,28 @@ use serde_json::Value;
 
 use super::{IndexInfo, Name, SchemaState, TableId, TableInfo, UnknownFields};
 
-/// How far a feature reaches that this program does not have.
+/// The extent to which an unsupported feature affects a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
-    /// Rows and entries are where they always are; but who writes must do something more.
+    /// Rows and index entries have the usual layout, but writers must do extra work that this version does
+    /// not implement.
     Use,
-    /// Rows or entries are elsewhere, or look otherwise.
+    /// Rows or index entries have a different location or encoding.
     Data,
-    /// Nothing is known of the table.
+    /// The table's definition is unreadable.
     Everything,
 }
 
-/// Why a table is not to be used.
+/// The reason why a table cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Obstacle {
-    /// Completes "use of table 't': ".
+    /// The explanation that follows "use of table 't': " in the error message.
     pub why: Arc<str>,
     pub reach: Reach,
 }
 
-/// A field that this program does not know: with whom it has to do (`None`: with nobody here), and what people call it.
+/// A TiDB JSON field that Ilmenite does not implement: its name, its impact (`None` if harmless), and a
+/// description for error messages.
 type Known = (&'static str, Option<Reach>, &'static str);
 
 const OF_TABLE: &[Known] = &[
@@ -69,7 +73,8 @@ const OF_TABLE: &[Known] = &[
     ),
 ];
 
-/// All others are of partitions that TiDB is changing.
+/// The harmless partitioning fields. All other unknown fields describe a partition change that TiDB is
+/// running.
 const OF_PARTITIONS: &[Known] = &[("states", None, ""), ("interval", None, "")];
 
 const OF_COLUMN: &[Known] = &[
@@ -96,10 +101,10 @@ const OF_INDEX: &[Known] = &[
     ("full_text_index", Some(Reach::Data), "a full-text index"),
 ];
 
-/// TiDB's numbers of index types that are ordinary indexes in the store: none said, BTREE, HASH.
+/// TiDB's index type numbers that are stored as ordinary indexes: unspecified, BTREE and HASH.
 const ORDINARY_INDEX_TYPES: [u64; 3] = [0, 1, 2];
 
-/// Of the keys of indexes over all partitions.
+/// The newest supported key format version of global indexes.
 const MAX_GLOBAL_VERSION: u8 = 1;
 
 const OF_INDEX_COLUMN: &[Known] = &[(
@@ -108,10 +113,11 @@ const OF_INDEX_COLUMN: &[Known] = &[(
     "an index on a column that TiDB is changing",
 )];
 
-/// From this version on TiDB counts AUTO_INCREMENT values of AUTO_ID_CACHE 1 by themselves, where we do not look.
+/// The TiDB table version from which AUTO_ID_CACHE 1 uses a separate AUTO_INCREMENT counter, which Ilmenite
+/// does not read.
 const SEPARATE_AUTO_IDS: u64 = 5;
 
-/// As Go writes what was not set.
+/// Returns whether `value` is a Go zero value, which means that the field is unset.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -145,14 +151,15 @@ impl Obstacle {
         }
     }
 
-    /// The tables that they refer to do not know of them.
+    /// Returns the reason for refusing foreign keys that TiDB created. Their parent tables lack the back
+    /// references that Ilmenite needs.
     pub(crate) fn foreign_keys_of_tidb() -> Self {
         Obstacle::feature("foreign keys that TiDB made", Reach::Use)
     }
 }
 
 impl IndexInfo {
-    /// What this program lacks to use the index.
+    /// Returns the unsupported features of this index.
     pub fn obstacles(&self) -> Vec<Obstacle> {
         let mut found = Vec::new();
         let mut unknown = self.unknown.clone();
@@ -177,7 +184,7 @@ impl IndexInfo {
 }
 
 impl TableInfo {
-    /// What this program lacks to use the table and its indexes.
+    /// Returns the unsupported features of this table and its indexes.
     pub fn obstacles(&self) -> Vec<Obstacle> {
         let mut found = Vec::new();
         obstacles_in(&self.unknown, OF_TABLE, &mut found);
@@ -202,7 +209,8 @@ impl TableInfo {
         found
     }
 
-    /// In place of one whose row cannot be read. `name`: as far as that could be.
+    /// Returns a placeholder for a table whose definition is unreadable. `name` is the table's name, if that
+    /// much could be parsed.
     pub(crate) fn unreadable(id: TableId, name: Option<Name>, why: &dyn std::fmt::Display) -> TableInfo {
         TableInfo {
             id,
@@ -216,19 +224,19 @@ impl TableInfo {
         }
     }
 
-    /// Is not even its name known?
+    /// Returns whether the definition is unreadable and even the table's name is unknown.
     pub(crate) fn is_nameless(&self) -> bool {
         self.is_unreadable() && self.name == name_in_place(self.id)
     }
 
-    /// Is nothing known of it but that it is there?
+    /// Returns whether this is a placeholder for a table whose definition is unreadable.
     pub fn is_unreadable(&self) -> bool {
         let obstacle = self.obstacle.as_ref();
         obstacle.is_some_and(|obstacle| obstacle.reach == Reach::Everything)
     }
 }
 
-/// What a table is called whose name cannot be read.
+/// Returns the placeholder name for a table whose name is unreadable.
 fn name_in_place(id: TableId) -> Name {
     Name::new(format!("table-{id}"))
 }

@@ -1,4 +1,5 @@
-//! How the rows of a table are divided: to the keys each partition is a table of its own.
+//! Defines the stored form of table partitioning. In the key space, each partition is a separate physical
+//! table.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -7,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Name, TableId, TableInfo, UnknownFields, null_as_empty};
 
-/// What decides where a row belongs. The numbers are TiDB's.
+/// The partitioning method. The numeric values match TiDB's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]
@@ -51,20 +52,21 @@ impl From<PartitionKind> for u8 {
 pub struct PartitionInfo {
     #[serde(rename = "type")]
     pub kind: PartitionKind,
-    /// Over the table's columns, in a text that reads the same under every `sql_mode`; empty where columns decide themselves.
+    /// The partitioning expression, as SQL text that parses the same under every `sql_mode`. It is empty if
+    /// the table is partitioned directly by `columns`.
     #[serde(rename = "expr")]
     pub expression: String,
-    /// Of KEY, and of the COLUMNS forms of RANGE and LIST.
+    /// The partitioning columns for KEY, RANGE COLUMNS and LIST COLUMNS.
     #[serde(default, deserialize_with = "null_as_empty")]
     pub columns: Vec<Name>,
     pub enable: bool,
-    /// `KEY ()`: the primary key's columns.
+    /// Whether the table was declared with `KEY ()`, which partitions by the primary key's columns.
     #[serde(default)]
     pub is_empty_columns: bool,
     #[serde(default, deserialize_with = "null_as_empty")]
     pub definitions: Vec<PartitionDefinition>,
     pub num: u64,
-    /// One of them was a table: rows of two may have the same row id.
+    /// Whether EXCHANGE PARTITION has been used, so that rows in different partitions may share a row id.
     #[serde(
         rename = "ilmenite_exchanged",
         default,
@@ -77,7 +79,8 @@ pub struct PartitionInfo {
     pub unknown: UnknownFields,
 }
 
-/// A table that once had partitions says so.
+/// Deserializes the partitioning scheme, treating a disabled scheme (`enable` is false) as absent. A table
+/// that is no longer partitioned may still store one.
 pub(super) fn unless_off<'de, D: Deserializer<'de>>(
     input: D,
 ) -> Result<Option<Box<PartitionInfo>>, D::Error> {
@@ -94,13 +97,14 @@ impl PartitionInfo {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PartitionDefinition {
-    /// What the keys of its rows and entries have for a table's id.
+    /// The partition's physical table id, which prefixes its row and index keys.
     pub id: TableId,
     pub name: Name,
-    /// Of RANGE: as SQL writes them, `MAXVALUE` among them.
+    /// The upper bounds of a RANGE partition, as SQL literals or `MAXVALUE`.
     #[serde(default, deserialize_with = "null_as_empty")]
     pub less_than: Vec<String>,
-    /// Of LIST: a list for each combination of values, `NULL` among them; `DEFAULT` alone for all that no partition names.
+    /// The value tuples of a LIST partition, which may contain `NULL`. A tuple of just `DEFAULT` matches all
+    /// values that no partition lists.
     #[serde(default, deserialize_with = "null_as_empty")]
     pub in_values: Vec<Vec<String>>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -110,7 +114,7 @@ pub struct PartitionDefinition {
 }
 
 impl PartitionDefinition {
-    /// Without an id and without values.
+    /// Creates a partition definition with no id and no bounds yet.
     pub fn named(name: impl Into<String>) -> Self {
         PartitionDefinition {
             id: 0,
@@ -122,13 +126,14 @@ impl PartitionDefinition {
         }
     }
 
-    /// Of LIST: has it the rows whose values no partition names?
+    /// Returns whether this is the DEFAULT partition of a LIST-partitioned table.
     pub fn takes_others(&self) -> bool {
         self.in_values.iter().any(|tuple| tuple == &["DEFAULT"])
     }
 }
 
-/// What others make of the partitions, once for a version of the table. A copy, which may be about to change, has none.
+/// A cache for the compiled form of the partitioning scheme, which higher layers build once per table
+/// version. A clone starts empty, because the cloned definition may be about to change.
 #[derive(Default)]
 pub struct Compiled(OnceLock<Arc<dyn Any + Send + Sync>>);
 
@@ -143,7 +148,7 @@ impl Compiled {
             return Ok(known);
         }
         let made = Arc::new(make()?);
-        // Whoever was faster made the same.
+        // If another thread filled the cache first, its value is equivalent.
         let _ = self.0.set(made.clone());
         Ok(made)
     }
@@ -168,7 +173,8 @@ impl std::fmt::Debug for Compiled {
 }
 
 impl TableInfo {
-    /// The tables that keys speak of: this one, or its partitions.
+    /// Returns the ids that prefix the table's row keys: its partitions' ids, or its own id if it is
+    /// unpartitioned.
     pub fn physical_ids(&self) -> impl Iterator<Item = TableId> {
         let own = self.partition.is_none().then_some(self.id);
         let partitions = self.partition.iter().flat_map(|of| &of.definitions);

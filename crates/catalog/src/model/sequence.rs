@@ -1,15 +1,16 @@
-//! What a sequence is: TiDB's JSON.
+//! Defines the stored form of sequences, in TiDB's JSON format, and computes their values.
 
 use serde::{Deserialize, Serialize};
 
 use super::UnknownFields;
 
-/// How its values follow one another. They begin at `first`; a cycle after that begins at the far end.
+/// The definition of a sequence. Values start at `first`. Later cycles start at `min` for an ascending
+/// sequence, and at `max` for a descending one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceInfo {
     #[serde(rename = "sequence_start")]
     pub start: i64,
-    /// Nodes take several values at once.
+    /// Whether nodes reserve values in batches.
     #[serde(rename = "sequence_cache")]
     pub cache: bool,
     #[serde(rename = "sequence_cycle")]
@@ -18,18 +19,19 @@ pub struct SequenceInfo {
     pub min: i64,
     #[serde(rename = "sequence_max_value")]
     pub max: i64,
-    /// Not 0.
+    /// The step between values. It is never 0.
     #[serde(rename = "sequence_increment")]
     pub increment: i64,
-    /// How many.
+    /// The number of values in one batch.
     #[serde(rename = "sequence_cache_value")]
     pub cache_size: i64,
     #[serde(rename = "sequence_comment", default)]
     pub comment: String,
-    /// Ours: what counts the values given out. ALTER SEQUENCE begins another, so that what nodes hold of the one before is void.
+    /// The id of the counter of reserved values (specific to Ilmenite). ALTER SEQUENCE creates a new counter,
+    /// which invalidates the batches that nodes have cached.
     #[serde(rename = "ilmenite_counter", default)]
     pub counter: i64,
-    /// Ours: what it gives when that begins.
+    /// The first value that the current counter produces (specific to Ilmenite).
     #[serde(rename = "ilmenite_first", default)]
     pub first: i64,
     #[serde(flatten)]
@@ -37,24 +39,25 @@ pub struct SequenceInfo {
 }
 
 impl SequenceInfo {
-    /// How many values there are from `first` on before the end.
+    /// Returns the number of values from `first` to the end of the sequence's range.
     fn count_from(&self, first: i64) -> u64 {
         let last = if self.increment > 0 { self.max } else { self.min };
         u64::try_from(self.steps(first, last) + 1).unwrap_or(0)
     }
 
-    /// Whole increments from `from` to `to`, rounded down: negative as soon as `from` lies past `to`.
+    /// Returns the number of whole increments from `from` to `to`, rounded down. The result is negative if
+    /// `from` is past `to`.
     fn steps(&self, from: i64, to: i64) -> i128 {
         let increment = i128::from(self.increment);
         ((i128::from(to) - i128::from(from)) * increment.signum()).div_euclid(increment.abs())
     }
 
-    /// Where cycles after the first begin.
+    /// Returns the value at which every cycle after the first starts.
     fn again(&self) -> i64 {
         if self.increment > 0 { self.min } else { self.max }
     }
 
-    /// How many values it ever gives.
+    /// Returns the total number of values that the sequence can produce.
     pub fn count(&self) -> u64 {
         match self.cycle {
             true => i64::MAX as u64,
@@ -62,7 +65,8 @@ impl SequenceInfo {
         }
     }
 
-    /// The first value, and the number before it, of the cycle that the `number`th value, from 1, is in.
+    /// Finds the cycle that contains the value with ordinal `number`, counted from 1. Returns the cycle's
+    /// first value and the number of values before the cycle.
     fn cycle_of(&self, number: u64) -> (i64, u64) {
         let first = self.count_from(self.first);
         if number <= first {
@@ -72,14 +76,15 @@ impl SequenceInfo {
         (self.again(), first + (number - first - 1) / each * each)
     }
 
-    /// The `number`th value, from 1.
+    /// Returns the value with ordinal `number`, counted from 1.
     pub fn value(&self, number: u64) -> i64 {
         let (first, before) = self.cycle_of(number);
         let steps = i128::from(number - before - 1);
         (i128::from(first) + steps * i128::from(self.increment)) as i64
     }
 
-    /// How many values there are up to and including `value`, where `last` was the number of the last one; `None`: it is behind that.
+    /// Returns the ordinal of the last value that is not past `value`, within the cycle of ordinal `last`.
+    /// Returns `None` if that ordinal is lower than `last`.
     pub fn number_at(&self, value: i64, last: u64) -> Option<u64> {
         let (first, before) = self.cycle_of(last.max(1));
         let number = u64::try_from(i128::from(before) + self.steps(first, value) + 1).ok()?;
@@ -123,7 +128,7 @@ mod tests {
     fn a_value_that_is_set_is_found_in_its_cycle() {
         let up = sequence(5, 3, 1, 10);
         assert_eq!(up.number_at(8, 1), Some(2));
-        // Between two: the next is behind it.
+        // A value between two steps rounds down, so the next value comes after it.
         assert_eq!(up.number_at(9, 1), Some(2));
         assert_eq!(up.number_at(5, 2), None);
         assert_eq!(up.number_at(7, 3), Some(5));

@@ -1,4 +1,5 @@
-//! `temp_table_type`, of which 1 is all that the schema has: tables whose rows are their transaction's.
+//! Serializes TiDB's `temp_table_type` field as a boolean. The only type stored in the schema is 1, a global
+//! temporary table.
 
 use serde::{Deserialize, Deserializer, Serializer};
 

@@ -1,4 +1,5 @@
-//! What a view is besides the names and types of its columns: TiDB's JSON.
+//! Defines the stored form of views, in TiDB's JSON format. A view's column names and types are in its
+//! `TableInfo`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ macro_rules! numbered {
         pub enum $name { $($variant = $number),* }
 
         impl $name {
-            /// As SQL names it.
+            /// Returns the SQL keyword.
             pub fn as_str(self) -> &'static str {
                 match self { $($name::$variant => $text),* }
             }
@@ -38,21 +39,21 @@ macro_rules! numbered {
 }
 
 numbered! {
-    /// How its rows are made where a query names it.
+    /// The view's ALGORITHM, which determines how the view is evaluated inside a query.
     ViewAlgorithm { Undefined = 0 "UNDEFINED", Merge = 1 "MERGE", TempTable = 2 "TEMPTABLE" }
 }
 
 numbered! {
-    /// Whose rights count for what it reads.
+    /// The view's SQL SECURITY, which determines whose privileges apply to the tables that it reads.
     ViewSecurity { Definer = 0 "DEFINER", Invoker = 1 "INVOKER" }
 }
 
 numbered! {
-    /// Whether rows that it does not show may be written through it.
+    /// The view's CHECK OPTION, which determines whether rows outside the view may be written through it.
     ViewCheck { None = 0 "NONE", Local = 1 "LOCAL", Cascaded = 2 "CASCADED" }
 }
 
-/// An account.
+/// The account named as a view's DEFINER.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definer {
     #[serde(rename = "Username")]
@@ -71,18 +72,19 @@ pub struct ViewInfo {
     pub definer: Definer,
     #[serde(rename = "view_security")]
     pub security: ViewSecurity,
-    /// Its query. Tables without a database are in the view's own, and there is no `*`.
+    /// The view's query, with `*` expanded. Unqualified table names refer to the view's own database.
     #[serde(rename = "view_select")]
     pub select: String,
     #[serde(rename = "view_checkoption")]
     pub check: ViewCheck,
     #[serde(rename = "view_cols", default, deserialize_with = "null_as_empty")]
     pub columns: Vec<Name>,
-    /// The bits of `sql_mode` that its text is to be read by.
+    /// The `sql_mode` bits with which the query must be parsed.
     #[serde(rename = "ilmenite_sql_mode", default)]
     pub sql_mode: u64,
-    /// The columns that the tables it reads had when it was made, by `database.table`, all in lower case. Only these are meant by
-    /// names without a table, and by NATURAL: a column that is added later changes nothing.
+    /// The columns that each referenced table had when the view was created, keyed by `database.table`, all
+    /// in lower case. Unqualified column names and NATURAL joins resolve only to these columns, so adding a
+    /// column later does not change the view.
     #[serde(
         rename = "ilmenite_known_columns",
         default,

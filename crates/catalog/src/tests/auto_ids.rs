@@ -60,7 +60,7 @@ async fn and_not_after_a_restart_either() {
     drop(node);
     let TestStore { store, dir } = t;
     store.close().await.unwrap();
-    // Background tasks let go of it at their next step.
+    // Background tasks release the store in their next round.
     eventually("the store is free", async || Arc::strong_count(&store) == 1).await;
     drop(store);
     let store = Arc::new(EmbeddedStore::open(dir.path().join("db"), options()).unwrap());
@@ -81,10 +81,10 @@ async fn increments_offsets_and_large_requests() {
     let node = t.only_node("increments").await;
     let (id, _) = create_table(&node, "t").await;
     let ids = node.auto_id(id, Counter::AutoIncrement);
-    assert_eq!(ids.alloc(3, 10, 5).await.unwrap(), 5); // 5, 15, 25
+    assert_eq!(ids.alloc(3, 10, 5).await.unwrap(), 5); // Allocates 5, 15 and 25.
     assert_eq!(ids.alloc(1, 10, 5).await.unwrap(), 35);
     assert_eq!(ids.alloc(1, 1, 1).await.unwrap(), 36);
-    // More than a batch, in one piece, right behind.
+    // A request larger than a batch gets one contiguous range, with no gap before it.
     assert_eq!(ids.alloc(3 * AUTO_ID_BATCH, 1, 1).await.unwrap(), 37);
     assert_eq!(ids.alloc(1, 1, 1).await.unwrap(), 37 + 3 * AUTO_ID_BATCH);
     assert_eq!(ids.alloc(0, 0, 0).await.unwrap(), 38 + 3 * AUTO_ID_BATCH);
@@ -108,7 +108,7 @@ async fn ids_chosen_by_others() {
     assert_eq!(a.alloc(1, 1, 1).await.unwrap(), 102);
     a.rebase(1_000_000).await.unwrap();
     assert_eq!(a.alloc(1, 1, 1).await.unwrap(), 1_000_001);
-    // The other node, too, is beyond what the first one was told and has taken, and nothing is left out.
+    // The second node also continues after the first node's explicit and generated ids, with no gap.
     b.rebase(1_000_000).await.unwrap();
     assert_eq!(b.alloc(1, 1, 1).await.unwrap(), 1_000_002);
     a.rebase(i64::MAX as u64 - 2).await.unwrap();
@@ -119,7 +119,8 @@ async fn ids_chosen_by_others() {
     assert!(matches!(b.rebase(7).await, Ok(())));
 }
 
-/// Two nodes take turns, and each other's choice is behind what the next one gets.
+/// Two nodes alternate between generating ids and inserting explicit ids. Each generated id must exceed all
+/// earlier ids.
 #[tokio::test]
 async fn no_id_is_one_that_was_chosen_on_another_node() {
     let t = TestStore::new();
@@ -138,16 +139,16 @@ async fn no_id_is_one_that_was_chosen_on_another_node() {
             );
             used.insert(given);
         }
-        // The next one, and now and then one further on.
+        // Choose the next id, and occasionally one further ahead.
         let chosen = used.last().unwrap() + 1 + round % 7 / 6 * 10;
         chooser.rebase_auto_id(id, chosen).await.unwrap();
         used.insert(chosen);
-        // One that is long behind.
+        // An explicit id far below the counter has no effect.
         giver.rebase_auto_id(id, 1).await.unwrap();
     }
 }
 
-/// Those that wait together get theirs together, and what one that was given up would have had is nobody's.
+/// Concurrent requests share one reservation, and ids reserved for a cancelled request are discarded.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_that_wait_for_ids_are_served_at_once() {
     let t = TestStore::new();
@@ -175,7 +176,8 @@ async fn many_that_wait_for_ids_are_served_at_once() {
     }
     let greatest = *given.last().unwrap();
     assert!(greatest < 200, "{greatest}");
-    // Chosen elsewhere: whatever the crowd has left behind is not given any more.
+    // After an explicit id on another node, ids left over from the concurrent requests must not be handed
+    // out.
     let next = nodes[1].alloc_auto_ids(id, 1, 1, 1).await.unwrap();
     nodes[1].rebase_auto_id(id, next + 1).await.unwrap();
     assert_eq!(nodes[0].alloc_auto_ids(id, 1, 1, 1).await.unwrap(), next + 2);
@@ -205,7 +207,7 @@ async fn a_table_that_moves_takes_its_counter_along() {
     };
     meta.bump_schema_version(diff).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
-    // The node does not know yet; more than it has left, so it must ask the store.
+    // The node has not seen the move yet. The request exceeds its cached ids, so it must go to the store.
     let next = node
         .auto_id(id, Counter::AutoIncrement)
         .alloc(AUTO_ID_BATCH, 1, 1)
@@ -256,7 +258,7 @@ async fn an_increment_of_the_counter_by_a_statement_is_seen() {
     let (id, _) = create_table(&nodes[0], "t").await;
     nodes[1].refresh().await.unwrap();
     assert_eq!(nodes[1].alloc_auto_ids(id, 1, 1, 1).await.unwrap(), 1);
-    // ALTER TABLE … AUTO_INCREMENT = 100000, on whichever node.
+    // Simulate ALTER TABLE … AUTO_INCREMENT = 100000 on any node.
     let schema = nodes[0].view().schema_of(id).unwrap().id;
     let mut txn = begin(&t.store).await;
     let mut meta = Meta::new(&mut txn);
@@ -292,22 +294,24 @@ async fn the_store_is_not_asked_about_ids_that_its_counter_is_known_to_have_pass
         node.rebase_auto_id(id, chosen).await.unwrap();
         node.next_auto_id(id).await.unwrap()
     };
-    // As after a restart.
+    // The node has no cached batch, as after a restart.
     set_counter(1000, false).await;
     assert_eq!(next_behind(5).await, 1001);
-    // Lowered behind the node's back, the counter shows whether it is asked.
+    // Lower the counter without telling the node. The counter then reveals whether the node accesses the
+    // store.
     set_counter(10, false).await;
     assert_eq!(next_behind(1000).await, 11);
     assert_eq!(next_behind(1001).await, 1002);
-    // The counter has passed the last id of a batch, too, but the node must not give it out.
+    // The store's counter already covers the batch's last id, but the node must not hand out that id after it
+    // was used explicitly.
     let last = 1001 + AUTO_ID_BATCH;
     assert_eq!(next_behind(last).await, last + 1);
-    // ALTER TABLE … AUTO_INCREMENT = 11: what was known holds no more.
+    // ALTER TABLE … AUTO_INCREMENT = 11 invalidates the node's cached counter value.
     set_counter(10, true).await;
     assert_eq!(next_behind(500).await, 501);
 }
 
-/// A table whose ids are of this type.
+/// Creates a table whose AUTO_INCREMENT column has the given type.
 async fn create_table_of(node: &Catalog, name: &str, tp: TypeCode, unsigned: bool) -> TableId {
     let schema = node.view().schema("test").unwrap().id;
     let mut txn = begin(node.store()).await;
@@ -341,14 +345,14 @@ async fn ids_fit_the_type_of_their_column() {
     for (at, (tp, unsigned, greatest)) in types.into_iter().enumerate() {
         let id = create_table_of(&nodes[0], &format!("s{at}"), tp, unsigned).await;
         nodes[1].refresh().await.unwrap();
-        // Neither a second node nor one that is started anew leaves a hole that a small type would feel.
+        // Neither a second node nor a restarted node may leave a gap that is large for the column's type.
         assert_eq!(nodes[0].alloc_auto_ids(id, 1, 1, 1).await.unwrap(), 1);
         let other = nodes[1].alloc_auto_ids(id, 1, 1, 1).await.unwrap();
         assert!(other <= 2 + greatest / 4096, "{tp:?}: {other}");
         nodes[0].rebase_auto_id(id, greatest - 1).await.unwrap();
         assert_eq!(nodes[0].alloc_auto_ids(id, 1, 1, 1).await.unwrap(), greatest);
         for node in &nodes {
-            // What a node has reserved it may still give out.
+            // A node may still hand out the ids that it has reserved.
             let error = loop {
                 match node.alloc_auto_ids(id, 1, 1, 1).await {
                     Ok(given) => assert!(given < greatest, "{tp:?}: {given}"),
@@ -356,7 +360,7 @@ async fn ids_fit_the_type_of_their_column() {
                 }
             };
             assert!(matches!(error, Error::Exhausted), "{tp:?}");
-            // The rows' own numbers go on.
+            // Hidden row ids are not exhausted.
             node.alloc_row_ids(id, 1).await.unwrap();
         }
     }
@@ -368,7 +372,8 @@ async fn row_ids_begin_behind_those_of_the_counter_they_once_shared() {
     let node = t.node("shared").await;
     let id = create_table_of(&node, "t", TypeCode::Long, false).await;
     let schema = node.view().schema_of(id).unwrap().id;
-    // An older program gave out row ids up to here; then ALTER TABLE … AUTO_INCREMENT = 3 came, before any other.
+    // An older version allocated row ids up to 8000 from the shared counter. The first operation after the
+    // upgrade is ALTER TABLE … AUTO_INCREMENT = 3.
     let mut txn = begin(&t.store).await;
     let mut meta = Meta::new(&mut txn);
     meta.put_counter(auto_id_key(schema, id), 8000).unwrap();

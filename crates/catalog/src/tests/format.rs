@@ -7,7 +7,7 @@ use super::*;
 use crate::bootstrap::bootstrap;
 use crate::format::{UPGRADES, Upgrade, newest, upgrade};
 
-/// A row of some kind, to be upgraded.
+/// The key of a sample row that the test upgrade steps modify.
 const ROW: &[u8] = b"i/of_tests";
 
 async fn get(store: &StoreRef, key: &'static [u8]) -> String {
@@ -22,7 +22,7 @@ async fn put(store: &StoreRef, key: &'static [u8], value: &'static str) {
     txn.commit(CommitOptions::default()).await.unwrap();
 }
 
-/// Appends the format's number to the row, unless it is there.
+/// Appends the format number to the sample row, unless the row already contains it.
 fn append<'a>(store: &'a StoreRef, format: &'static str) -> futures::future::BoxFuture<'a, Result<()>> {
     async move {
         run_txn(store, CommitOptions::default(), |txn| {
@@ -60,12 +60,12 @@ async fn an_older_store_is_upgraded_step_by_step_and_once() {
     let t = TestStore::new();
     bootstrap(&t.store).await.unwrap();
     put(&t.store, ROW, "1").await;
-    // As 0.1.0 wrote it.
+    // This is the bootstrap row as release 0.1.0 wrote it.
     put(&t.store, keys::BOOTSTRAP, "1").await;
     upgrade(&t.store, &STEPS[..1], &[]).await.unwrap();
     assert_eq!(get(&t.store, ROW).await, "12");
     assert_eq!(get(&t.store, keys::BOOTSTRAP).await, format!("2 {PROGRAM}"));
-    // Two nodes at once, and once more.
+    // Upgrade from two nodes concurrently, and then once more.
     let both = futures::join!(upgrade(&t.store, STEPS, &[]), upgrade(&t.store, STEPS, &[]));
     both.0.unwrap();
     both.1.unwrap();
@@ -80,7 +80,7 @@ async fn nothing_is_upgraded_while_others_run() {
     bootstrap(&t.store).await.unwrap();
     put(&t.store, ROW, "1").await;
     let running = ["one:4000".to_owned(), "two:4000".to_owned()];
-    // Nothing to do: they may run.
+    // Other nodes may be running if no upgrade is needed.
     upgrade(&t.store, UPGRADES, &running).await.unwrap();
     put(&t.store, keys::BOOTSTRAP, "1").await;
     let error = upgrade(&t.store, STEPS, &running).await.unwrap_err();
@@ -89,7 +89,7 @@ async fn nothing_is_upgraded_while_others_run() {
     assert_eq!(get(&t.store, ROW).await, "1");
 }
 
-/// The node does not open, and leaves everything as it is.
+/// A node must refuse to start on a store with a newer format, and must leave the store unchanged.
 #[tokio::test]
 async fn a_newer_store_is_refused_with_the_program_to_use() {
     let t = TestStore::new();
@@ -135,7 +135,7 @@ async fn locks_of_format_2_hold_and_its_questions_go() {
         holders: vec![LockHolder::Job(9)],
         writers_gone: true,
     };
-    // The second time as after a death between the step and the new number.
+    // The second round simulates a crash between the upgrade step and the write of the new format number.
     for name in ["upgrades", "upgrades-again"] {
         put(&t.store, keys::BOOTSTRAP, "2 0.1.0").await;
         let node = t.node(name).await;

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Locks tables as a job's step would; no mode: lets go of them.
+/// Locks tables as a DDL job step would. A mode of `None` unlocks the table.
 async fn lock(node: &Catalog, holder: &LockHolder, tables: &[(TableId, Option<LockMode>)]) -> SchemaVersion {
     let mut txn = begin(node.store()).await;
     let mut meta = Meta::new(&mut txn);
@@ -51,7 +51,8 @@ async fn who_comes_after_a_lock_waits_but_not_who_is_waited_for() {
     .await;
     assert!(matches!(after.pin(&node.view(), a, false), Pinned::Locked));
     assert!(matches!(before.pin(&node.view(), a, true), Pinned::As(_)));
-    // The job waits for it in any case, so it may have the other table, too, and is waited for there.
+    // The job already waits for this transaction, so the transaction may also use the other table. It then
+    // blocks the job there too.
     assert!(matches!(before.pin(&node.view(), b, true), Pinned::As(_)));
     assert_eq!(who_is_in_the_way(&node, &[b], version), [1]);
     before.clear();

@@ -29,7 +29,7 @@ async fn what_is_written_is_read_back() {
     assert_eq!(meta.schema(10).await.unwrap(), Some(schema.clone()));
     assert_eq!(meta.schemas().await.unwrap(), [schema]);
     assert_eq!(meta.table(10, 11).await.unwrap(), Some(orders.clone()));
-    // The counter beside it is not taken for a table.
+    // The counter stored in the same hash is not mistaken for a table.
     assert_eq!(meta.tables(10).await.unwrap(), [orders.clone()]);
     assert_eq!(meta.tables(1).await.unwrap(), []);
 
@@ -44,7 +44,7 @@ async fn what_is_written_is_read_back() {
     assert_eq!(meta.auto_id(10, 11).await.unwrap(), 0);
     assert_eq!(meta.read().schemas().await.unwrap(), []);
     assert_eq!(meta.read().table(10, 11).await.unwrap(), None);
-    // As it was then.
+    // An older snapshot still contains the table.
     assert_eq!(
         MetaReader::at(&t.store, ts).table(10, 11).await.unwrap(),
         Some(orders)
@@ -58,7 +58,7 @@ async fn json_has_tidbs_names() {
     assert_eq!(json["index_info"][0]["idx_name"]["L"], "i1");
     assert_eq!(json["index_info"][0]["state"], 5);
     assert_eq!(json["cols"][0]["type"]["Tp"], 8);
-    // What TiDB writes, with lists that are null, is read.
+    // A diff written by TiDB, with `null` for empty lists, is readable.
     let diff: SchemaDiff = serde_json::from_str(
         r#"{"version":7,"type":7,"schema_id":1,"table_id":2,"old_table_id":0,"old_schema_id":0,
             "regenerate_schema_map":false,"affected_options":null}"#,
@@ -69,7 +69,8 @@ async fn json_has_tidbs_names() {
         ..of_table(7, 1, 2)
     };
     assert_eq!(diff, expected);
-    // An index stored before it was known since when it can be read, and when strings were in entries twice.
+    // An index stored by an older version lacks `readable_since` and `value_version`. Its entries used the
+    // old encoding, which stored strings twice.
     let mut old = serde_json::to_value(index(1, "i", 1)).unwrap();
     for field in ["ilmenite_readable_since", "ilmenite_value_version"] {
         old.as_object_mut().unwrap().remove(field).unwrap();
@@ -103,7 +104,7 @@ async fn global_ids_and_versions_are_never_given_twice() {
     let of_b = Meta::new(&mut b).alloc_global_ids(3).await.unwrap();
     assert_eq!((of_a, of_b), (1, 1));
     a.commit(CommitOptions::default()).await.unwrap();
-    // The one that would give the same ids out again is refused.
+    // The second transaction would allocate the same ids, so its commit is refused.
     let refused = b.commit(CommitOptions::default()).await.unwrap_err();
     assert!(matches!(refused, StoreError::WriteConflict { .. }));
     assert_eq!(Error::from(refused).class(), ErrorClass::Transient);
@@ -170,7 +171,7 @@ async fn a_damaged_row_is_an_error_and_not_an_empty_result() {
 #[tokio::test]
 async fn what_this_program_does_not_know_survives_a_rewrite() {
     let t = TestStore::new();
-    // What TiDB and later programs write beside our fields, at every level.
+    // Add unknown fields at every level, as TiDB or a newer version would.
     let mut json = serde_json::to_value(table(11, "Orders")).unwrap();
     for place in ["", "/cols/0", "/index_info/1", "/index_info/1/idx_cols/0"] {
         let fields = json.pointer_mut(place).unwrap().as_object_mut().unwrap();
@@ -236,12 +237,12 @@ fn a_list_that_is_null_is_empty_and_so_is_one_that_is_absent() {
         clear(&mut json, "", "index_info");
         let table: TableInfo = serde_json::from_value(json).unwrap();
         assert!(table.indexes.is_empty());
-        // As though they had been there: nothing of them is left among what is not known.
+        // Null and absent lists are consumed as known fields, so nothing is left in `unknown`.
         assert!(table.unknown.is_empty());
     }
 }
 
-/// What is copied from a table, or saved of it, takes no part in the changes that it goes through.
+/// A copied or backed-up table definition must not include schema changes that are in progress.
 #[test]
 fn a_settled_table_has_nothing_under_way() {
     let before = table(7, "t");

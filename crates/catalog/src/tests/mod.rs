@@ -1,4 +1,4 @@
-//! The catalog over the embedded engine, with one node or two in one process.
+//! Tests the catalog on the embedded store, with one or more nodes in one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ mod sequences;
 mod synced;
 mod views;
 
-/// A store of its own, in a directory that goes with it.
+/// A store in a temporary directory that is deleted on drop.
 struct TestStore {
     store: StoreRef,
     dir: tempfile::TempDir,
@@ -41,7 +41,8 @@ impl TestStore {
         TestStore { store, dir }
     }
 
-    /// A node named by the test and `name`: failpoints of one test are no matter of another.
+    /// Opens a node with the address `name`. Failpoints select nodes by address, so each test that uses them
+    /// needs its own names.
     async fn node(&self, name: &str) -> Arc<Catalog> {
         self.node_with(name, Duration::from_secs(15)).await
     }
@@ -50,7 +51,7 @@ impl TestStore {
         self.open(name, lease, false).await
     }
 
-    /// One that knows that there can be no other.
+    /// Opens a node that is configured as the store's only node.
     async fn only_node(&self, name: &str) -> Arc<Catalog> {
         self.open(name, Duration::from_secs(15), true).await
     }
@@ -171,7 +172,7 @@ fn of_table(kind: u8, schema_id: SchemaId, table_id: TableId) -> SchemaDiff {
     }
 }
 
-/// As a job renames a table into another schema.
+/// Moves a table to another database, as a RENAME TABLE job does.
 async fn move_table(meta: &mut Meta<'_>, from: SchemaId, to: SchemaId, table: &TableInfo) {
     if from != to {
         meta.move_counters(from, to, table.id).await.unwrap();
@@ -188,7 +189,8 @@ async fn begin(store: &StoreRef) -> Transaction {
     Transaction::begin(store, TxnMode::Optimistic).await.unwrap()
 }
 
-/// A table in `test`, made as a job would make it. Returns its id and the version.
+/// Creates a table in the database `test`, as a DDL job would. Returns the table's id and the new schema
+/// version.
 async fn create_table(catalog: &Catalog, name: &str) -> (TableId, SchemaVersion) {
     let schema = catalog.view().schema("test").unwrap().id;
     let mut txn = begin(catalog.store()).await;
@@ -201,7 +203,8 @@ async fn create_table(catalog: &Catalog, name: &str) -> (TableId, SchemaVersion)
     (id, version)
 }
 
-/// Changes the table's comment: a step of a schema change. The node that asks for it does not load it.
+/// Simulates one schema change step by changing the table's comment. `catalog` is not refreshed to the new
+/// version.
 async fn change_table(catalog: &Catalog, id: TableId, comment: &str) -> SchemaVersion {
     let schema = catalog.view().schema_of(id).unwrap().id;
     let mut txn = begin(catalog.store()).await;
@@ -214,7 +217,7 @@ async fn change_table(catalog: &Catalog, id: TableId, comment: &str) -> SchemaVe
     version
 }
 
-/// Waits for something that must come about by itself.
+/// Polls until `done` returns true, and panics after 30 seconds.
 async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
     let began = std::time::Instant::now();
     while !done().await {

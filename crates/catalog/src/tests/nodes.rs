@@ -5,17 +5,17 @@ use parking_lot::Mutex;
 
 use super::*;
 
-/// Nodes of tests that run just now, at the failpoints they cannot get past.
+/// The (failpoint, node) pairs that are currently active, across all running tests.
 static CUT_OFF: Mutex<BTreeSet<(&str, &str)>> = Mutex::new(BTreeSet::new());
 
-/// Keeps a node from getting past a failpoint, until dropped.
+/// A guard that makes one node fail at a failpoint until the guard is dropped.
 struct CutOff {
     point: &'static str,
     node: &'static str,
 }
 
 impl CutOff {
-    /// From renewing its lease.
+    /// Prevents `node` from renewing its lease.
     fn new(node: &'static str) -> Self {
         CutOff::at("catalog::renew::before", node)
     }
@@ -92,17 +92,17 @@ async fn without_its_lease_a_node_commits_nothing() {
         t.store.timestamp().await.unwrap() > ended.plus(Duration::from_millis(700))
     })
     .await;
-    // Whatever the node believes: the store refuses what was begun under the old lease.
+    // The store refuses a commit under the expired lease, regardless of the node's own view of the lease.
     let refused = late.commit(options).await.unwrap_err();
     assert!(matches!(refused, StoreError::CommitTooLate { .. }), "{refused}");
     drop(cut);
 
     eventually("the node joins again", async || node.is_live()).await;
     assert!(node.commit_options().is_ok());
-    // The old transaction cannot go on under the new lease: others went on without it.
+    // The old transaction cannot continue under the new lease, because other nodes stopped waiting for it.
     assert!(matches!(pins.commit_options(), Err(Error::LeaseLost)));
     assert!(pins.lease_was_lost());
-    // Nor does another table that it touches now make it good again.
+    // Pinning a table again does not make the transaction valid.
     pins.pin(&node.view(), id, true);
     assert!(pins.lease_was_lost());
     pins.clear();
@@ -120,17 +120,18 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
     pins.pin(&node.view(), id, true);
     let mut changed = node.owner_changed();
     let cut = CutOff::new("pause");
-    // It steps back while it is cut off …
+    // The node stops acting as owner while its lease is expired.
     while node.owner_term().is_some() {
         changed.notified().await;
     }
     drop(cut);
-    // … and goes on with the same term, since nobody else began one.
+    // The node resumes the same term, because no other node began a new one.
     let again = becomes_owner(&node).await;
     assert_eq!(again, term);
     assert!(pins.commit_options().is_ok());
 
-    // Unless a program that is no owner has taken it for dead meanwhile, and gone on without it.
+    // The transaction does become invalid if software that is not the owner changes the schema while the
+    // lease is expired.
     let cut = CutOff::new("pause");
     eventually("its lease has ended", async || {
         node.owner_term().is_none() && t.store.timestamp().await.unwrap() > node.lease_end()
@@ -143,7 +144,7 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
     assert!(pins.lease_was_lost());
 }
 
-/// Against F09, F45 of docs/faults.md.
+/// Checks fencing: after a failover, the former owner cannot commit a schema change from its old term.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_owners_commit_is_refused() {
     let t = TestStore::new();
@@ -162,7 +163,7 @@ async fn a_late_owners_commit_is_refused() {
     eventually("the old owner is back", async || old.is_live()).await;
     assert!(old.owner_term().is_none());
 
-    // A step of the old term, made with a lease that holds: the term itself stops it.
+    // The old owner's lease is valid again, so only the term's precondition can reject this step.
     let mut txn = begin(&t.store).await;
     let mut meta = Meta::new(&mut txn);
     meta.bump_schema_version(of_schema(1, 1)).await.unwrap();
@@ -207,7 +208,7 @@ async fn a_campaign_that_fails_is_made_again() {
 async fn nodes_of_an_earlier_process_are_dead() {
     let t = TestStore::new();
     let node = t.node_with("earlier", Duration::from_secs(600)).await;
-    // Its row, as another process would have left it, with a lease that runs for long.
+    // Rewrite the node's row as if another process had left it behind with a long lease.
     let ts = t.store.timestamp().await.unwrap();
     let row = t
         .store
@@ -223,15 +224,15 @@ async fn nodes_of_an_earlier_process_are_dead() {
     txn.put(keys::node(&id), row.to_string(), Check::None).unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
 
-    // Nobody else can have this store open: the node is gone, and so is its term as owner.
+    // The store is exclusive to this process, so the other node must be dead and its owner term over.
     let next = t.node("next-process").await;
     let live = next.live_nodes().await.unwrap();
     assert_eq!(live.iter().map(|n| &*n.id).collect::<Vec<_>>(), [next.node_id()]);
     assert_eq!(next.owner_term().unwrap().epoch, 2);
 }
 
-/// Errors of a node that cannot load a version must not keep the owner from the next, nor leave the node writing by the one
-/// before.
+/// A node that cannot load a schema version must neither block the owner forever nor keep writing with the
+/// previous version.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_load_a_version_stops_writing_before_others_go_on() {
     let t = TestStore::new();
@@ -248,7 +249,7 @@ async fn a_node_that_cannot_load_a_version_stops_writing_before_others_go_on() {
     let synced = owner.wait_synced(7, version, &tables, &cancel, |_| {});
     let synced = tokio::time::timeout(Duration::from_secs(20), synced).await;
     synced.unwrap().unwrap();
-    // The other one had its lease to the end, and got no further one.
+    // The owner waited until the lagging node's lease expired, and that lease was not renewed.
     assert!(now(&t.store).await > end);
     assert!(behind.lease_end() < now(&t.store).await);
     assert!(behind.view().version() < version);

@@ -1,4 +1,4 @@
-//! A store that a TiDB has written to, and rows that cannot be read.
+//! Tests stores that TiDB has written to, and unreadable table definitions.
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
@@ -39,7 +39,7 @@ fn index_of_tidb() -> Value {
     })
 }
 
-/// `CREATE TABLE Notes (id BIGINT PRIMARY KEY, n INT, text LONGTEXT)` as TiDB 8.5 stores it.
+/// Returns `CREATE TABLE Notes (id BIGINT PRIMARY KEY, n INT, text LONGTEXT)` as TiDB 8.5 stores it.
 fn table_of_tidb(id: i64) -> Value {
     json!({
         "id": id, "name": name("Notes"), "charset": "utf8mb4", "collate": "utf8mb4_bin",
@@ -66,7 +66,7 @@ async fn put(store: &StoreRef, key: Vec<u8>, value: impl Into<Bytes>) {
     txn.commit(CommitOptions::default()).await.unwrap();
 }
 
-/// Writes the row as TiDB would, with a version of the schema.
+/// Writes a table definition and bumps the schema version, as TiDB would.
 async fn put_of_tidb(catalog: &Catalog, schema: SchemaId, id: TableId, row: &Value) -> SchemaVersion {
     let mut txn = begin(catalog.store()).await;
     txn.put(table_key(schema, id), row.to_string().into_bytes(), Check::None)
@@ -79,7 +79,7 @@ async fn put_of_tidb(catalog: &Catalog, schema: SchemaId, id: TableId, row: &Val
 
 #[tokio::test]
 async fn a_cluster_of_tidbs_is_left_as_it_is() {
-    // It may have died before it was done.
+    // Either key alone must be enough, because TiDB may have crashed during its bootstrap.
     for key in ["BootstrapKey", "SchemaVersionKey"] {
         let t = TestStore::new();
         put(&t.store, string_key(key.as_bytes()), "218").await;
@@ -114,7 +114,7 @@ async fn a_table_of_tidbs_is_read_and_keeps_its_fields() {
     assert!(found.indexes.is_empty());
     assert_eq!(found.columns[2].field_type.flen, i32::MAX);
 
-    // A step of a schema change writes it back.
+    // A schema change step rewrites the definition.
     assert!(change_table(&node, 900, "changed").await > version);
     let ts = now(&t.store).await;
     let raw = t.store.get(&table_key(schema, 900), ts).await.unwrap().unwrap();
@@ -208,7 +208,7 @@ async fn what_is_not_implemented_is_listed_and_refused_by_name() {
             text.contains("'test.Notes'") && text.contains(what),
             "{place}: {text}"
         );
-        // What does not parse may do so when it is read again.
+        // An unparsable definition is a transient error, because a later read may succeed.
         let class = match listed.is_unreadable() {
             true => ErrorClass::Transient,
             false => ErrorClass::User,
@@ -274,10 +274,11 @@ async fn a_row_that_cannot_be_read_keeps_nobody_from_the_others_and_is_tried_aga
         refused.contains("cannot be read") && refused.contains("Table:"),
         "{refused}"
     );
-    // A name that leads nowhere may be its name, and it may not be said that there is no such table.
+    // An unknown name may belong to the unreadable table, so the lookup must not report that the table does
+    // not exist.
     assert!(view.table("test", "torn").is_none());
     assert!(view.check_absent("test").unwrap_err().to_string() == refused);
-    // Nor is it written back as the little that is known of it.
+    // The placeholder must not overwrite the stored definition.
     let mut txn = begin(&t.store).await;
     let read = Meta::new(&mut txn)
         .read()
@@ -288,7 +289,7 @@ async fn a_row_that_cannot_be_read_keeps_nobody_from_the_others_and_is_tried_aga
     assert!(read.is_unreadable() && Meta::new(&mut txn).put_table(schema, &read).is_err());
     drop(txn);
 
-    // Nobody makes another version for it.
+    // The node rereads the repaired definition even without a new schema version.
     put(&t.store, key, good).await;
     eventually("the table is read", async || {
         let view = node.view();

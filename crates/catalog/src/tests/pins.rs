@@ -28,10 +28,10 @@ async fn a_transaction_keeps_to_its_version() {
     let version = change_table(&node, a, "new a").await;
     change_table(&node, b, "new b").await;
     node.refresh().await.unwrap();
-    // `a` stays as pinned, whichever view the statement was planned with.
+    // Table `a` keeps its pinned definition, whichever schema snapshot the statement was planned with.
     assert_eq!(as_table(txn.pin(&node.view(), a, true)).comment, "");
     assert_eq!(txn.pinned(a).unwrap().comment, "");
-    // `b` was not pinned: the old view's is out of date.
+    // Table `b` was not pinned, and its definition in the old snapshot is outdated.
     assert!(matches!(txn.pin(&old_view, b, true), Pinned::Changed));
     assert!(txn.pinned(b).is_none());
     assert_eq!(as_table(txn.pin(&node.view(), b, true)).comment, "new b");
@@ -72,15 +72,15 @@ async fn a_transaction_keeps_to_its_version() {
     );
 }
 
-/// Whoever looked and found nobody, after making a version visible, must never meet a pin on an older one later.
-/// Against F10 of docs/faults.md.
+/// Checks the race between pinning and publishing a version. After a wait for a schema version has completed,
+/// no transaction may hold or take a pin on an older version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn pins_racing_with_versions() {
     let t = TestStore::new();
     let node = t.node("racing").await;
     let (id, _) = create_table(&node, "t").await;
     let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    // The version that every open transaction must have, at least: set once a wait for it is over.
+    // The minimum version that every open transaction must use. It is updated after each wait completes.
     let reached = Arc::new(std::sync::atomic::AtomicI64::new(0));
     let threads: Vec<_> = (0..3)
         .map(|n| {
@@ -94,7 +94,8 @@ async fn pins_racing_with_versions() {
                     match txn.pin(&view, id, true) {
                         Pinned::As(table) => {
                             let has: i64 = table.comment.parse().unwrap_or(0);
-                            // Held while the next wait may run; it must not get past this transaction.
+                            // The next wait may run while this pin is held, and must not complete before the
+                            // transaction ends.
                             let after = reached.load(std::sync::atomic::Ordering::SeqCst);
                             assert!(has >= floor, "pinned {has} after {floor} was everywhere");
                             assert!(after <= has.max(floor), "{after} was reached over a pin of {has}");
@@ -142,7 +143,8 @@ async fn pinning_is_cheap() {
         best = best.min(began.elapsed() / ROUNDS);
     }
     println!("a transaction with one pin: {best:?}");
-    // Without optimisation, and beside other tests: the bound is only against something foolish.
+    // The bound only catches gross regressions, because the test may run unoptimized and concurrently with
+    // other tests.
     let bound = if cfg!(debug_assertions) { 20_000 } else { 1_000 };
     assert!(best < Duration::from_nanos(bound), "{best:?}");
 }

@@ -1,4 +1,4 @@
-//! Values of sequences over several nodes.
+//! Tests sequence values across several nodes.
 
 use std::collections::HashSet;
 
@@ -45,8 +45,8 @@ async fn write(node: &Catalog, id: TableId, change: impl FnOnce(&mut SequenceInf
     txn.commit(CommitOptions::default()).await.unwrap();
 }
 
-/// F165, F166, F168: no value comes twice, whichever node gives it; and once a sequence has been altered, nothing that a node had
-/// taken before is given.
+/// No sequence value is returned twice, by any node. After ALTER SEQUENCE, nodes discard the values that they
+/// had cached.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_of_a_sequence_come_once() {
     let t = TestStore::new();
@@ -75,13 +75,13 @@ async fn values_of_a_sequence_come_once() {
             assert!(value >= 10 && value % 5 == 0, "{value}");
         }
     }
-    // RESTART: `nodes[1]` does not know of it yet, and has values left.
+    // Simulate RESTART while `nodes[1]` still has cached values.
     write(&nodes[0], id, |sequence| sequence.first = 500_000).await;
     nodes[0].refresh().await.unwrap();
     assert_eq!(nodes[0].next_value(id).await.unwrap(), Some(500_000));
     nodes[1].refresh().await.unwrap();
     assert_eq!(nodes[1].next_value(id).await.unwrap(), Some(500_100));
-    // SETVAL goes forwards only.
+    // SETVAL only moves the sequence forwards.
     assert!(nodes[0].set_value(id, 600_001).await.unwrap());
     assert_eq!(nodes[0].next_value(id).await.unwrap(), Some(600_005));
     assert!(!nodes[0].set_value(id, 500_000).await.unwrap());

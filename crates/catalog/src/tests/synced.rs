@@ -25,7 +25,7 @@ async fn alone_and_free_it_is_immediate_and_writes_nothing() {
     assert!(t.store.versions(&keys::wait(0), from).await.unwrap().is_empty());
 }
 
-/// Calls nodes of this process by their status addresses.
+/// An in-process wakeup transport that finds nodes by their status addresses.
 #[derive(Default)]
 struct Calls {
     nodes: Mutex<Vec<Arc<Catalog>>>,
@@ -57,7 +57,7 @@ async fn nodes_are_woken_and_need_not_poll() {
         .unwrap();
         calls.nodes.lock().push(node.clone());
         node.set_wake_transport(calls.clone());
-        // As once the ports are bound: the others learn of it.
+        // Announce the node's addresses, as a server does after binding its ports.
         node.set_addresses(name, &format!("{name}:2"));
     }
     let nodes = calls.nodes.lock().clone();
@@ -130,21 +130,21 @@ async fn waits_for_an_old_transaction_and_says_for_whom() {
     assert_eq!((&*b.node, b.table_id), (node.node_id(), id));
     assert_eq!(node.blockers(), [(9, b.clone())]);
 
-    // New transactions go on at once, with the new version, and are not waited for.
+    // New transactions proceed immediately with the new version, and do not block the wait.
     let mut newer = node.pins(44, "app");
     newer.set_statement("SELECT".into());
     assert!(matches!(newer.pin(&node.view(), id, true), Pinned::As(t) if t.comment == "new"));
     let dropped = Instant::now();
     drop(txn);
     waiting.await.unwrap().unwrap();
-    // Woken: sooner than it would have looked again by itself.
+    // The wait was woken, because it ended before its next poll.
     assert!(
         dropped.elapsed() < Duration::from_millis(900),
         "{:?}",
         dropped.elapsed()
     );
     assert!(node.blockers().is_empty());
-    // Told once of it, and once that it is gone.
+    // The callback ran once with the blocker, and once with an empty list.
     assert_eq!(seen.lock().iter().map(Vec::len).collect::<Vec<_>>(), [1, 0]);
 }
 
@@ -217,7 +217,7 @@ async fn another_node_loads_the_version_and_its_transactions_count() {
     waiting.await.unwrap().unwrap();
     assert_eq!(other.view().table_by_id(id).unwrap().comment, "new");
 
-    // Question and answers are gone from the store.
+    // The sync request and its reports have been deleted from the store.
     let ts = t.store.timestamp().await.unwrap();
     for range in [keys::waits(), keys::all_reports()] {
         let mut scan = t.store.scan(range, ts, Default::default()).unwrap();
@@ -225,7 +225,8 @@ async fn another_node_loads_the_version_and_its_transactions_count() {
     }
 }
 
-/// Against F44 of docs/faults.md.
+/// A cancelled wait must not leave its sync request in the store, and an identical later wait must still get
+/// reports.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_that_was_given_up_leaves_no_question_and_can_be_waited_again() {
     let t = TestStore::new();
@@ -245,7 +246,7 @@ async fn a_wait_that_was_given_up_leaves_no_question_and_can_be_waited_again() {
                 owner.wait_synced(3, version, &[id], &cancel, on_blocked).await
             }
         });
-        // The very same question, whether its forerunner has been cleared away by now or not.
+        // The request is identical in each round, whether or not the previous one has been deleted yet.
         eventually("the other node has answered", async || *seen.lock()).await;
         if round == 2 {
             txn.clear();
@@ -261,7 +262,7 @@ async fn a_wait_that_was_given_up_leaves_no_question_and_can_be_waited_again() {
     break_even(&t).await;
 }
 
-/// As when a commit of unknown outcome arrives after its wait is over.
+/// Simulates a stale sync request from a commit of unknown outcome that lands after its wait has ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_that_was_left_in_another_slot_does_not_hide_the_next() {
     let t = TestStore::new();
@@ -283,7 +284,7 @@ async fn a_question_that_was_left_in_another_slot_does_not_hide_the_next() {
     waited.unwrap().unwrap();
 }
 
-/// No question and no answer is left in the store, or will be soon.
+/// Waits until the store contains no sync requests or reports.
 async fn break_even(t: &TestStore) {
     eventually("questions and answers are gone", async || {
         let ts = t.store.timestamp().await.unwrap();
@@ -298,7 +299,7 @@ async fn break_even(t: &TestStore) {
     .await;
 }
 
-/// Against F08 of docs/faults.md.
+/// A crashed node blocks a schema change until its lease expires, and no longer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_nodes_lease_is_waited_out() {
     let t = TestStore::new();
@@ -307,7 +308,7 @@ async fn a_dead_nodes_lease_is_waited_out() {
     let (id, _) = create_table(&owner, "t").await;
     let other = t.node_with("dies", lease).await;
     let end = other.lease_end();
-    // As in a crash: without leaving.
+    // Drop the node without shutting it down, as in a crash.
     drop(other);
     let version = change_table(&owner, id, "new").await;
     let told = Arc::new(Mutex::new(Vec::new()));
@@ -317,7 +318,7 @@ async fn a_dead_nodes_lease_is_waited_out() {
         })
         .await
         .unwrap();
-    // The last renewal may have come after `end` was read.
+    // The last renewal may have happened after `end` was read, so `end` is only a lower bound.
     assert!(now(&t.store).await > end);
     let first = told.lock()[0][0].clone();
     assert!(

@@ -3,7 +3,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 
-/// One random change, as a job would make it.
+/// Makes one random schema change, as a DDL job would.
 async fn random_change(store: &StoreRef, rng: &mut StdRng) {
     let mut txn = begin(store).await;
     let mut meta = Meta::new(&mut txn);
@@ -13,7 +13,7 @@ async fn random_change(store: &StoreRef, rng: &mut StdRng) {
     let schema = schemas[at].clone();
     let mut tables = meta.read().tables(schema.id).await.unwrap();
     tables.sort_by_key(|t| t.id);
-    // Few names, so that they pass from one object to another.
+    // Use few names, so that different objects reuse them.
     let name = format!("n{}", rng.random_range(0..6));
     let taken = |tables: &[TableInfo]| tables.iter().any(|t| t.name.lower == name);
     let picked = (!tables.is_empty()).then(|| tables[rng.random_range(0..tables.len())].clone());
@@ -92,7 +92,7 @@ async fn diffs_lead_where_a_full_load_does() {
     let ts = t.store.timestamp().await.unwrap();
     let mut view = SchemaView::load(&t.store, ts).await.unwrap();
     for round in 0..120 {
-        // Several versions at once, now and then.
+        // Sometimes advance by several versions in one step.
         for _ in 0..rng.random_range(1..6) {
             random_change(&t.store, &mut rng).await;
         }
@@ -126,7 +126,7 @@ async fn unchanged_tables_stay_the_same_object() {
         before.table_by_id(b).unwrap(),
         after.table_by_id(b).unwrap()
     ));
-    // Nothing new: the very same view.
+    // Without a new version, a refresh returns the same snapshot object.
     assert!(Arc::ptr_eq(&after, &node.refreshed().await.unwrap()));
 }
 
@@ -147,7 +147,7 @@ async fn lookups() {
     assert_eq!(view.schema_of(id).unwrap().name.lower, "test");
     assert_eq!(view.table_count(), 3);
 
-    // A table that is not public is there for those who know its id only.
+    // A non-public table can be found only by its id.
     let schema = view.schema_of(id).unwrap().id;
     let mut txn = begin(&t.store).await;
     let mut meta = Meta::new(&mut txn);
@@ -178,7 +178,7 @@ async fn a_node_far_behind_loads_everything() {
     let ts = t.store.timestamp().await.unwrap();
     let meta = MetaReader::at(&t.store, ts);
     let version = meta.schema_version().await.unwrap();
-    // Old diffs do not pile up.
+    // Old diffs are deleted.
     assert!(meta.diff(behind.version() + 1).await.unwrap().is_none());
     assert!(
         meta.diff(version - crate::meta::DIFFS_KEPT + 1)
@@ -213,7 +213,7 @@ async fn two_thousand_tables_load_within_a_second() {
         txn.commit(CommitOptions::default()).await.unwrap();
     }
     let ts = t.store.timestamp().await.unwrap();
-    // The best of three: the machine may be busy with other tests.
+    // Take the best of three runs, because the machine may be busy with other tests.
     let mut best = Duration::MAX;
     for _ in 0..3 {
         let began = std::time::Instant::now();
