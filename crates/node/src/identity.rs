@@ -1,4 +1,4 @@
-//! What names a node and what it stands on: its cluster, its directory, its machine.
+//! Provides the ids of the cluster and of a node's local directory, and the cluster's shared secrets.
 
 use std::path::Path;
 
@@ -7,12 +7,14 @@ use ilmenite_store::{Check, CommitOptions, Error, StoreRef, run_txn};
 
 const CLUSTER_KEY: &[u8] = b"i/cluster";
 
-/// Names this cluster among others that share an object store.
+/// Returns the id that distinguishes this cluster from others sharing an object store.
 pub(crate) async fn cluster_id(store: &StoreRef) -> Result<String, Error> {
     made_once(store, CLUSTER_KEY).await
 }
 
-/// For a copy of a store that is to run beside it: it would take the other's objects for its own, and delete them.
+/// Resets the cluster id and backup destinations of a copied store, so that the copy can run alongside the
+/// original. Otherwise the copy would treat the original's objects in object storage as its own and delete
+/// them.
 pub async fn become_another_cluster(store: &StoreRef) -> Result<(), Error> {
     let forgotten = ilmenite_backup::forget_places(store).await;
     forgotten.map_err(|error| Error::Io(error.to_string()))?;
@@ -22,17 +24,19 @@ pub async fn become_another_cluster(store: &StoreRef) -> Result<(), Error> {
     .await
 }
 
-/// By which nodes of a cluster know each other: only who reads the store has it.
+/// Returns the secret with which the cluster's nodes authenticate to each other. Only processes that can read
+/// the store know it.
 pub async fn cluster_secret(store: &StoreRef) -> Result<String, Error> {
     made_once(store, b"i/secret").await
 }
 
-/// By which nodes encrypt what they send each other of rows. The other one is sent itself.
+/// Returns the key with which nodes encrypt the row data that they exchange. It is separate from
+/// `cluster_secret`, because that secret is itself sent over the network.
 pub async fn shuffle_secret(store: &StoreRef) -> Result<String, Error> {
     made_once(store, b"i/shuffle-secret").await
 }
 
-/// Drawn by whoever needs it first, and the same for all from then on.
+/// Returns the random value stored under `key`, generating it on first use.
 async fn made_once(store: &StoreRef, key: &'static [u8]) -> Result<String, Error> {
     run_txn(store, CommitOptions::default(), |txn| {
         Box::pin(async move {
@@ -47,22 +51,23 @@ async fn made_once(store: &StoreRef, key: &'static [u8]) -> Result<String, Error
     .await
 }
 
-/// Names the directory since the machine's start: what is sorted there is on this disk and no other, and not synced.
+/// Returns an id for the directory `dir` that changes when the machine reboots. Sort files in the directory
+/// exist only on this disk and are not synced, so a reboot may lose them.
 pub fn local_id(dir: &Path) -> Result<String, Error> {
-    // Where it is not known, every start counts as the machine's.
+    // If the boot id is unavailable, treat every process start as a reboot.
     let boot_id =
         std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_else(|_| rng::hex_id());
     Ok(format!("{}@{}", directory_id(dir)?, boot_id.trim()))
 }
 
-/// Of a [`local_id`], what stays when the machine starts again.
+/// Returns the directory part of a [`local_id`], which survives a reboot.
 pub fn directory_of(local_id: &str) -> &str {
     local_id
         .split_once('@')
         .map_or(local_id, |(directory, _)| directory)
 }
 
-/// Names the directory, once and for all.
+/// Returns the directory's permanent id, creating it on first use.
 fn directory_id(dir: &Path) -> Result<String, Error> {
     let path = dir.join("node-id");
     let failed = |e: std::io::Error| Error::Io(format!("{}: {e}", path.display()));

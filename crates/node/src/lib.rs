@@ -1,8 +1,11 @@
-//! One way to make a node: what keeps running without a client. A node is a view of the schemas with a lease, the task
-//! framework and the worker of schema changes, all over one store. Servers put sessions on top of it; simulations and tests
-//! open the same thing over stores and object stores of their own.
+//! Assembles a node: the services that run without any client connection.
+//!
+//! A node consists of the catalog with its lease, the task framework, the DDL worker and backups, all on one
+//! store. Servers add SQL sessions on top. Simulations and tests open the same node on their own stores and
+//! object stores. The `identity` module provides the cluster's id and secrets, and the id of the node's local
+//! directory.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod identity;
@@ -23,31 +26,32 @@ use ilmenite_task::{DEFAULT_RETRY, Place, TaskKind, Tasks, TasksConfig};
 use identity::cluster_id;
 pub use identity::{become_another_cluster, cluster_secret, directory_of, local_id, shuffle_secret};
 
-/// Looks at the kinds of task before they start.
+/// A hook that can wrap or replace the task kinds before the task framework starts.
 pub type WrapKinds = Box<dyn FnOnce(Vec<Arc<dyn TaskKind>>) -> Vec<Arc<dyn TaskKind>> + Send>;
 
 pub struct NodeConfig {
-    /// The store, and who the node is.
+    /// The store, and the node's addresses and other registration details.
     pub catalog: CatalogConfig,
-    /// Names the cluster among others that share an object store; `None`: as the store has it.
+    /// The id that distinguishes this cluster from others sharing an object store. `None` uses the id
+    /// recorded in the store.
     pub cluster_id: Option<String>,
-    /// What index builds may hold.
+    /// The memory budget for index builds and backups.
     pub memory: MemoryBudget,
-    /// For sorting without object storage.
+    /// The directory for sorting when no object storage is configured.
     pub scratch_directory: PathBuf,
-    /// `None`: object storage as URIs name it.
+    /// A custom function for opening object storage. `None` opens the storage that the URI specifies.
     pub open_storage: Option<OpenStorage>,
-    /// For subtasks and for steps of jobs.
+    /// The retry policy for subtasks and DDL job steps.
     pub retry: RetryPolicy,
-    /// The safety net below waking.
+    /// The fallback polling interval, which covers lost wakeups.
     pub poll: Duration,
-    /// Where subtasks run.
+    /// Whether subtasks run on background threads or on the caller's runtime.
     pub place: Place,
-    /// How long a paused build keeps its snapshot before it has to begin anew.
+    /// How long a paused index build retains its snapshot. After a longer pause, the build must restart.
     pub pause_hold: Duration,
-    /// Kinds of task that whoever opens the node brings along.
+    /// Additional task kinds that the caller provides.
     pub more_kinds: Vec<Arc<dyn TaskKind>>,
-    /// For simulations that break a kind on purpose.
+    /// A hook for simulations that inject faults into a task kind.
     pub wrap_kinds: Option<WrapKinds>,
 }
 
@@ -78,18 +82,19 @@ pub struct Node {
     pub ddl: Arc<Ddl>,
     pub backups: Arc<Backups>,
     pub cluster_id: String,
-    /// What index builds may hold.
+    /// The memory budget for index builds and backups.
     pub memory: MemoryBudget,
 }
 
 impl Node {
-    /// Joins the cluster and begins to work.
+    /// Joins the cluster and starts the node's background services.
     pub fn open(config: NodeConfig) -> BoxFuture<'static, Result<Node, Error>> {
         Box::pin(async move {
             let store = config.catalog.store.clone();
             let slots = config.catalog.slots;
             let catalog = Catalog::open(config.catalog).await?;
-            // Nothing is written before it is known whose the store is.
+            // Open the catalog first, because nothing may be written until the store is known not to belong
+            // to TiDB.
             let cluster_id = match config.cluster_id {
                 Some(id) => id,
                 None => cluster_id(&store).await?,
@@ -147,7 +152,8 @@ impl Node {
         })
     }
 
-    /// Hands over what runs here and leaves the cluster. Steps of jobs and subtasks have `timeout` to stop.
+    /// Hands running work over to other nodes and leaves the cluster. Job steps and subtasks get `timeout` to
+    /// stop.
     pub fn shutdown(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             tokio::join!(self.ddl.shutdown(timeout), self.tasks.shutdown(timeout));
