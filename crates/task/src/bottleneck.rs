@@ -1,4 +1,4 @@
-//! Why a subtask is not faster: what it has spent most of its time on lately.
+//! Identifies a subtask's bottleneck: the resource on which it has recently spent the most time.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Bottleneck {
-    /// It waits for none of the others.
+    /// The CPU. All time not spent waiting for another resource counts here.
     Processor,
-    /// With the network, where there is one before it.
+    /// The key-value store, including the network to it if the store is remote.
     Store,
-    /// Where runs are, be it the node's own disk.
+    /// The storage that holds sorted runs, even if that is the node's local disk.
     ObjectStorage,
     MemoryBudget,
     WriteSpeed,
-    /// The way to other nodes.
+    /// The network to other nodes.
     Network,
 }
 
@@ -41,14 +41,14 @@ impl Bottleneck {
         }
     }
 
-    /// The one that most have.
+    /// Returns the most frequent bottleneck in `all`.
     pub(crate) fn most_of(all: &[Bottleneck]) -> Option<Bottleneck> {
         let times = |one: &Bottleneck| all.iter().filter(|other| *other == one).count();
         all.iter().copied().max_by_key(|one| (times(one), *one))
     }
 }
 
-/// Where one subtask's time goes.
+/// Accumulates the time that one subtask spends on each resource.
 pub(crate) struct Timesheet {
     at: Bottleneck,
     since: Instant,
@@ -72,7 +72,8 @@ impl Timesheet {
         (self.at, self.since) = (next, now);
     }
 
-    /// What took most of the time. What was before the last call counts half as much with each.
+    /// Returns the resource that took the most time. Each call halves the accumulated times, so older
+    /// activity decays exponentially.
     pub(crate) fn bottleneck(&mut self) -> Bottleneck {
         self.turn_to(self.at);
         let most = ALL.into_iter().rev().max_by_key(|one| self.spent[*one as usize]);

@@ -1,4 +1,5 @@
-//! Errors of the framework itself. What a subtask or a planner failed with is a `TaskError`, kept in the rows.
+//! Defines the task framework's own errors. Failures of subtasks and planners are `TaskError`s, which are
+//! stored in the task's rows.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_store::rows::RowError;
@@ -10,13 +11,13 @@ use crate::{TaskError, TaskId, TaskState};
 pub enum Error {
     #[error(transparent)]
     Store(#[from] ilmenite_store::Error),
-    /// A row that this framework wrote does not parse.
+    /// A stored task or subtask row cannot be parsed.
     #[error("damaged row of the task framework: {0}")]
     Damaged(String),
-    /// Somebody else changed a row in between: re-read and decide again.
+    /// A row was modified concurrently. Read it again and retry.
     #[error("the task was changed by another node")]
     Lost,
-    /// What it was asked for is the owner's alone, and the term it was asked in is over.
+    /// The operation requires the DDL owner, and the owner term in which it was requested has ended.
     #[error("this node is not the owner any more")]
     NotOwner,
     #[error("task {0} does not exist")]
@@ -46,7 +47,7 @@ impl Error {
         }
     }
 
-    /// Would the same write meet it again?
+    /// Returns whether retrying the same write would fail in the same way.
     pub(crate) fn is_lasting(&self) -> bool {
         matches!(
             self.class(),

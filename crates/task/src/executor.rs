@@ -1,4 +1,5 @@
-//! Every node's side: claims subtasks for its free slots, runs them, and writes how they ended.
+//! Runs subtasks on every node. The executor claims subtasks for its free slots, runs them and records their
+//! results.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -24,10 +25,12 @@ use crate::retry::next_retry;
 use crate::rows::Rows;
 use crate::{Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
-/// A running subtask's progress is written after a tenth of its age, within these bounds: a short one is seen to move, too.
+/// The bounds of the heartbeat interval, at which a running subtask's progress is written. The interval is a
+/// tenth of the subtask's age, so that short subtasks also show progress.
 const MIN_HEARTBEAT: Duration = Duration::from_millis(100);
 const MAX_HEARTBEAT: Duration = Duration::from_secs(1);
-/// Tries to write how a subtask ended; after that its row says `running` here, and the next round takes it back.
+/// The retry policy for recording a subtask's result. If all attempts fail, the row stays `running` on this
+/// node, and the next round claims the subtask again.
 const FINISH: RetryPolicy = RetryPolicy {
     max_attempts: 10,
     max_elapsed: Duration::from_secs(600),
@@ -37,24 +40,24 @@ const FINISH: RetryPolicy = RetryPolicy {
 
 type SubtaskId = (TaskId, usize, u32);
 
-/// Where subtasks run.
+/// The threads on which subtasks run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Place {
-    /// Each on a thread of its own, at a lower priority than statements.
+    /// Each subtask runs on a dedicated thread, at a lower priority than statements.
     #[default]
     Background,
-    /// As tasks of the runtime: for a simulation, in which nothing happens at the same time.
+    /// Subtasks run as ordinary async tasks. This is for simulations, which are single-threaded.
     Runtime,
 }
 
-/// Why a running subtask was told to stop.
+/// The reason why a running subtask was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 enum Stop {
     No = 0,
     Pause = 1,
     Revert = 2,
-    /// The row is not ours any more, or the lease is over: write nothing.
+    /// This node lost the claim or its lease, and must not write the subtask's row.
     Lost = 3,
     Shutdown = 4,
 }
@@ -66,7 +69,7 @@ struct Running {
 }
 
 impl Running {
-    /// The first reason counts, except that losing the claim overrides all.
+    /// Asks the subtask to stop. The first reason is retained, except that `Lost` overrides any other.
     fn stop(&self, why: Stop) {
         if why == Stop::Lost {
             self.stop.store(why as u8, Ordering::Release);
@@ -89,7 +92,8 @@ impl Running {
     }
 }
 
-/// The claimed row as this node last wrote it. While the claim holds, nobody else writes it.
+/// This node's claim on a subtask, with the row as this node last wrote it. No other node writes the row
+/// while the claim holds.
 struct Claim {
     rows: Rows,
     row: tokio::sync::Mutex<Stored<Subtask>>,
@@ -118,8 +122,9 @@ impl Claim {
                     row.value = next;
                     return Ok(());
                 }
-                // It may be that an earlier write of ours has taken effect without our being told: that is no reason to
-                // give up the work. Each time round the row has changed, and nobody else changes it while it is ours.
+                // An earlier write by this node may have committed even though it reported an error. If the
+                // claim still holds, retry with the current row. The loop terminates because each iteration
+                // needs a changed row, and only this node changes the row while it holds the claim.
                 Err(Error::Lost) => match self.rows.subtask(&row.key).await? {
                     Some(now) if now.raw != row.raw && now.value.is_claim_of(&row.value) => *row = now,
                     _ => return Err(Error::Lost),
@@ -135,7 +140,7 @@ impl ReportSink for Claim {
     async fn checkpoint(&self, checkpoint: Value) -> std::result::Result<(), TaskError> {
         let write = self.write(Durability::Sync, |s| {
             s.checkpoint = Some(checkpoint.clone());
-            // It got further: earlier failures no longer count against it.
+            // The subtask made progress, so earlier failures no longer count towards its retry limit.
             s.retry = None;
         });
         Ok(write.await?)
@@ -149,7 +154,7 @@ pub(crate) struct Executor {
     pub changed: Notifier,
     pub poll: Duration,
     pub slots: u32,
-    /// `None`: subtasks run as tasks of the runtime.
+    /// The low-priority runtime for subtasks, or `None` to run them on the current runtime.
     background: Option<Background>,
     running: Mutex<BTreeMap<SubtaskId, Arc<Running>>>,
 }
@@ -215,7 +220,8 @@ impl Executor {
         self.changed.notify();
     }
 
-    /// Stops what should not run any more and claims what may; returns how long nothing can be due.
+    /// Stops subtasks that should no longer run, and claims runnable ones. Returns how long the executor may
+    /// sleep before the next round.
     async fn round(self: &Arc<Self>) -> Result<Duration> {
         if !self.rows.catalog.is_live() {
             for running in self.running.lock().values() {
@@ -230,9 +236,11 @@ impl Executor {
         }
         let mut wait = self.poll;
         let mut eligible: Vec<&Stored<Task>> = tasks.iter().filter(|t| self.takes_part(&t.value)).collect();
-        // Fewest running here first: a big task does not starve a small one that came later.
+        // Within each priority, prefer the task with the fewest subtasks running here, so that a large task
+        // does not starve a small one that arrived later.
         eligible.sort_by_key(|t| (self.gives_way(&t.value), self.running_of(t.value.id), t.value.id));
-        // Also while they have nothing to claim, a slot is left to the others: else each of their steps would wait for one.
+        // Low-priority tasks leave one slot for normal tasks, even while those have nothing to claim.
+        // Otherwise every step of a normal task would have to wait for a slot.
         let left = u32::from(eligible.iter().any(|t| !self.gives_way(&t.value)));
         for task in eligible {
             let slots = match self.gives_way(&task.value) {
@@ -279,8 +287,12 @@ impl Executor {
         }
     }
 
-    /// Subtasks that by their rows run here and do not: of a claim whose outcome was unknown, or whose end could not be
-    /// written. While the task runs they are claimed again; but one that is to stop waits for them.
+    /// Marks the orphaned subtasks of a pausing or reverting task as stopped, because the task waits for
+    /// them.
+    ///
+    /// An orphan's row shows it running on this node although it is not. This happens if the outcome of a
+    /// claim was unknown or a result could not be written. The orphans of a running task are claimed again
+    /// instead.
     async fn settle_orphans(&self, task: &Stored<Task>) -> Result<()> {
         let state = match task.value.state {
             TaskState::Pausing => SubtaskState::Paused,
@@ -311,7 +323,8 @@ impl Executor {
             && !self.running.lock().contains_key(&(s.task_id, s.step, s.ordinal))
     }
 
-    /// Until `slots` are taken, by whatever task.
+    /// Claims subtasks of `task` until `slots` subtasks, of any task, are running on this node. Returns how
+    /// long the executor may sleep before a retry is due.
     async fn claim_from(self: &Arc<Self>, task: &Stored<Task>, slots: u32) -> Result<Duration> {
         let mut wait = self.poll;
         let limit = match task.value.concurrency {
@@ -358,7 +371,7 @@ impl Executor {
             }
             match self.claim(task, &subtask, &me, now_ms).await {
                 Ok(()) => {}
-                // Another node was faster, or the task changed: the next round sees.
+                // Another node claimed the subtask first, or the task changed. The next round rereads both.
                 Err(Error::Lost) => self.wake(),
                 Err(e) => return Err(e),
             }
@@ -416,7 +429,7 @@ impl Executor {
         Ok(())
     }
 
-    /// Runs the subtask, heartbeats meanwhile, and writes the end.
+    /// Runs a subtask, writes heartbeats while it runs, and records its result.
     async fn drive(
         &self,
         kind: Arc<dyn TaskKind>,
@@ -511,7 +524,7 @@ impl Executor {
         let mut attempts = FINISH.begin();
         loop {
             let written = async {
-                // Without the time there is nothing to bound retries by.
+                // The store's time is needed to enforce the time limit on retries.
                 let now_ms = self.rows.now_ms().await?;
                 let settle = |s: &mut Subtask| {
                     s.progress = s.progress.at_least(progress);
@@ -524,7 +537,8 @@ impl Executor {
                 Ok(()) | Err(Error::Lost) => return,
                 Err(e) => {
                     tracing::warn!(subtask = name, attempt = attempts.number(), error = %e, "the end of a subtask could not be written");
-                    // An output that no row can take: run again it would be the same.
+                    // The output cannot be stored, for example because it is too large. A rerun would produce
+                    // the same output, so record a failure instead.
                     if result.is_ok() && e.is_lasting() {
                         result = Err(e.into());
                     } else if !attempts.again().await {
@@ -535,7 +549,8 @@ impl Executor {
         }
     }
 
-    /// The row's new state, from how the attempt ended and whether it had been told to stop.
+    /// Sets the subtask's new state from the attempt's result and the reason, if any, why it was asked to
+    /// stop.
     fn settle(
         &self,
         s: &mut Subtask,
@@ -567,7 +582,8 @@ impl Executor {
                 None => {
                     let mut error = error.clone();
                     if error.class == ErrorClass::Cancelled {
-                        // Nobody cancelled it: whoever says so is wrong, and waiting for more would be a hang.
+                        // The subtask reported a cancellation that was never requested. Treat that as a bug,
+                        // because waiting for the cancellation to complete would hang.
                         error.class = ErrorClass::Bug;
                     }
                     s.state = SubtaskState::Failed;

@@ -1,4 +1,4 @@
-//! How a running subtask talks to the framework.
+//! Lets a running subtask report progress, retries and checkpoints to the framework.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use serde_json::Value;
 use crate::bottleneck::{Bottleneck, Timesheet};
 use crate::{Progress, RetryStatus, TaskError};
 
-/// Where a subtask's reports go. Progress and retries are written with the next heartbeat; a checkpoint at once.
+/// The destination of a subtask's checkpoints, which are written immediately. Progress and retries are
+/// instead written with the next heartbeat.
 #[async_trait]
 pub(crate) trait ReportSink: Send + Sync {
     async fn checkpoint(&self, checkpoint: Value) -> Result<(), TaskError>;
@@ -29,17 +30,19 @@ pub struct SubtaskHandle {
 }
 
 impl SubtaskHandle {
-    /// Totals so far of this subtask, checkpointed part included.
+    /// Reports the subtask's cumulative progress, including work done before the last checkpoint.
     pub fn progress(&self, progress: Progress) {
         self.reported.lock().progress = progress;
     }
 
-    /// What is being retried inside the subtask just now (an object request, an ingest); `None` once it went through.
+    /// Reports an operation that the subtask is retrying internally, such as an object storage request or an
+    /// ingest. Pass `None` after the operation succeeds.
     pub fn retrying(&self, retry: Option<RetryStatus>) {
         self.reported.lock().retry = retry;
     }
 
-    /// Does `work`. The time in which it cannot go on is put down to `what`; that in which it computes is not.
+    /// Runs `work`, and attributes the time for which it is pending to the bottleneck `what`. Time spent
+    /// computing is attributed to the CPU.
     pub async fn waiting_for<T>(&self, what: Bottleneck, work: impl Future<Output = T>) -> T {
         let (mut work, mut waits) = (std::pin::pin!(work), false);
         let polled = std::future::poll_fn(|context| {
@@ -56,8 +59,8 @@ impl SubtaskHandle {
         polled.await
     }
 
-    /// Durably records how far the subtask got. Inputs may be deleted only after it returned Ok.
-    /// An error means the claim is lost or the store refuses: stop.
+    /// Durably records the subtask's position. The subtask may delete consumed inputs only after this returns
+    /// `Ok`. On error the subtask must stop, because the claim was lost or the store refused the write.
     pub async fn checkpoint(&self, checkpoint: Value) -> Result<(), TaskError> {
         self.sink.checkpoint(checkpoint).await
     }

@@ -1,4 +1,5 @@
-//! What a kind of task supplies: its steps, how each is planned, and how a subtask is run.
+//! Defines the trait that each type of task implements: its steps, how to plan them, and how to run a
+//! subtask.
 
 use std::sync::Arc;
 
@@ -8,23 +9,26 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Progress, Subtask, SubtaskHandle, Task, TaskError};
 
-/// All that planning a step may look at: rows of the store, gathered by `TaskKind::gather`. Any node can gather it.
+/// The complete input for planning one step. It comes from the store, partly through `TaskKind::gather`, so
+/// any node can reconstruct it.
 pub struct PlanInput<'a> {
     pub task: &'a Task,
     pub step: usize,
-    /// The succeeded subtasks of each earlier step, by ordinal.
+    /// The succeeded subtasks of each earlier step, ordered by ordinal.
     pub earlier: &'a [Vec<Subtask>],
-    /// What `gather` read for this step (regions, sizes): a value, so that planning stays a pure function.
+    /// The data that `gather` read for this step, such as regions and sizes. It is passed as a value so that
+    /// planning stays a pure function.
     pub facts: Value,
-    /// Slots on live nodes of the task's scope.
+    /// The total number of slots on the live nodes that may run the task.
     pub slots: u32,
 }
 
-/// What a step is to do: the `meta` of each subtask, in order. None at all is an ordinary outcome.
+/// The plan for one step: the `meta` of each subtask, in order. An empty plan is valid and skips the step.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub subtasks: Vec<Value>,
-    /// Why it was planned so; logged and kept for people (for example why merge-sort was skipped).
+    /// A human-readable explanation of the plan, such as why merge sort was skipped. It is written to the
+    /// log.
     pub reason: String,
 }
 
@@ -32,47 +36,55 @@ pub struct Plan {
 pub trait TaskKind: Send + Sync + 'static {
     fn name(&self) -> &'static str;
 
-    /// The steps in order, by their names: the words people see.
+    /// Returns the names of the steps in order, as shown to users.
     fn steps(&self) -> &'static [&'static str];
 
-    /// Does a task fail when the one node that can work on it (`Task::only_at`) is gone? If not, whoever submitted it has to look.
+    /// Returns whether a task fails when the only node that can run it (`Task::only_at`) is gone. Otherwise
+    /// the task's submitter must detect that case.
     fn ends_with_its_node(&self) -> bool {
         false
     }
 
-    /// Do tasks of other kinds go first, though they came later? What runs of it is not stopped for them.
+    /// Returns whether this kind has low priority, so that other kinds get free slots first even if they were
+    /// submitted later. Running subtasks are not preempted.
     fn gives_way(&self) -> bool {
         false
     }
 
-    /// By its `meta`, the id of the node that a subtask is left to as long as that is live and takes part. Any other must be able to run it.
+    /// Returns the id of the preferred node for the subtask with this `meta`. Other nodes leave the subtask
+    /// alone while that node is live and eligible, but every node must be able to run it.
     fn best_node<'m>(&self, _meta: &'m Value) -> Option<&'m str> {
         None
     }
 
-    /// Reads from the durable state what `plan` needs for the step. Must not depend on anything this node remembers.
+    /// Reads the durable state that `plan` needs for `step`. The result must not depend on this node's
+    /// in-memory state.
     async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError>;
 
-    /// Pure: the same input gives the same plan on every node.
+    /// Plans one step. This must be a pure function, so that the same input gives the same plan on every
+    /// node.
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError>;
 
-    /// Runs one subtask, on a thread of its own: it may use the processor as long as it likes between two waits.
-    /// Returns its output, or the error with its class: the framework decides on retries. Must stop soon after
-    /// `context.cancel` fires, and be safe to run again from the last checkpoint.
+    /// Runs one subtask and returns its output. The subtask has a dedicated thread, so it may compute for
+    /// long periods without awaiting. On failure, the error's class determines whether the framework retries.
+    ///
+    /// The subtask must stop soon after `context.cancel` fires, and must be safe to rerun from its last
+    /// checkpoint.
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError>;
 
-    /// Called on the owner once the task is final, before anyone is told; repeated until it succeeds or is given up
-    /// (bounded). Removes what the task left: objects, notes, holds. Must be idempotent.
+    /// Removes the task's leftovers, such as objects, bookkeeping rows and GC holds. The DDL owner calls this
+    /// just before it marks the task final, and retries a limited number of times on failure. The method must
+    /// be idempotent.
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError>;
 }
 
-/// A running subtask's view of the world.
+/// The context passed to a running subtask.
 pub struct SubtaskContext {
     pub task: Arc<Task>,
     pub subtask: Subtask,
-    /// Fires on cancel, pause, shutdown, and when the claim was lost.
+    /// A token that fires on cancellation, pause, shutdown or loss of the claim.
     pub cancel: CancellationToken,
-    /// Reports progress, checkpoints and retries.
+    /// The handle for reporting progress, checkpoints and retries.
     pub report: SubtaskHandle,
 }
 

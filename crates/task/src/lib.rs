@@ -1,21 +1,25 @@
-//! The distributed task framework: tasks, steps, subtasks; planning, claiming, fencing, retry, pause, cancel.
+//! Runs long tasks across the cluster, with planning, subtask claiming, fencing, retries, pause and
+//! cancellation.
 //!
-//! A task is a sequence of steps, a step a set of independent subtasks. Everything needed to go on is in the store
-//! (`rows`); every decision is one conditional write. Three parts:
+//! A task is a sequence of steps, and a step is a set of independent subtasks. All state needed to continue a
+//! task is in the store (`rows`), and every state transition is one conditional write.
 //!
-//! - `scheduler`, on the owner's node, takes each task one decision further: plans the next step from durable facts
-//!   alone, gives a dead node's subtasks back, reverts, pauses, finishes;
-//! - `executor`, on every node, claims subtasks for its free slots, runs each on a thread of its own, and writes how
-//!   it ended, if the claim is still its own;
-//! - `tasks` is what callers see.
+//! - `scheduler` runs on the DDL owner. It plans each step from durable state only, requeues the subtasks of
+//!   dead nodes, and reverts, pauses or finishes tasks.
+//! - `executor` runs on every node. It claims subtasks for its free slots, runs each on a dedicated thread,
+//!   and records the result if it still holds the claim.
+//! - `tasks` is the public API.
+//! - `kind` defines the trait that each type of task implements.
 //!
-//! Why a task always ends: a step without subtasks is passed over in the decision that finds it so; an error has a
-//! class, and only transient ones are tried again, within the count and time of a `RetryPolicy`; planning cannot look at
-//! what one node remembers, for it is handed all it may see as a value.
+//! Three rules ensure that a task always terminates:
 //!
-//! Knows nothing of SQL or indexes.
+//! - A step with no subtasks is skipped in the same transition that plans it.
+//! - Only transient errors are retried, within the attempt and time limits of a `RetryPolicy`.
+//! - Planning receives all its input as a value, so it cannot depend on one node's memory.
+//!
+//! This crate knows nothing about SQL or indexes.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod bottleneck;

@@ -1,4 +1,4 @@
-//! What the framework counts.
+//! Defines the task framework's Prometheus metrics.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The durable rows of the framework: tasks and subtasks. Words and states are TiDB's.
+//! Defines the stored form of tasks and subtasks. The terms and state names follow TiDB's.
 
 use ilmenite_base::ErrorClass;
 use serde::{Deserialize, Serialize};
@@ -7,8 +7,14 @@ use crate::Bottleneck;
 
 pub type TaskId = u64;
 
-/// Where a task is. Flow: pending → running → succeed; running → reverting → reverted; any active → cancelling →
-/// reverting; pending | running → pausing → paused → resuming → running; `failed` only when reverting itself is given up.
+/// The state of a task. The transitions are:
+///
+/// - Success: pending → running → succeed.
+/// - Failure: running → reverting → reverted.
+/// - Cancellation: any active state → cancelling → reverting.
+/// - Pause: pending or running → pausing → paused → resuming → running.
+///
+/// `failed` is reserved for a task whose revert was abandoned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TaskState {
@@ -40,7 +46,7 @@ impl TaskState {
         }
     }
 
-    /// Nothing more will happen to the task.
+    /// Returns whether this is a terminal state.
     pub fn is_final(self) -> bool {
         matches!(self, TaskState::Succeed | TaskState::Reverted | TaskState::Failed)
     }
@@ -70,12 +76,13 @@ impl SubtaskState {
     }
 }
 
-/// An error as kept in a row: text for people, class for the framework, and the kind's own code for its caller.
+/// An error as stored in a task or subtask row. It has a message for users, a class for the framework, and
+/// optional details for the task's submitter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskError {
     pub class: ErrorClass,
     pub message: String,
-    /// Whatever the task's kind wants to get back as it was: its own error, serialised.
+    /// The task kind's own error in serialized form, which the framework returns unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<serde_json::Value>,
 }
@@ -96,73 +103,77 @@ impl std::fmt::Display for TaskError {
     }
 }
 
-/// What is being retried, for the eyes of whoever looks at the job.
+/// The state of an operation that is being retried, as shown in the job's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetryStatus {
     pub error: TaskError,
-    /// Attempts made so far.
+    /// The number of attempts made so far.
     pub attempts: u32,
-    /// Milliseconds since 1970 of the first of these failures: retries are bounded in time too.
+    /// The time of the first failure in this series, in milliseconds since the Unix epoch. The time limit on
+    /// retries counts from here.
     pub since_ms: u64,
-    /// Milliseconds since 1970 at which the next one starts.
+    /// The time of the next attempt, in milliseconds since the Unix epoch.
     pub next_try_ms: u64,
 }
 
-/// One long-running piece of work: a sequence of steps, each a set of independent subtasks.
+/// A long-running unit of work. It is a sequence of steps, each of which is a set of independent subtasks.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Task {
     pub id: TaskId,
-    /// Unique, and the reason why submitting twice is harmless: `ddl/backfill/<job id>`.
+    /// A unique key, such as `ddl/backfill/<job id>`, which makes submission idempotent.
     pub key: String,
-    /// Names the `TaskKind` that plans and runs it.
+    /// The name of the `TaskKind` that plans and runs the task.
     pub kind: String,
     pub state: TaskState,
-    /// The step being worked on; `None` before the first is planned. An index into `TaskKind::steps`.
+    /// The current step, as an index into `TaskKind::steps`. It is `None` until the first step is planned.
     pub step: Option<usize>,
-    /// How many subtasks the current step was planned with.
+    /// The number of subtasks planned for the current step.
     pub subtasks: u32,
-    /// The kind's own description of the work; never changed after submission.
+    /// The task's parameters, in a format that its kind defines. They never change after submission.
     pub meta: serde_json::Value,
-    /// At most so many subtasks at once on a node; 0: as many as the node has slots.
+    /// The maximum number of concurrent subtasks per node, or 0 to use all of a node's slots.
     pub concurrency: u32,
-    /// Only nodes of this service scope take part; empty: all.
+    /// The service scope of the nodes that may run the task, or empty for all nodes.
     pub service_scope: String,
-    /// Only the node of this `local_id` takes part: what the task works on is on its disk.
+    /// If set, only the node with this `local_id` may run the task, because the task's files are on that
+    /// node's disk.
     #[serde(default)]
     pub only_at: Option<String>,
-    /// Where the world fails it for good, it keeps what it has done and pauses, instead of reverting.
+    /// Whether the task pauses and keeps its progress, instead of reverting, after an unrecoverable external
+    /// failure.
     #[serde(default)]
     pub manual_recovery: bool,
-    /// Why it reverts or is paused.
+    /// The reason why the task is reverting or paused.
     pub error: Option<TaskError>,
-    /// What planning is being retried for.
+    /// The retry state after a failure of planning or cleanup.
     pub retry: Option<RetryStatus>,
     pub create_time_ms: u64,
     pub start_time_ms: Option<u64>,
     pub end_time_ms: Option<u64>,
 }
 
-/// Counters a subtask reports while it runs and when it ends.
+/// The progress counters that a subtask reports while it runs and when it ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Progress {
     pub rows: u64,
     pub bytes: u64,
-    /// What `rows` will be at the end, as far as known; 0 when not.
+    /// The expected final value of `rows`, or 0 if unknown.
     pub rows_expected: u64,
     pub object_requests: u64,
     pub object_bytes: u64,
-    /// Of a subtask that reads, and then does the work of later steps itself: what it has written. Not part of `rows` and `bytes`.
+    /// The rows written by a read subtask that also does the work of later steps. Written data is not
+    /// included in `rows` and `bytes`.
     #[serde(default)]
     pub rows_written: u64,
     #[serde(default)]
     pub bytes_written: u64,
-    /// What `rows_written` will be at the end, should it come to that.
+    /// The expected final value of `rows_written`, if the subtask does the writing itself.
     #[serde(default)]
     pub writes_expected: u64,
 }
 
 impl Progress {
-    /// The further of the two in each: what is shown does not go back when work is done again.
+    /// Returns the field-wise maximum, so that displayed progress does not decrease when work is repeated.
     pub(crate) fn at_least(self, other: Progress) -> Progress {
         Progress {
             rows: self.rows.max(other.rows),
@@ -196,23 +207,26 @@ pub struct Subtask {
     pub step: usize,
     pub ordinal: u32,
     pub state: SubtaskState,
-    /// The node that has claimed it.
+    /// The id of the node that has claimed the subtask.
     pub node: Option<String>,
-    /// Counts claims. Outputs carry it: what an earlier attempt still writes is never taken for this one's.
+    /// The number of times the subtask has been claimed. Outputs include this number, so that late writes by
+    /// an earlier attempt are never mistaken for the current attempt's.
     pub attempt: u32,
-    /// What to do: the planner's word, never changed.
+    /// The subtask's parameters, as set by the planner. They never change.
     pub meta: serde_json::Value,
-    /// How far it got, in the kind's words; the next attempt goes on from here.
+    /// The position from which the next attempt resumes, in a format that the task's kind defines.
     pub checkpoint: Option<serde_json::Value>,
-    /// What it made; set once, together with `Succeed`.
+    /// The subtask's result. It is set once, together with the state `Succeed`.
     pub output: Option<serde_json::Value>,
     pub progress: Progress,
     pub error: Option<TaskError>,
-    /// The transient failures since the last checkpoint: when it is tried again.
+    /// The retry state for transient failures since the last checkpoint, including the time of the next
+    /// attempt.
     pub retry: Option<RetryStatus>,
-    /// What the running attempt itself is retrying just now (an object request, an ingest).
+    /// The operation that the running attempt is retrying internally, such as an object storage request or an
+    /// ingest.
     pub retrying: Option<RetryStatus>,
-    /// As of its last heartbeat.
+    /// The subtask's bottleneck as of its last heartbeat.
     #[serde(default)]
     pub bottleneck: Option<Bottleneck>,
     pub start_time_ms: Option<u64>,
@@ -220,12 +234,12 @@ pub struct Subtask {
 }
 
 impl Subtask {
-    /// Is it still at work, for the same claim?
+    /// Returns whether this subtask is still running under the same claim as `other`.
     pub(crate) fn is_claim_of(&self, other: &Subtask) -> bool {
         self.state == SubtaskState::Running && self.attempt == other.attempt && self.node == other.node
     }
 
-    /// As the planner puts it down.
+    /// Creates a newly planned subtask.
     pub(crate) fn pending(task_id: TaskId, step: usize, ordinal: u32, meta: serde_json::Value) -> Self {
         Subtask {
             task_id,
@@ -249,7 +263,8 @@ impl Subtask {
 }
 
 impl Task {
-    /// Does it wait for somebody's word after this error? What the data or the program is at fault for, nobody can mend meanwhile.
+    /// Returns whether `error` pauses the task for an operator instead of reverting it. Errors caused by the
+    /// data or by a bug never pause the task, because an operator cannot fix them during a pause.
     pub(crate) fn pauses_for(&self, error: &TaskError) -> bool {
         match error.class {
             ErrorClass::Resource => true,
@@ -258,7 +273,7 @@ impl Task {
         }
     }
 
-    /// May the node take part?
+    /// Returns whether a node with this service scope and local id may run the task.
     pub fn takes(&self, service_scope: &str, local_id: &str) -> bool {
         (self.service_scope.is_empty() || self.service_scope == service_scope)
             && self.only_at.as_deref().is_none_or(|at| at == local_id)

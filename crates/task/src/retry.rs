@@ -1,4 +1,4 @@
-//! How often, and for how long, something transient is tried again. One policy for planning, subtasks and clean-up.
+//! Decides when to retry transient failures. Planning, subtasks and cleanup share one policy.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use ilmenite_base::{ErrorClass, RetryPolicy};
 
 use crate::{RetryStatus, TaskError};
 
-/// Unless told otherwise.
+/// The default retry policy.
 pub const DEFAULT_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 30,
     max_elapsed: Duration::from_secs(600),
@@ -14,8 +14,8 @@ pub const DEFAULT_RETRY: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_secs(20),
 };
 
-/// What to do after another failure of something with the failures `before` behind it: the status to show and wait by,
-/// or `None` when it is to be given up.
+/// Returns the new retry state after another failure, or `None` if the operation must not be retried.
+/// `before` is the retry state after the previous failure, if there was one.
 pub fn next_retry(
     policy: &RetryPolicy,
     before: Option<&RetryStatus>,
@@ -44,7 +44,7 @@ mod tests {
         TaskError::new(ErrorClass::Transient, "503 slow down")
     }
 
-    /// Against F31 of docs/faults.md.
+    /// Guards against a task that retries forever and so never ends.
     #[test]
     fn bounded_in_count_and_time_and_only_for_transient_errors() {
         let policy = RetryPolicy {

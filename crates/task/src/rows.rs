@@ -1,10 +1,12 @@
-//! Where tasks and subtasks stand in the store. They are changed by conditional writes (`ilmenite_store::rows`).
+//! Reads and writes task and subtask rows in the store. Updates use conditional writes
+//! (`ilmenite_store::rows`). All numbers are big-endian.
 //!
-//! `i/task/id`            the last task id given out (8 B BE)
-//! `i/task/key/<key>`     task id (8 B BE)
-//! `i/task/t/<id>`        `Task` as JSON
-//! `i/task/s/<id><step u16><ordinal u32>`  `Subtask` as JSON (all numbers BE)
-//! `i/task/o/<id><step u16><ordinal u32>`  its output: apart, since it may be long, and subtasks are read at each change of one
+//! - `i/task/id`: the last allocated task id (8 bytes).
+//! - `i/task/key/<key>`: the id of the task with that key (8 bytes).
+//! - `i/task/t/<id>`: the `Task`, as JSON.
+//! - `i/task/s/<id><step u16><ordinal u32>`: the `Subtask`, as JSON.
+//! - `i/task/o/<id><step u16><ordinal u32>`: the subtask's output. It is stored separately because it can be
+//!   large, and all subtasks are reread whenever one changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,7 +79,7 @@ impl Rows {
         }
     }
 
-    /// Rows of tasks were changed: whoever waits for that looks, here and on other nodes.
+    /// Notifies waiters on this node and on other nodes that task rows have changed.
     pub(crate) fn notify(&self) {
         self.catalog.notifier(Topic::Tasks).notify();
         self.catalog.wake_others(Topic::Tasks);
@@ -106,7 +108,8 @@ impl Rows {
         Ok(self.queue.rows(&self.store).await?)
     }
 
-    /// All subtasks of a task, by step and ordinal, without outputs. The first are put down together with the step that the task's row names.
+    /// Returns all subtasks of a task, ordered by step and ordinal, without their outputs. A task with no
+    /// current step has none, because the first subtasks are written together with the step.
     pub(crate) async fn subtasks(&self, task: &Task) -> Result<Vec<Stored<Subtask>>> {
         match task.step {
             None => Ok(Vec::new()),
@@ -118,7 +121,7 @@ impl Rows {
         Ok(rows::scan(&self.store, subtasks_range(id), ScanOptions::default()).await?)
     }
 
-    /// The subtasks of one task, with what they have made.
+    /// Returns the given subtasks of one task, with their outputs loaded.
     pub(crate) async fn with_outputs(&self, stored: &[Stored<Subtask>]) -> Result<Vec<Subtask>> {
         let mut subtasks: Vec<Subtask> = stored.iter().map(|subtask| subtask.value.clone()).collect();
         let has_succeeded = |subtask: &Subtask| subtask.state == SubtaskState::Succeed;
@@ -134,13 +137,14 @@ impl Rows {
         let mut outputs: BTreeMap<Bytes, Value> =
             outputs.into_iter().map(|row| (row.key, row.value)).collect();
         for subtask in subtasks.iter_mut().filter(|subtask| has_succeeded(subtask)) {
-            // Earlier versions have kept it in the subtask's row.
+            // Earlier versions stored the output in the subtask's own row.
             subtask.output = outputs.remove(&output_key(subtask)).or(subtask.output.take());
         }
         Ok(subtasks)
     }
 
-    /// Errors: `Lost`, when a row is no longer as it was read; `NotOwner`, when the guard is over.
+    /// Commits `change` under this node's lease. Fails with `Lost` if a row has changed since it was read, or
+    /// with `NotOwner` if the owner term has ended.
     pub(crate) async fn commit(&self, change: Change, durability: Durability) -> Result<()> {
         fail_point!("task::write::before", |kind| Err(Error::Store(
             ilmenite_store::Error::injected(

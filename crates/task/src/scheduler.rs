@@ -1,7 +1,8 @@
-//! The owner's side: takes every task one decision further, again and again.
+//! Drives tasks through their state machine. The scheduler runs on the DDL owner.
 //!
-//! A decision looks only at rows of the store, and is one write guarded by the owner's term and by the task row as it
-//! was read. So any node can take over between any two decisions, and a late owner changes nothing.
+//! Each decision depends only on rows in the store. It is a single write, conditional on the owner's term and
+//! on the task row being unchanged. Any node can therefore take over between two decisions, and a former
+//! owner cannot change anything.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -23,10 +24,11 @@ use crate::retry::next_retry;
 use crate::rows::{Rows, subtask_key};
 use crate::{RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
-/// Gathering facts and cleaning up reach out to stores: longer than this is a transient error like any other.
+/// The timeout for `gather` and `clean_up`, which access external storage. A timeout counts as a transient
+/// error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
-/// A step's subtasks are put down in one transaction. Half of what one takes: ending them all rewrites their rows, which
-/// have grown by then.
+/// The maximum size of a step's subtask rows, which are written in one transaction. It is half the
+/// transaction size limit, because stopping all subtasks rewrites their rows after they have grown.
 const MAX_PLAN_BYTES: usize = 48 << 20;
 
 pub(crate) struct Scheduler {
@@ -35,9 +37,10 @@ pub(crate) struct Scheduler {
     pub retry: RetryPolicy,
     pub changed: Notifier,
     pub poll: Duration,
-    /// Tasks being advanced just now, one decision at a time for each; and whether something has changed since it began.
+    /// The tasks with a decision in progress, at most one each. The value records whether anything has
+    /// changed since that decision began.
     busy: Mutex<HashMap<TaskId, bool>>,
-    /// A decision has ended that may not have seen a change.
+    /// A signal that a finished decision may have missed a concurrent change.
     missed: Notify,
 }
 
@@ -60,7 +63,8 @@ impl Scheduler {
         }
     }
 
-    /// Runs until `stop` fires: on every change and, as the safety net, every `poll`.
+    /// Runs until `stop` fires. A round runs after every change, and at least once per `poll` interval as a
+    /// fallback.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut changed = self.changed.subscribe();
         let mut owner = self.rows.catalog.owner_changed();
@@ -81,14 +85,16 @@ impl Scheduler {
                 _ = stop.cancelled() => return,
                 _ = changed.notified() => true,
                 _ = owner.notified() => true,
-                // No news to other tasks, or two of them could have each other looked at for ever.
+                // This wakeup must not count as a change for other tasks, or two tasks could keep triggering
+                // each other's decisions forever.
                 _ = self.missed.notified() => false,
                 _ = tokio::time::sleep(sleep) => true,
             };
         }
     }
 
-    /// Starts a decision for each task that may want one; returns how long nothing can be due.
+    /// Starts a decision for each task that may need one. Returns how long the scheduler may sleep before the
+    /// next round.
     async fn round(self: &Arc<Self>, is_news: bool, stop: &CancellationToken) -> Result<Duration> {
         let mut wait = self.poll;
         let tasks = self.rows.tasks().await?;
@@ -100,7 +106,7 @@ impl Scheduler {
             if task.value.state.is_final() || task.value.state == TaskState::Paused {
                 continue;
             }
-            // A planning retry that is not due; cancel and pause do not wait for it.
+            // Skip a task whose retry is not due yet. Cancelling and pausing do not wait for the retry.
             if let (Some(retry), TaskState::Running | TaskState::Reverting) =
                 (&task.value.retry, task.value.state)
                 && retry.next_try_ms > now_ms
@@ -129,11 +135,11 @@ impl Scheduler {
                 }
                 match result {
                     Ok(false) => {}
-                    // Something was written: look again, on every node.
+                    // The decision changed rows, so wake all nodes.
                     Ok(true) => this.rows.notify(),
-                    // Somebody else wrote first.
+                    // A concurrent write changed the task, so decide again.
                     Err(Error::Lost) => this.wake(),
-                    // Another node goes on with it.
+                    // The new DDL owner continues the task.
                     Err(Error::NotOwner) => {}
                     Err(e) => {
                         tracing::warn!(task = id, error = %e, "a decision on the task could not be written")
@@ -156,7 +162,7 @@ impl Scheduler {
             .ok_or(Error::NotOwner)
     }
 
-    /// One decision. True when it wrote something.
+    /// Makes one decision for `task`. Returns whether it wrote anything.
     async fn advance(&self, task: Stored<Task>) -> Result<bool> {
         let subtasks = self.rows.subtasks(&task.value).await?;
         fail::fail_point!("task::decide::before");
@@ -235,7 +241,8 @@ impl Scheduler {
             .filter_map(|s| s.error.as_ref())
             .collect();
         if let Some(first) = failed.first() {
-            // What ran out may come back: wait for somebody to say so. Anything else among the failures decides.
+            // Pause if an operator can fix every failure, such as an exhausted resource. Any other failure
+            // makes the task revert.
             let decisive = failed.iter().find(|e| !task.value.pauses_for(e));
             let mut next = task.value.clone();
             next.state = if decisive.is_some() {
@@ -283,7 +290,8 @@ impl Scheduler {
         self.finish(task, TaskState::Reverted).await
     }
 
-    /// Plans from `step` on, through all steps that have nothing to do, and writes the first that has; or finishes.
+    /// Plans steps starting at `step`, skips the empty ones, and stores the first non-empty plan. Finishes
+    /// the task if no step is left.
     async fn plan(
         &self,
         task: &Stored<Task>,
@@ -334,7 +342,8 @@ impl Scheduler {
             );
             if !plan.subtasks.is_empty() {
                 return match self.write_plan(task, step, plan.subtasks).await {
-                    // Planned again it would be the same: an error like any other of the plan.
+                    // Planning again would produce the same unwritable plan, so treat this as a planning
+                    // failure.
                     Err(e) if e.is_lasting() => self.fail_planning(task, e.into()).await,
                     written => written,
                 };
@@ -371,7 +380,8 @@ impl Scheduler {
         Ok(true)
     }
 
-    /// Planning failed: again later when that may help, else revert.
+    /// Handles a planning failure. Schedules a retry if the policy allows one, and otherwise pauses or
+    /// reverts the task.
     async fn fail_planning(&self, task: &Stored<Task>, error: TaskError) -> Result<bool> {
         let mut next = task.value.clone();
         let now_ms = self.rows.now_ms().await?;
@@ -396,7 +406,8 @@ impl Scheduler {
         self.move_subtasks(task, next, &[], |_| None).await
     }
 
-    /// Cleans up, and only then makes the task final: whoever is told that it ended finds nothing left of it.
+    /// Runs the task's cleanup and then marks it final, so that a caller who sees the task end finds no
+    /// leftovers.
     async fn finish(&self, task: &Stored<Task>, state: TaskState) -> Result<bool> {
         let mut next = task.value.clone();
         if let Some(kind) = self.kinds.get(task.value.kind.as_str()) {
@@ -406,7 +417,7 @@ impl Scheduler {
             };
             if let Err(mut error) = result {
                 tracing::warn!(task = task.value.id, key = task.value.key, %error, "clean-up failed");
-                // Cleaning up is worth trying again whatever the reason; the bound ends it all the same.
+                // Retry cleanup after any error. The retry policy still limits the attempts.
                 error.class = ErrorClass::Transient;
                 let now_ms = self.rows.now_ms().await?;
                 let retry: Option<RetryStatus> =
@@ -425,7 +436,8 @@ impl Scheduler {
         self.move_subtasks(task, next, &[], |_| None).await
     }
 
-    /// Writes the task as `next` and each subtask that `to` names a new state for. False when nothing changes.
+    /// Stores `next` as the task's row, and updates every subtask for which `to` returns a new state. Returns
+    /// `false` if nothing changed.
     async fn move_subtasks(
         &self,
         task: &Stored<Task>,
@@ -468,7 +480,7 @@ fn is_dead(subtask: &Subtask, live: &HashSet<String>) -> bool {
     subtask.state == SubtaskState::Running && !subtask.node.as_ref().is_some_and(|n| live.contains(n))
 }
 
-/// No live node works on any of them.
+/// Returns whether none of `subtasks` is running on a live node.
 fn all_stopped(subtasks: &[Stored<Subtask>], live: &HashSet<String>) -> bool {
     !subtasks
         .iter()

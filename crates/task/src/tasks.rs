@@ -1,4 +1,5 @@
-//! The framework's face: submit a task inside one's own transaction, watch it, cancel, pause, resume, forget it.
+//! The task framework's public API. Callers submit a task inside their own transaction, and can then watch,
+//! cancel, pause, resume and delete it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +20,16 @@ use crate::rows::{ID_KEY, Rows, decode_id, key_key, output_key, subtask_key, tas
 use crate::scheduler::Scheduler;
 use crate::{Progress, RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
-/// How often a change to a row is tried again when somebody else changes it at the same time.
+/// The maximum number of attempts to update a task row that is being modified concurrently.
 const MAX_CHANGE_ATTEMPTS: u32 = 20;
 
 pub struct TasksConfig {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
-    /// Subtasks this node runs at once: one per core.
+    /// The number of subtasks that this node runs concurrently, normally one per CPU core.
     pub slots: u32,
     pub retry: RetryPolicy,
-    /// The safety net below waking: everything is looked at again this often.
+    /// The fallback polling interval, which covers lost wakeups.
     pub poll: Duration,
     pub place: Place,
 }
@@ -46,7 +47,7 @@ impl TasksConfig {
     }
 }
 
-/// What to submit.
+/// The parameters of a task to submit.
 #[derive(Debug, Clone, Default)]
 pub struct TaskSpec {
     pub key: String,
@@ -60,36 +61,38 @@ pub struct TaskSpec {
     pub manual_recovery: bool,
 }
 
-/// One step of a task, summed up.
+/// The aggregated progress of one step of a task.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StepProgress {
     pub name: &'static str,
     pub subtasks: u32,
     pub succeeded: u32,
     pub running: u32,
-    /// How much of it is done, in subtasks: of a running one by its rows, where it is known how many there will be.
+    /// The completed work, in units of subtasks. A running subtask counts as the fraction of its expected
+    /// rows that it has processed, if that is known.
     pub done: f64,
-    /// How much its subtasks have written that later steps would, in subtasks, too. See `Progress::rows_written`.
+    /// The work of later steps that this step's subtasks have already done, in units of subtasks. See
+    /// `Progress::rows_written`.
     pub written: f64,
-    /// When its first subtask began.
+    /// The start time of the step's first subtask.
     pub start_time_ms: Option<u64>,
     pub progress: Progress,
 }
 
-/// A task as one looks at it.
+/// A task together with its progress, for display.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskStatus {
     pub task: Task,
-    /// The steps that have been planned with something to do, and all others, in order.
+    /// All steps in order, including skipped steps and those not planned yet.
     pub steps: Vec<StepProgress>,
-    /// What is being retried just now, of planning, of a subtask or inside one: the one with most attempts.
+    /// The current retry with the most attempts, whether of planning, of a subtask, or inside a subtask.
     pub retry: Option<RetryStatus>,
-    /// That of most of the subtasks that run.
+    /// The most common bottleneck among the running subtasks.
     pub bottleneck: Option<Bottleneck>,
 }
 
 impl TaskStatus {
-    /// The name of the step being worked on.
+    /// Returns the name of the current step.
     pub fn step_name(&self) -> Option<&'static str> {
         self.task
             .step
@@ -98,7 +101,7 @@ impl TaskStatus {
     }
 }
 
-/// The framework on one node.
+/// One node's instance of the task framework.
 pub struct Tasks {
     rows: Rows,
     kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
@@ -143,7 +146,8 @@ impl Tasks {
         })
     }
 
-    /// Stops taking work, tells running subtasks to stop and gives them back; waits for them at most `timeout`.
+    /// Stops claiming subtasks and asks the running ones to stop, which returns them to the queue. Waits at
+    /// most `timeout` for them.
     pub async fn shutdown(&self, timeout: Duration) {
         self.stop.cancel();
         let deadline = tokio::time::Instant::now() + timeout;
@@ -152,8 +156,8 @@ impl Tasks {
         }
     }
 
-    /// Puts a task down as part of the caller's transaction; call `wake` after its commit. A task with the same key
-    /// that exists already, finished or not, is what is returned: submitting twice is harmless.
+    /// Submits a task as part of the caller's transaction. Call `wake` after the commit. Submission is
+    /// idempotent: if a task with the same key exists, finished or not, its id is returned.
     pub async fn put(&self, txn: &mut Transaction, spec: TaskSpec) -> Result<TaskId> {
         if !self.kinds.contains_key(spec.kind.as_str()) {
             return Err(Error::UnknownKind(spec.kind));
@@ -189,7 +193,7 @@ impl Tasks {
         Ok(id)
     }
 
-    /// Makes scheduler, executor and watchers look at the rows now, on every node.
+    /// Makes the scheduler, executors and watchers on every node reread the task rows immediately.
     pub fn wake(&self) {
         self.rows.notify();
     }
@@ -209,7 +213,7 @@ impl Tasks {
         }
     }
 
-    /// Every task there is a row of.
+    /// Returns all stored tasks.
     pub async fn list(&self) -> Result<Vec<Task>> {
         Ok(self.rows.tasks().await?.into_iter().map(|t| t.value).collect())
     }
@@ -218,12 +222,13 @@ impl Tasks {
         self.rows.with_outputs(&self.rows.subtasks_of(id).await?).await
     }
 
-    /// The name of a step of a kind of task.
+    /// Returns the name of step number `step` of the task kind `kind`.
     pub fn step_name(&self, kind: &str, step: usize) -> Option<&'static str> {
         self.kinds.get(kind).and_then(|k| k.steps().get(step)).copied()
     }
 
-    /// Waits until the task is final or paused, and returns it; calls `on_change` at once and whenever there is news.
+    /// Waits until the task is final or paused, and returns it. Calls `on_change` with the initial status and
+    /// after every change.
     pub async fn watch(
         &self,
         id: TaskId,
@@ -251,10 +256,11 @@ impl Tasks {
         }
     }
 
-    /// Ends the task: running subtasks stop, and it becomes `reverted`. Nothing happens to a final one.
+    /// Cancels the task. Its running subtasks stop, and it ends as `reverted`. A task that is already final
+    /// is not affected.
     ///
-    /// This and the other commands are the owner's, in its `term`. One that was asleep wakes up with an old mind: it must
-    /// not stop what its successor has begun.
+    /// This command and the other control commands are fenced by the DDL owner's `term`. A former owner that
+    /// resumes after a stall has stale state, and must not stop work that its successor has started.
     pub async fn cancel(&self, id: TaskId, why: TaskError, term: &OwnerTerm) -> Result<()> {
         self.change(id, term, |task| match task.state {
             TaskState::Cancelling | TaskState::Reverting => Ok(()),
@@ -269,7 +275,7 @@ impl Tasks {
         .await
     }
 
-    /// Stops the task where it is, for as long as it takes.
+    /// Pauses the task until it is resumed. The task keeps its progress.
     pub async fn pause(&self, id: TaskId, why: TaskError, term: &OwnerTerm) -> Result<()> {
         self.change(id, term, |task| match task.state {
             TaskState::Pausing | TaskState::Paused => Ok(()),
@@ -304,7 +310,7 @@ impl Tasks {
         .await
     }
 
-    /// At most so many subtasks at once on each node from now on; running ones are not stopped.
+    /// Sets the maximum number of concurrent subtasks per node. Running subtasks are not stopped.
     pub async fn set_concurrency(&self, id: TaskId, concurrency: u32, term: &OwnerTerm) -> Result<()> {
         self.change(id, term, |task| {
             task.concurrency = concurrency;
@@ -407,19 +413,20 @@ impl Tasks {
     }
 }
 
-/// From 0 to 1.
+/// Returns the completed fraction of a subtask, from 0 to 1.
 fn done(subtask: &Subtask) -> f64 {
     let of = &subtask.progress;
     match (subtask.state, of.rows_expected) {
         (SubtaskState::Succeed, _) => 1.0,
-        // It writes when it has read all.
+        // A subtask starts writing only after it has read all its rows.
         _ if of.rows_written > 0 => 1.0,
         (_, 0) => 0.0,
         (_, expected) => (of.rows as f64 / expected as f64).min(1.0),
     }
 }
 
-/// From 0 to 1, of what is due for the rows that there turned out to be.
+/// Returns the completed fraction of a subtask's writes, from 0 to 1. The expected number of writes is scaled
+/// to the number of rows actually read.
 fn written(of: &Progress) -> f64 {
     let due = of.writes_expected as f64 * of.rows as f64 / of.rows_expected.max(1) as f64;
     match due > 0.0 {

@@ -1,4 +1,5 @@
-//! Writes of a running subtask's row that fail, and decisions that are slow. Failpoints are the process's: a test binary of its own.
+//! Tests failed writes of a running subtask's row, and slow scheduler decisions. These tests need their own
+//! binary because failpoints are process-wide.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use ilmenite_store::{CommitOptions, StoreRef, Transaction, TxnMode};
 use ilmenite_task::*;
 use serde_json::{Value, json};
 
-/// Counts for as long as it may, and keeps what it has counted.
+/// A task kind that counts to `up_to` and checkpoints each value.
 struct Counts {
     up_to: u64,
 }
@@ -50,7 +51,7 @@ impl TaskKind for Counts {
                 rows,
                 ..Default::default()
             });
-            // One that could not be kept is no reason to stop: the next one is.
+            // Ignore a failed checkpoint, because the next one supersedes it.
             drop(context.report.checkpoint(json!(rows)).await);
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -62,7 +63,7 @@ impl TaskKind for Counts {
     }
 }
 
-/// A node with one such task.
+/// Starts a node and submits one counting task.
 async fn counting(dir: &Path, kind: Counts, poll: Duration) -> (Arc<Catalog>, Arc<Tasks>, TaskId) {
     let options = EmbeddedOptions {
         partition: partition_prefix_len,
@@ -92,7 +93,7 @@ async fn counting(dir: &Path, kind: Counts, poll: Duration) -> (Arc<Catalog>, Ar
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_changes_during_a_decision_does_not_wait_for_the_poll() {
     let _alone = fail::FailScenario::setup();
-    // The subtask ends while a decision that has seen it running is still under way.
+    // The subtask ends during a scheduler decision that saw it still running.
     let slow = || tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(600)));
     fail::cfg_callback("task::decide::before", slow).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -104,7 +105,7 @@ async fn what_changes_during_a_decision_does_not_wait_for_the_poll() {
     }
 }
 
-/// P09: after one write of progress, or of a checkpoint, that failed, the next ones go through.
+/// A failed write of progress or of a checkpoint must not prevent later writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_that_could_not_be_written_is_written_later() {
     let _alone = fail::FailScenario::setup();
@@ -130,7 +131,8 @@ async fn progress_that_could_not_be_written_is_written_later() {
     let mut before = until("before", 2).await;
     for point in ["task::write::before", "task::write::after"] {
         fail::cfg(point, "25*return->off").unwrap();
-        // Longer than the failures last: progress is written once a second, checkpoints ten times.
+        // Forty more steps outlast the injected failures, because progress is written once per second and
+        // checkpoints ten times per second.
         before = until(point, before + 40).await;
         fail::remove(point);
     }

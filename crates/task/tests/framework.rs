@@ -1,4 +1,5 @@
-//! The framework over a real embedded store: every outcome of planning and running, and that each one ends.
+//! Tests the task framework on the embedded store. The tests cover every outcome of planning and execution,
+//! and check that each task terminates.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,15 +18,15 @@ use tokio_util::sync::CancellationToken;
 
 type Run = dyn Fn(&SubtaskContext) -> Result<Value, TaskError> + Send + Sync;
 
-/// A kind of task with two steps; how many subtasks each gets stands in the task's meta.
+/// A task kind with two steps. The task's `meta` gives the number of subtasks in each step.
 struct Toy {
     run: Box<Run>,
-    /// Written by a subtask that has none, before anything else.
+    /// A checkpoint that each subtask writes first, unless it already has one.
     checkpoint: Option<Value>,
     plan_error: Option<TaskError>,
     gather_failures: AtomicU32,
     cleaned: AtomicU32,
-    /// Cleaning up after the task of this key never ends.
+    /// The key of a task whose cleanup hangs forever.
     hangs: Option<&'static str>,
 }
 
@@ -66,7 +67,7 @@ impl TaskKind for Toy {
             return Err(error.clone());
         }
         let n = input.task.meta[input.step].as_u64().unwrap_or(0);
-        // The second step hands on what the first made.
+        // The second step's subtasks receive the first step's outputs.
         let from: Vec<&Value> = input
             .earlier
             .iter()
@@ -103,7 +104,7 @@ struct World {
     toy: Arc<Toy>,
 }
 
-/// A poll that no test lives to see: what is not woken does not happen.
+/// A polling interval longer than any test, so that progress depends entirely on wakeups.
 const NO_POLL: Duration = Duration::from_secs(3600);
 
 async fn world(toy: Toy) -> World {
@@ -167,7 +168,8 @@ impl World {
         id
     }
 
-    /// Waits for the end (or a pause), which must come soon: a hang is what these tests are about.
+    /// Waits until the task is final or paused. Panics after a timeout, because these tests exist to catch
+    /// hangs.
     async fn end(&self, id: TaskId) -> Task {
         let never = CancellationToken::new();
         let watch = self.tasks.watch(id, &never, |_| {});
@@ -190,7 +192,7 @@ fn ok(context: &SubtaskContext) -> Result<Value, TaskError> {
     Ok(context.subtask.meta.clone())
 }
 
-/// Runs until it is told to stop.
+/// A subtask body that runs until it is asked to stop.
 fn endless(context: &SubtaskContext) -> Result<Value, TaskError> {
     let began = Instant::now();
     while !context.cancel.is_cancelled() {
@@ -200,7 +202,7 @@ fn endless(context: &SubtaskContext) -> Result<Value, TaskError> {
     Err(TaskError::new(ErrorClass::Cancelled, "told to stop"))
 }
 
-/// Against F30 of docs/faults.md.
+/// Guards against a task that hangs when a step has no subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_to_do_in_any_step_succeeds_at_once() {
     for meta in [json!([0, 0]), json!([0, 1]), json!([1, 0])] {
@@ -243,8 +245,8 @@ async fn the_same_key_is_the_same_task() {
     assert!(world.tasks.subtasks(id).await.unwrap().is_empty());
 }
 
-/// TiDB issue 49770: a planner that fails for good must end the task, with its error, and soon.
-/// Against F30 of docs/faults.md.
+/// A planner that keeps failing must end the task promptly with its error. This guards against the hang in
+/// TiDB issue 49770.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planner_that_cannot_succeed_ends_the_task_with_its_error() {
     for class in [ErrorClass::Permanent, ErrorClass::Bug, ErrorClass::Transient] {
@@ -310,7 +312,8 @@ async fn transient_errors_are_retried_within_bounds_and_shown() {
     assert!(shown >= 1, "the retry was never to be seen");
 }
 
-/// Against F07, F31 of docs/faults.md.
+/// Non-transient errors, panics and unrequested cancellations revert the task without retries, and keep the
+/// error's message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_errors_and_panics_revert_at_once() {
     let cases: [(Box<Run>, ErrorClass, &str); 4] = [
@@ -346,7 +349,7 @@ async fn other_errors_and_panics_revert_at_once() {
     }
 }
 
-/// Against F65 of docs/faults.md.
+/// A resource error, such as a full disk, pauses the task with that reason until it is resumed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_ran_out_pauses_with_the_reason_and_goes_on_when_told() {
     let full = Arc::new(AtomicU32::new(1));
@@ -368,7 +371,7 @@ async fn what_ran_out_pauses_with_the_reason_and_goes_on_when_told() {
     assert_eq!(world.end(id).await.state, TaskState::Succeed);
 }
 
-/// Against F36 of docs/faults.md.
+/// Cancellation ends both the running and the pending subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancel_stops_what_runs_and_what_waits() {
     let world = world(Toy::new(endless)).await;
@@ -432,7 +435,7 @@ async fn pause_keeps_checkpoints_and_resume_goes_on_from_them() {
     );
 }
 
-/// Against F38, P18 of docs/faults.md.
+/// Tasks that outnumber the slots can each be cancelled, including those still waiting for a slot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_tasks_share_few_slots_and_each_can_be_cancelled() {
     let world = world(Toy::new(endless)).await;
@@ -463,7 +466,7 @@ async fn a_restarted_node_takes_back_what_it_was_doing() {
             s.iter().filter(|s| s.state == SubtaskState::Running).count() == 2
         })
         .await;
-    // As after kill -9: the rows say `running` on a node that is no more.
+    // As after `kill -9`, the rows show subtasks running on a node that no longer exists.
     let World {
         _dir,
         store,
@@ -486,7 +489,7 @@ async fn a_restarted_node_takes_back_what_it_was_doing() {
     let _ = &world.catalog;
 }
 
-/// Against F06 of docs/faults.md.
+/// A node that has lost its claim must not overwrite the result of the node that took over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_that_was_lost_writes_nothing() {
     let world = world(Toy::new(endless)).await;
@@ -494,7 +497,8 @@ async fn a_claim_that_was_lost_writes_nothing() {
     world
         .until(id, |s| s.len() == 1 && s[0].state == SubtaskState::Running)
         .await;
-    // Somebody else takes the subtask over, as the owner does with a dead node's.
+    // Simulate another node taking over the subtask, as happens when the owner reassigns a dead node's
+    // subtasks.
     let key = [
         b"i/task/s/".as_slice(),
         &id.to_be_bytes(),
@@ -523,7 +527,7 @@ async fn a_claim_that_was_lost_writes_nothing() {
     assert_eq!((subtask.attempt, subtask.output), (77, Some(json!("theirs"))));
 }
 
-/// Against P02 of docs/faults.md.
+/// Checks fencing: after a failover, the former owner cannot cancel, pause or reconfigure a task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_owners_commands_are_refused() {
     let world = world(Toy::new(endless)).await;
@@ -552,10 +556,10 @@ async fn a_late_owners_commands_are_refused() {
     next_tasks.cancel(id, why, &term).await.unwrap();
 }
 
-/// F40, P06: what has succeeded is not run again, be the pause a moment before the task's end or after it.
+/// Succeeded subtasks are not rerun, whether a pause arrives just before or after the task ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_has_succeeded_is_neither_paused_nor_run_again() {
-    // Told to stop, it is just done.
+    // The subtask succeeds just as it is asked to stop.
     let world = world(Toy::new(|context| {
         drop(endless(context));
         Ok(json!("done"))
@@ -584,7 +588,7 @@ async fn what_has_succeeded_is_neither_paused_nor_run_again() {
     assert!(subtasks.iter().all(|s| s.attempt == 1), "{subtasks:?}");
 }
 
-/// F03, F73: with fewer threads nobody who is at work is stopped, and what such a one fails with counts.
+/// Lowering the concurrency does not stop running subtasks, and their errors still fail the task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fewer_threads_stop_nobody_and_lose_no_error() {
     let fails = Arc::new(AtomicU32::new(0));
@@ -618,7 +622,6 @@ async fn fewer_threads_stop_nobody_and_lose_no_error() {
     );
 }
 
-/// F47: a clean-up that hangs keeps no other task waiting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clean_up_that_hangs_holds_up_no_other_task() {
     let toy = Toy {
@@ -638,8 +641,8 @@ async fn a_clean_up_that_hangs_holds_up_no_other_task() {
     assert_eq!(task.state, TaskState::Running);
 }
 
-/// F63: a plan that does not fit in a transaction, and an output that fits in no row, are errors that end the task; made
-/// again they would be the same.
+/// A plan too large for one transaction, or an output too large for one row, must fail the task. A retry
+/// would produce the same result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_too_large_to_be_written_ends_the_task() {
     let world = world(Toy::new(|_| Ok(Value::String("x".repeat(101 << 20))))).await;
@@ -648,7 +651,7 @@ async fn what_is_too_large_to_be_written_ends_the_task() {
     assert_eq!(task.state, TaskState::Reverted);
     let message = task.error.unwrap().message;
     assert!(message.contains("too large"), "{message}");
-    // About 350 bytes a subtask.
+    // Each subtask row takes about 350 bytes.
     let id = world.submit("large plan", json!([200_000, 0])).await;
     let task = world.end(id).await;
     assert_eq!(task.state, TaskState::Reverted);
@@ -656,7 +659,8 @@ async fn what_is_too_large_to_be_written_ends_the_task() {
     assert!(message.contains("a plan of 200000 subtasks"), "{message}");
 }
 
-/// F73, P11: what is shown does not go back when a subtask begins again, and a step is as far as all its subtasks are.
+/// Reported progress does not decrease when a subtask restarts, and a step's progress is the sum over its
+/// subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_does_not_go_back_when_work_is_done_again() {
     let world = world(Toy::new(|context| {
@@ -677,12 +681,12 @@ async fn progress_does_not_go_back_when_work_is_done_again() {
         .until(id, |s| s.iter().filter(|s| s.attempt == 2).count() == 2)
         .await;
     let began = Instant::now();
-    // Longer than it takes until a running subtask's progress is written.
+    // Observe for longer than the heartbeat interval, at which progress is written.
     while began.elapsed() < Duration::from_millis(1500) {
         let status = world.tasks.get(id).await.unwrap().unwrap();
         let step = &status.steps[0];
         assert!(step.progress.rows >= 160, "{step:?}");
-        // Two of four, each at 80 of 100, or three or four should others have had their turn.
+        // Each subtask that has run counts as 80 of 100 rows. At least two of the four have run.
         assert!(
             (step.done - 0.8 * (step.progress.rows / 80) as f64).abs() < 0.01,
             "{step:?}"

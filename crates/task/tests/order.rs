@@ -1,4 +1,4 @@
-//! Which task gets a slot.
+//! Tests how slots are assigned among competing tasks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use serde_json::Value;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
-/// Two steps of two subtasks, each of which says that it has begun and waits until the gate is open.
+/// A task kind with two steps of two subtasks each. Every subtask reports that it has started and then waits
+/// for the gate to open.
 struct Kind {
     name: &'static str,
     began: UnboundedSender<&'static str>,
