@@ -1,4 +1,4 @@
-//! What went wrong in other systems, tried here: the numbers are those of docs/faults.md.
+//! Regression tests for online DDL bugs that are known from other databases.
 
 mod common;
 
@@ -18,7 +18,8 @@ use ilmenite_types::{Collation, DateFlags, Datum, FieldType, Time, TimeKind, Typ
 use jiff::tz::TimeZone;
 use tempfile::TempDir;
 
-/// So slow that a build of some thousand rows is met under way.
+/// Returns settings with a write speed so low that a test can observe a build of a few thousand rows in
+/// progress.
 fn slow() -> JobSettings {
     JobSettings {
         max_write_speed_bytes: 1024,
@@ -55,7 +56,7 @@ async fn comments_with(node: &Node, id: JobId, words: &str) -> JobRow {
     }
 }
 
-/// An open transaction that goes by the newest version of the tables.
+/// Simulates an open transaction that holds metadata locks on the current versions of the tables.
 fn pin(node: &Node, connection: u64, tables: &[&str]) -> TransactionPins {
     let mut pins = node.catalog.pins(connection, "root");
     let view = node.catalog.view();
@@ -81,7 +82,8 @@ async fn lift_the_limit(node: &Node, id: JobId) {
     node.ddl.alter(id, change).await.unwrap();
 }
 
-/// F38: as many builds as may run at once are at work, and wait; one that is paused in the middle can still be cancelled.
+/// A build that was paused midway can be cancelled even while the maximum number of concurrent builds are
+/// running and blocked.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_build_is_cancelled_though_all_places_are_taken() {
     let dir = TempDir::new().unwrap();
@@ -120,8 +122,8 @@ async fn a_paused_build_is_cancelled_though_all_places_are_taken() {
     node.stop().await;
 }
 
-/// S29: a transaction that outlasts `lock_wait_timeout` in the middle of a build ends it. Its client is told so at once; the
-/// index walks out when the transaction lets it.
+/// A build fails if a transaction blocks it for longer than `lock_wait_timeout`. The client gets the error
+/// immediately, and the index is rolled back after the transaction ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_that_a_transaction_outlasts_is_undone() {
     let dir = TempDir::new().unwrap();
@@ -145,7 +147,7 @@ async fn a_build_that_a_transaction_outlasts_is_undone() {
     node.stop().await;
 }
 
-/// P03: a queued statement that would add an index that is there already is cancelled; the index stays what it is.
+/// Cancelling a queued ADD INDEX whose name is already in use must not affect the existing index.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queued_duplicate_that_is_cancelled_leaves_the_index_alone() {
     let dir = TempDir::new().unwrap();
@@ -184,8 +186,8 @@ async fn a_queued_duplicate_that_is_cancelled_leaves_the_index_alone() {
     node.stop().await;
 }
 
-/// F68: a client that lost its connection sends its ALTER once more. It waits for the first one, and is told that the
-/// index is there once that is so, not before.
+/// A client that lost its connection sends its ALTER TABLE again. The second statement waits for the first,
+/// and reports a duplicate key name only after the index is public.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_statement_again_is_told_1061_when_the_index_is_there() {
     let dir = TempDir::new().unwrap();
@@ -208,7 +210,8 @@ async fn the_same_statement_again_is_told_1061_when_the_index_is_there() {
     node.stop().await;
 }
 
-/// F45, P05: cancelled past its first state a job has to wait for whoever goes by the state it leaves: it says for whom.
+/// A job that is cancelled after its first schema state must still wait for transactions that use an older
+/// state, and it must report the blocking connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_job_still_names_who_it_waits_for() {
     let dir = TempDir::new().unwrap();
@@ -219,7 +222,7 @@ async fn a_cancelled_job_still_names_who_it_waits_for() {
         .submit(alter("t", vec![add(unique("u", &["a"]))]), JobSettings::default())
         .await;
     comments_with(&node, id, "connection 42").await;
-    // Goes by delete-only, and so is in the way of everything after write-only.
+    // This transaction sees the index as delete-only, so it blocks every state after write-only.
     let mut second = pin(&node, 43, &["t"]);
     first.clear();
     comments_with(&node, id, "connection 43").await;
@@ -236,8 +239,8 @@ async fn a_cancelled_job_still_names_who_it_waits_for() {
     node.stop().await;
 }
 
-/// P08: an insert makes a duplicate of a row that is not in the index yet. The build ends, once, with the value as
-/// people know it; and so it does with two rows that were there before.
+/// An insert duplicates a row that is not in the index yet. The build must fail once, with the duplicate
+/// value in readable form. The same applies if both rows existed before the build.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_duplicate_made_during_the_build_is_told_once_and_decoded() {
     let dir = TempDir::new().unwrap();
@@ -295,9 +298,9 @@ fn timestamp(fields: [u16; 6]) -> Datum {
     Datum::Time(Time::from_fields(TimeKind::Timestamp, fields, 0, 0, DateFlags::STRICT).unwrap())
 }
 
-/// F22, F23: an index that is added has, byte for byte, the entries of one that DML has kept from the start: of TIMESTAMPs
-/// written in different time zones, around a change of summer time, and of columns of a clustered key whose collation
-/// is not binary.
+/// A backfilled index must be byte-for-byte identical to an index that DML has maintained from the start. The
+/// test covers TIMESTAMP values written in different time zones and around daylight saving changes, and
+/// clustered key columns with a non-binary collation.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_added_index_has_the_entries_of_one_that_was_there_from_the_start() {
     let dir = TempDir::new().unwrap();
@@ -351,7 +354,8 @@ async fn an_added_index_has_the_entries_of_one_that_was_there_from_the_start() {
             .unwrap();
         let rows: Vec<(Handle, Vec<Datum>)> = (0..80u16)
             .map(|i| {
-                // March 31st, 2024, and November 3rd: hours that are there once, and twice.
+                // March 31 and November 3, 2024, are the days of a daylight saving change, on which a local
+                // hour is skipped or repeated.
                 let (month, day) = if i % 2 == 0 { (3, 31) } else { (11, 3) };
                 let at = match i % 9 {
                     0 => Datum::Null,
@@ -414,7 +418,8 @@ async fn an_added_index_has_the_entries_of_one_that_was_there_from_the_start() {
     node.stop().await;
 }
 
-/// F24: the lowest and the highest handles there are, and rows removed and put there again while the index is built.
+/// The index must contain the rows with the lowest and highest possible handles, and rows that are deleted
+/// and reinserted during the build.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_at_the_ends_and_rows_that_come_again_are_in_the_index() {
     let dir = TempDir::new().unwrap();
@@ -438,7 +443,7 @@ async fn rows_at_the_ends_and_rows_that_come_again_are_in_the_index() {
         node.write("t", vec![Op::Insert(row(n, Some(n), "again"))])
             .await
             .unwrap();
-        // Under another's value, and back.
+        // Change the indexed values, and then restore the unique one.
         node.write("t", vec![Op::Update(Handle::Int(n), row(n, None, "moved"))])
             .await
             .unwrap();
@@ -460,8 +465,8 @@ async fn rows_at_the_ends_and_rows_that_come_again_are_in_the_index() {
     node.stop().await;
 }
 
-/// F70, P15: as many indexes as a table may have, in one ALTER, within a budget that is enough for a few of them: the
-/// table is read several times instead.
+/// One ALTER TABLE adds the maximum number of indexes with a memory budget that suffices for only a few. The
+/// build must scan the table several times instead of exceeding the budget.
 #[tokio::test(flavor = "multi_thread")]
 async fn sixty_four_indexes_in_one_alter_keep_to_the_budget() {
     let dir = TempDir::new().unwrap();
@@ -508,8 +513,8 @@ async fn sixty_four_indexes_in_one_alter_keep_to_the_budget() {
     node.stop().await;
 }
 
-/// F63: what a range's subtask is told of the runs it reads does not grow with what is in them, or the plan of a large
-/// index would not fit in a transaction.
+/// The run metadata stored in an ingest subtask must not grow with the run's contents. Otherwise the plan of
+/// a large index would not fit in one transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn subtasks_are_told_little_of_each_run() {
     let dir = TempDir::new().unwrap();

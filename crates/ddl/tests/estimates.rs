@@ -1,4 +1,4 @@
-//! What a build is thought to take beside what it takes.
+//! Tests that compare the estimated cost of an index build with its measured cost.
 
 mod common;
 
@@ -8,7 +8,8 @@ use tempfile::TempDir;
 
 const ROWS: i64 = 24_000;
 
-/// Builds the indexes, and compares: rows and bytes to a tenth, objects and requests to a fifth.
+/// Builds the indexes and checks the estimates: rows, entries and bytes must be within 10 % of the measured
+/// values, and objects and requests within 20 %.
 async fn compare(node: &Node, case: &str, indexes: Vec<IndexSpec>, settings: JobSettings) -> BuildCost {
     let actions = indexes.into_iter().map(add).collect();
     let request = JobRequest {
@@ -45,7 +46,7 @@ async fn a_build_takes_what_was_expected_and_tells_how_long_the_next_one_will() 
     };
     let node = Node::open_with(dir.path(), options).await;
     node.create(plain("t")).await;
-    // The first rows are not like the others, and there is a gap.
+    // Skew the data: the first rows are shorter than the rest, and the row ids have a large gap.
     let rows: Vec<_> = (0..ROWS)
         .map(|i| {
             let text = "x".repeat(if i < 1000 { 2 } else { 20 + i as usize % 20 });

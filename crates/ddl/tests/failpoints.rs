@@ -1,4 +1,5 @@
-//! Steps that fail, or meet a command, at a moment that a test has to bring about. Errors at every point: see the matrix.
+//! Tests that use failpoints to inject an error or an ADMIN command at a specific moment of a job. The
+//! `matrix` tests inject errors at every failpoint.
 
 mod common;
 
@@ -9,10 +10,11 @@ use common::*;
 use ilmenite_ddl::*;
 use tempfile::TempDir;
 
-/// Failpoints are the process's.
+/// Serializes the tests, because failpoints are global to the process.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Shown in the job's row while it lasts, given up within bounds, and rolled back once that is possible.
+/// A step that keeps failing is reported in the job's status while it is retried. The job stops retrying
+/// after a bounded time and rolls back as soon as it can.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_step_that_fails_for_good_is_shown_and_given_up() {
     let _turn = TURN.lock().await;
@@ -49,7 +51,8 @@ async fn a_step_that_fails_for_good_is_shown_and_given_up() {
     node.stop().await;
 }
 
-/// A pause has outlasted the snapshot, and ADMIN RESUME comes while that is being given up: the command counts.
+/// A job has been paused for so long that it must release its snapshot. An ADMIN RESUME that arrives during
+/// that step takes precedence, and the build is not restarted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_job_resumed_while_its_snapshot_is_given_up_goes_on() {
     let _turn = TURN.lock().await;
@@ -79,7 +82,7 @@ async fn a_job_resumed_while_its_snapshot_is_given_up_goes_on() {
         ..Default::default()
     };
     node.ddl.alter(id, change).await.unwrap();
-    // The next step is the one that gives the snapshot up.
+    // The job's next step is the release of its snapshot.
     let (ddl, runtime) = (node.ddl.clone(), tokio::runtime::Handle::current());
     let first = AtomicBool::new(true);
     let resume = move || {
@@ -98,7 +101,7 @@ async fn a_job_resumed_while_its_snapshot_is_given_up_goes_on() {
     node.stop().await;
 }
 
-/// The command was written, and the answer to that was lost: it took effect, and says so.
+/// An ADMIN command whose commit is applied but reported as unknown must take effect and report success.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_command_of_unknown_outcome_that_took_effect_succeeds() {
     let _turn = TURN.lock().await;
@@ -116,7 +119,7 @@ async fn a_command_of_unknown_outcome_that_took_effect_succeeds() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let state = async || node.ddl.job_details(id).await.unwrap().unwrap().state;
-    // Applied, and reported as unknown: every commit for as long as the command takes.
+    // While the command runs, every commit is applied but returns an unknown outcome.
     fail::cfg("embedded::commit::after", "return").unwrap();
     let paused = node.ddl.pause(&[id]).await.remove(0).1;
     fail::remove("embedded::commit::after");

@@ -1,5 +1,5 @@
-//! Object stores that fail, nodes that stop in the middle: every job ends, in an index equal to its table or with
-//! nothing left of it.
+//! Tests with failing object storage and nodes that stop in the middle of a job. Every job must end with
+//! either a consistent index or a complete cleanup.
 
 mod common;
 
@@ -21,7 +21,8 @@ fn cloud(dir: &TempDir) -> JobSettings {
     }
 }
 
-/// Little memory, so that runs are written, several of them.
+/// Returns options with fault injection and a memory budget small enough that a build writes several sorted
+/// runs.
 fn small(faults: &Faults) -> Options {
     let faults = faults.clone();
     Options {
@@ -31,7 +32,7 @@ fn small(faults: &Faults) -> Options {
     }
 }
 
-/// Enough rows that an index does not fit in a slot's memory.
+/// Creates a table with enough rows that an index does not fit in one slot's memory.
 async fn fill(node: &Node) {
     node.create(plain("t")).await;
     for base in (0..60_000).step_by(5_000) {
@@ -42,7 +43,7 @@ async fn fill(node: &Node) {
     }
 }
 
-/// Waits until the job has paused itself, and returns why.
+/// Waits until the job has paused itself, and returns the reason.
 async fn pauses(node: &Node, id: JobId) -> String {
     loop {
         let job = node.ddl.job_details(id).await.unwrap().unwrap();
@@ -54,7 +55,8 @@ async fn pauses(node: &Node, id: JobId) -> String {
     }
 }
 
-/// Against F13, F34, F65 of docs/faults.md.
+/// A storage failure must not hang a build or let it continue without entries, and a full disk must pause the
+/// job rather than fail it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
     let dir = TempDir::new().unwrap();
@@ -63,7 +65,7 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
     fill(&node).await;
     let actions = || vec![add(key("k", &["b", "a"])), add(unique("u", &["b"]))];
 
-    // A short outage is not noticed but in the retries.
+    // A short outage only causes retries.
     faults.add(Rule::outage(3));
     node.run_with(alter("t", actions()), cloud(&dir)).await.unwrap();
     let requests = faults.requests();
@@ -77,7 +79,7 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
         .await
         .unwrap();
 
-    // A store that refuses writes for good: a clear error, and nothing left.
+    // If the storage permanently rejects writes, the job fails with a clear error and cleans up.
     faults.clear();
     faults.add(Rule::always(
         StorageOp::Put,
@@ -91,7 +93,7 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
     assert!(node.table("t").indexes.is_empty());
     node.assert_nothing_left(dir.path()).await;
 
-    // Out of space: the job waits, paused, with the reason, and goes on when told to.
+    // If the storage is full, the job pauses with that reason and continues when it is resumed.
     faults.add(Rule::disk_full_after(StorageOp::Put, 0));
     let id = node.submit(alter("t", actions()), cloud(&dir)).await;
     let reason = pauses(&node, id).await;
@@ -104,7 +106,8 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
     node.stop().await;
 }
 
-/// A lease that could not be renewed for want of space would leave nobody to say why the build stands still.
+/// Lease renewal must keep working when the disk is full. Otherwise no DDL owner would be left to report why
+/// the build has stalled.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_pauses_a_build_and_is_named() {
     let dir = TempDir::new().unwrap();
@@ -135,7 +138,7 @@ async fn a_full_disk_pauses_a_build_and_is_named() {
     node.stop().await;
 }
 
-/// Against F11, F32 of docs/faults.md.
+/// A restarted node must resume the job from the correct checkpoint and find its storage URI in the store.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_stopped_at_any_moment_goes_on_after_restart() {
     let dir = TempDir::new().unwrap();
@@ -154,7 +157,7 @@ async fn a_node_stopped_at_any_moment_goes_on_after_restart() {
     for round in 0..24u64 {
         let actions = match round % 4 {
             0 => vec![add(key("k", &["a"])), add(unique("u", &["b"]))],
-            // Ends in 1062: every value is there twice.
+            // This job fails with error 1062, because every value of `a` occurs twice.
             1 => vec![add(unique("dup", &["a"])), add(key("k2", &["b"]))],
             2 => vec![
                 drop_index("k"),
@@ -176,7 +179,7 @@ async fn a_node_stopped_at_any_moment_goes_on_after_restart() {
             Ok(_) => assert!(!fails, "round {round}"),
             Err(error) => assert!(fails && error.code() == 1062, "round {round}: {error}"),
         }
-        // Where it sorts is in its row: no node has to remember it.
+        // The job's choice of storage is persisted, so it survives the restart.
         let job = node.ddl.job_details(id).await.unwrap().unwrap();
         assert!(job.reorg.use_cloud_storage, "round {round}");
         node.check("t").await;

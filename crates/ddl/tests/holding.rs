@@ -1,4 +1,5 @@
-//! Builds that are held back: by their window, or by what statements bear. They get on, and show how far they are.
+//! Tests for builds that are paused outside their maintenance window or throttled to protect statement
+//! latency. Such builds must still advance and report their progress.
 
 mod common;
 
@@ -24,7 +25,7 @@ async fn fill(node: &Node, table: &str) {
     node.insert(table, &rows).await;
 }
 
-/// `HH:MM:SS`, so long after now, in UTC.
+/// Returns the store's time of day `after_seconds` from now, as `HH:MM:SS` in UTC.
 async fn clock(node: &Node, after_seconds: u64) -> String {
     let second = node.store.timestamp().await.unwrap().millis() / 1000 + after_seconds;
     format!(
@@ -72,7 +73,7 @@ async fn a_build_waits_for_its_window_and_goes_on_by_itself() {
     node.wait(id).await.unwrap();
     assert!(began.elapsed() > Duration::from_secs(2), "it did not wait");
 
-    // Told to, it goes on at once; and what builds nothing does not wait at all.
+    // ADMIN RESUME overrides the window, and a job that builds nothing does not wait for the window at all.
     let id = node.submit(add_key("k2"), window(&node, 3600).await).await;
     paused(&node, id).await;
     assert!(node.ddl.resume(&[id]).await[0].1.is_ok());
@@ -83,7 +84,8 @@ async fn a_build_waits_for_its_window_and_goes_on_by_itself() {
     node.stop().await;
 }
 
-/// A node whose clock is so much behind its store's time: that begins by a clock which is ahead, and never goes back.
+/// Opens a node whose wall clock is `hours` behind its store's timestamps. The store is opened with a clock
+/// that is ahead, and its timestamps never go backwards.
 async fn behind_its_store(directory: &Path, hours: u64) -> Node {
     let ahead_ms = wall_ms() + hours * 3_600_000;
     simulate(Some(Simulated {
@@ -119,7 +121,7 @@ async fn windows_pauses_and_the_time_for_an_undo_go_by_the_stores_clock() {
     let job = serde_json::to_value(node.ddl.job_details(id).await.unwrap()).unwrap();
     assert!(job["pauses"][0]["end"].as_u64() >= Some(before_ms), "{job}");
 
-    // Two hours pass for the store, and none for the node.
+    // Advance the store's clock by two hours without changing the node's clock.
     let id = node
         .submit(add_key("k3"), window(&node, 2 * 3600 - 300).await)
         .await;

@@ -1,4 +1,4 @@
-//! Jobs over a real embedded store, from submission to history.
+//! End-to-end tests of DDL jobs on a real embedded store, from submission to job history.
 
 mod common;
 
@@ -60,7 +60,7 @@ async fn databases_and_tables_come_and_go() {
     assert_ne!(node.table("u").id, t.id);
     assert!(node.rows("u").await.is_empty());
 
-    // A swap through a third name, as one change.
+    // Swap two tables atomically through a third name.
     node.insert("u", &[row(7, None, "u")]).await;
     let renames = vec![
         (name("t"), name("x")),
@@ -142,7 +142,8 @@ async fn an_index_on_an_empty_table_takes_milliseconds() {
     }
     times.sort();
     println!("median {:?}, worst {:?}", times[50], times[99]);
-    // The target is 50 ms and 500 ms in a release build on an idle machine; here is a debug build on a busy one.
+    // The target is a median of 50 ms and a maximum of 500 ms for a release build on an idle machine. This
+    // bound allows for a debug build on a busy machine.
     assert!(times[50] < Duration::from_millis(500), "{times:?}");
     node.assert_nothing_left(dir.path()).await;
     node.stop().await;
@@ -196,7 +197,7 @@ async fn every_kind_of_index_on_every_kind_of_key() {
             );
         }
         node.check(&name).await;
-        // And through DML afterwards.
+        // The indexes must also stay consistent under later DML.
         let (handle, _) = node.rows(&name).await[10].clone();
         node.write(&name, vec![Op::Delete(handle)]).await.unwrap();
         node.check(&name).await;
@@ -205,7 +206,8 @@ async fn every_kind_of_index_on_every_kind_of_key() {
     node.stop().await;
 }
 
-/// Entries have a string once in indexes made now, and twice in those made before, which stay as they are.
+/// Entries of new indexes (value version 1) store a string once. Indexes in the older format store it twice,
+/// and must keep that format.
 #[tokio::test(flavor = "multi_thread")]
 async fn indexes_made_before_keep_their_layout() {
     let dir = TempDir::new().unwrap();
@@ -213,7 +215,7 @@ async fn indexes_made_before_keep_their_layout() {
     let mut table = plain("t");
     table.indexes.push(key("old", &["b"]));
     node.create(table).await;
-    // As the table would have been stored then.
+    // Edit the stored table definition to look as an older release would have written it.
     let everything = KeyRange::new(Bytes::new(), Bytes::new());
     let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)
         .await
@@ -282,7 +284,7 @@ async fn columns_are_added_dropped_and_changed() {
         position: Some(ColumnPosition::After(Name::new("id"))),
         if_not_exists: false,
     };
-    // The new column is indexed by the same statement, and another is dropped.
+    // One statement adds a column, indexes it, and drops another column.
     let drop_a = AlterAction::DropColumn {
         name: Name::new("a"),
         if_exists: false,
@@ -300,7 +302,7 @@ async fn columns_are_added_dropped_and_changed() {
     node.check("t").await;
     assert_eq!(node.entries(info.id, info.index("kc").unwrap().id).await, 2);
 
-    // A column goes with the index that is on it alone; one that covers more keeps the others.
+    // Dropping a column drops its single-column index. A multi-column index keeps its remaining columns.
     node.alter("t", vec![add(key("kb", &["b"]))]).await.unwrap();
     node.alter(
         "t",
@@ -460,7 +462,7 @@ async fn bad_definitions_get_mysql_numbers() {
         code(node.run(DdlStatement::CreateTable(Box::new(wide))).await),
         1070
     );
-    // A duplicate ADD INDEX never touches the one that is there.
+    // An ADD INDEX with a duplicate name must not affect the existing index.
     let mut again = key("k", &["b"]);
     again.if_not_exists = true;
     assert_eq!(
@@ -473,7 +475,8 @@ async fn bad_definitions_get_mysql_numbers() {
     node.stop().await;
 }
 
-/// Against F68 of docs/faults.md.
+/// A duplicate key fails the build with MySQL's exact error text, is recorded as a conflict, and leaves no
+/// index entries behind.
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicates_end_in_1062_and_leave_nothing() {
     let dir = TempDir::new().unwrap();
@@ -518,7 +521,8 @@ async fn duplicates_end_in_1062_and_leave_nothing() {
     node.stop().await;
 }
 
-/// Against P05 of docs/faults.md.
+/// A job that waits for an open transaction must report that transaction, and cancelling the job must not
+/// wait for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_transaction_is_waited_for_and_named_and_cancel_does_not_wait() {
     let dir = TempDir::new().unwrap();
@@ -547,7 +551,8 @@ async fn an_open_transaction_is_waited_for_and_named_and_cancel_does_not_wait() 
         .await;
     let queued = node.ddl.job(other).await.unwrap().unwrap();
     assert_eq!(queued.state, "queueing");
-    // Both go at once although the transaction is still there: nothing was written yet.
+    // Both jobs are cancelled immediately despite the open transaction, because no index entry has been
+    // written yet.
     let cancelled = node.ddl.cancel(&[id, other, 99_999]).await;
     assert!(cancelled[0].1.is_ok() && cancelled[1].1.is_ok());
     assert_eq!(cancelled[2].1.as_ref().unwrap_err().code(), 8224);
@@ -566,7 +571,8 @@ async fn an_open_transaction_is_waited_for_and_named_and_cancel_does_not_wait() 
     node.stop().await;
 }
 
-/// Against F37, F73, P04 of docs/faults.md.
+/// A running ingest must respond promptly to cancel, pause and setting changes, even under a write limit of 1
+/// KiB/s.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     let dir = TempDir::new().unwrap();
@@ -615,7 +621,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
         node.ddl.pause(&[id]).await[0].1.as_ref().unwrap_err().code(),
         8262
     );
-    // DML goes on meanwhile.
+    // DML continues while the job is paused.
     node.write(
         "t",
         vec![
@@ -647,7 +653,8 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     node.stop().await;
 }
 
-/// Against F66 of docs/faults.md.
+/// A long pause must release the job's snapshot and restart the build, so that the job never uses a timestamp
+/// that garbage collection has passed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pause_too_long_begins_the_build_anew() {
     let dir = TempDir::new().unwrap();

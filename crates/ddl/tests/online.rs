@@ -1,4 +1,5 @@
-//! Builds under the fire of concurrent DML: afterwards the index equals the table, and what was acknowledged is there.
+//! Tests for index builds under concurrent DML. Afterwards the index must match the table, and every
+//! acknowledged write must be present.
 
 mod common;
 
@@ -18,11 +19,13 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-/// What one writer did to its own handles, as far as acknowledged.
+/// The last committed state of each row that one writer changed, by handle. `None` means that the row was
+/// deleted.
 type Acknowledged = HashMap<i64, Option<Vec<Datum>>>;
 
-/// Random inserts, updates, deletes and rolled-back transactions of several statements on handles ≡ `writer` mod
-/// `writers`, until stopped. Values come from a narrow range, so that unique keys collide all the time.
+/// Runs random multi-statement transactions of inserts, updates and deletes until stopped, and rolls some of
+/// them back. Each writer uses only handles with `handle % writers == writer`. Values are drawn from
+/// `0..values`, so a small range makes unique keys collide frequently.
 async fn write_until(
     node: Arc<Node>,
     stop: Arc<AtomicBool>,
@@ -87,7 +90,7 @@ async fn build_under_fire(seed: u64, cloud: bool, actions: Vec<AlterAction>, val
     let dir = TempDir::new().unwrap();
     let node = Arc::new(Node::open(dir.path()).await);
     node.create(plain("t")).await;
-    // Far apart from what is written, so that the build itself takes a while.
+    // These rows make the build take a while. Their ids and values are far from those that the writers use.
     let rows: Vec<_> = (0..6000)
         .map(|i| row(1_000_000 + i, Some(1_000_000 + i), "base"))
         .collect();
@@ -145,7 +148,7 @@ async fn build_under_fire(seed: u64, cloud: bool, actions: Vec<AlterAction>, val
     built
 }
 
-/// Against F21 of docs/faults.md.
+/// Guards against races between DML and the build on a key of a non-unique index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn non_unique_indexes_are_always_built() {
     for seed in 0..3 {
@@ -157,11 +160,12 @@ async fn non_unique_indexes_are_always_built() {
     }
 }
 
-/// F14, F61: several unique indexes in one statement: the notes on each are worked off, and none is taken for another's.
+/// With several unique indexes in one statement, the concurrent changes to each index must be reconciled, and
+/// never be applied to another index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn unique_indexes_without_true_duplicates_are_built() {
     for seed in 10..13 {
-        // The handle is part of the key: never a duplicate, whatever the writers do.
+        // The handle is part of each unique key, so the writers can never create a duplicate.
         let actions = vec![
             add(unique("u", &["a", "id"])),
             add(key("k", &["b", "a"])),
@@ -175,7 +179,8 @@ async fn unique_indexes_without_true_duplicates_are_built() {
     }
 }
 
-/// Against F131, F138, F143: whoever makes an entry of an expression, DML in whichever state or the build, makes the same.
+/// The backfill and DML in every schema state must produce identical entries for expression indexes and
+/// partial indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn indexes_on_expressions_are_built() {
     for seed in 40..43 {
@@ -194,7 +199,8 @@ async fn indexes_on_expressions_are_built() {
     }
 }
 
-/// F33, F137, F138: entries of each element of an array. A value twice in a row is no duplicate; one in two rows is.
+/// A multi-valued index has one entry per array element. A value repeated within one row is not a duplicate,
+/// but the same value in two rows is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn indexes_over_arrays_are_exact_or_refused() {
     let array = "=cast(if(a is null, null, json_array(a * 2, a * 2 + 1, a * 2)) as unsigned array)";
@@ -212,19 +218,19 @@ async fn indexes_over_arrays_are_exact_or_refused() {
     assert!(built > 0, "no build ever succeeded: nothing was tested");
 }
 
-/// Against F20 of docs/faults.md.
+/// Guards against a tombstone hiding an existing entry from a uniqueness check during the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_unique_index_over_colliding_writes_is_exact_or_refused() {
     let mut built = 0;
     for seed in 20..32 {
-        // A wide range: often no two rows collide when the build begins.
+        // With a wide range of values, there is often no duplicate when the build starts.
         built += build_under_fire(seed, false, vec![add(unique("u", &["a"]))], 400_000).await as u32;
         built += build_under_fire(seed + 100, false, vec![add(unique("u", &["a", "b"]))], 40).await as u32;
     }
     assert!(built > 0, "no build ever succeeded: nothing was tested");
 }
 
-/// P19: one row, changed as fast as it goes from the first to the last moment of a build.
+/// A build must finish even if one row is updated continuously throughout the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_hot_row_does_not_keep_a_build_from_ending() {
     let dir = TempDir::new().unwrap();
@@ -240,7 +246,7 @@ async fn a_hot_row_does_not_keep_a_build_from_ending() {
                 let mut n = 0;
                 while !stop.load(Ordering::Relaxed) {
                     n += 1;
-                    // Few values, so that the same keys come again and again.
+                    // Use few values, so that the same index keys are written repeatedly.
                     let new = row(7, Some(n % 5), ["x", "y"][writer]);
                     match node.write("t", vec![Op::Update(Handle::Int(7), new)]).await {
                         Ok(_) => commits.fetch_add(1, Ordering::Relaxed),
@@ -256,7 +262,7 @@ async fn a_hot_row_does_not_keep_a_build_from_ending() {
     while commits.load(Ordering::Relaxed) < 20 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    // `run` gives a job a minute.
+    // The test helper fails if the job takes more than one minute.
     node.alter("t", vec![add(unique("u", &["a"])), add(key("k", &["b"]))])
         .await
         .unwrap();

@@ -1,5 +1,5 @@
-//! MODIFY that converts values, under the fire of concurrent DML: afterwards every row has its value in the new type, and every
-//! index its entries.
+//! Tests for MODIFY COLUMN changes that convert values under concurrent DML. Afterwards every row must have
+//! its value in the new type, and every index must be consistent.
 
 mod common;
 
@@ -20,10 +20,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-/// What rows have in column `a`, as a number, as far as acknowledged.
+/// The last committed value of column `a` in each row, by handle. The outer `None` means that the row was
+/// deleted, and the inner `None` means NULL.
 type Acknowledged = HashMap<i64, Option<Option<i64>>>;
 
-/// `id, a, b` with `a` in the type that the column has at the moment.
+/// Builds a row `id, a, b` in which `a` has the column's current type.
 fn typed(node: &Node, id: i64, a: Option<i64>) -> Vec<Datum> {
     let mut row = row(id, a, "w");
     if node.table("t").columns[1].field_type.is_string() {
@@ -51,7 +52,8 @@ async fn write_until(
         for _ in 0..rng.random_range(1..4) {
             let handle = rng.random_range(0..60) * 4 + writer;
             let value = (rng.random_range(0..10) > 0).then(|| rng.random_range(0..1_000_000));
-            // Should the column change in this moment, the row is of a type that the table does not have: see below.
+            // If the column's type changes right after this call, the write fails with a type error, which is
+            // tolerated below.
             let new = typed(&node, handle, value);
             let op = match rng.random_range(0..4) {
                 0 => Op::Delete(Handle::Int(handle)),
@@ -85,7 +87,8 @@ async fn write_until(
     acknowledged
 }
 
-/// F149, F154: insert, update and delete go on all the time.
+/// Rows inserted, updated or deleted during the conversion must not be lost or leave stale entries in the
+/// rebuilt indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_indexed_column_becomes_text_under_fire() {
     for seed in 0..4 {
@@ -161,7 +164,7 @@ async fn an_indexed_column_becomes_text_under_fire() {
     }
 }
 
-/// The first row that cannot be converted ends it, and the table is as it was.
+/// The first row that cannot be converted fails the job and leaves the table unchanged.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_cannot_be_converted_ends_the_job() {
     let dir = TempDir::new().unwrap();
@@ -195,7 +198,7 @@ async fn a_row_that_cannot_be_converted_ends_the_job() {
     node.stop().await;
 }
 
-/// Who builds an index over the new values does not read the rows once more for it.
+/// A job that rewrites a column and rebuilds its index does both in a single scan.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_are_read_once_for_new_values_and_their_index() {
     let dir = TempDir::new().unwrap();
@@ -233,7 +236,8 @@ async fn rows_are_read_once_for_new_values_and_their_index() {
     node.stop().await;
 }
 
-/// What is put down for deletion at the publish, notes on the new index, is still there when what is dropped has walked out.
+/// The publish step schedules the new index's notes for deletion. That pending deletion must not be lost
+/// while the old index goes through its drop states.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_unique_index_in_place_of_another_leaves_no_notes() {
     let dir = TempDir::new().unwrap();
@@ -281,7 +285,7 @@ async fn a_rewritten_column_that_has_lost_a_value_is_not_published() {
             .remove(0)
     };
     let (before, (key_of_row, old_row)) = (node.rows("t").await, stored().await);
-    // The limit lets the rewritten row through, and holds the job at its index.
+    // The write limit lets the rewritten row through and then stalls the job at the index ingest.
     let slow = JobSettings {
         max_write_speed_bytes: 1,
         ..JobSettings::default()

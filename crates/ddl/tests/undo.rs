@@ -1,4 +1,5 @@
-//! What is kept of a change so that it can be undone, and for how long.
+//! Tests for the data that is retained so that a schema change can be undone, and for how long it is
+//! retained.
 
 mod common;
 
@@ -70,13 +71,14 @@ async fn a_job_that_begins_and_is_cancelled_leaves_nothing_of_what_it_forgot() {
     let t = table(&node, &["k", "k2"]).await;
     let index = node.table("t").indexes[0].id;
     let dropped = drop_it(&node, "k", 3600).await;
-    // Columns change: it goes before that begins, though the values do not fit in the end.
+    // A column change discards the retained index before it starts, even though the change then fails because
+    // the values do not fit.
     let narrower = modify(varchar("a", 1));
     assert_eq!(node.alter("t", vec![narrower]).await.unwrap_err().code(), 1406);
     assert!(node.table("t").kept_indexes.is_empty());
     node.assert_nothing_left(dir.path()).await;
     assert_eq!(node.entries(t, index).await, 0);
-    // It can be built, all the same.
+    // The undo still works, by rebuilding the index.
     undo(&node, dropped).await.unwrap();
     node.check("t").await;
     assert_eq!(node.table("t").indexes.len(), 2);
@@ -95,7 +97,7 @@ async fn no_more_than_four_are_kept_for_one_table() {
     let kept: Vec<_> = node.table("t").kept_indexes.iter().map(|kept| kept.job).collect();
     assert_eq!(kept, dropped[1..]);
     node.assert_nothing_left(dir.path()).await;
-    // They come back in whatever order, the oldest by a build.
+    // The drops can be undone in any order. The oldest index is no longer retained, so it is rebuilt.
     for (job, kept) in [(2, 3), (0, 3), (4, 2), (1, 1), (3, 0)] {
         undo(&node, dropped[job]).await.unwrap();
         assert_eq!(node.table("t").kept_indexes.len(), kept);

@@ -1,4 +1,5 @@
-//! Changes for which every row is looked at: none that breaks the new rule is there afterwards, or the change is not.
+//! Tests for schema changes that validate every row. Either no row violates the new constraint afterwards, or
+//! the change fails.
 
 mod common;
 
@@ -13,7 +14,8 @@ use ilmenite_ddl::*;
 use ilmenite_types::Datum;
 use tempfile::TempDir;
 
-/// Writes NULL wherever it is let to from the moment at which the column is known to lose it. Returns how often it was not.
+/// Writes rows continuously, and writes NULL whenever the column is being changed to NOT NULL. Returns the
+/// number of writes that were rejected.
 async fn write_nulls(node: Arc<Node>, writer: i64, stop: Arc<AtomicBool>, began: Arc<AtomicU64>) -> u64 {
     let mut refused = 0;
     let mut n = 0;
@@ -39,7 +41,7 @@ async fn write_nulls(node: Arc<Node>, writer: i64, stop: Arc<AtomicBool>, began:
     refused
 }
 
-/// F123, F147: NULLs are looked for only when nobody can write any more.
+/// Changing a column to NOT NULL must scan for NULLs only after no transaction can write a NULL any longer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_column_loses_its_nulls_while_they_are_written() {
     let mut refused = 0;
@@ -75,7 +77,8 @@ async fn a_column_loses_its_nulls_while_they_are_written() {
     assert!(refused > 0, "nobody wrote a NULL in time: nothing was tested");
 }
 
-/// F120: the table is as it was, and the same statement does what it says once the row is gone.
+/// A failed validation leaves the table unchanged, and the same statement succeeds once the violating rows
+/// are deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_does_not_fit_is_named_and_nothing_is_left() {
     let dir = TempDir::new().unwrap();
@@ -115,14 +118,15 @@ async fn a_row_that_does_not_fit_is_named_and_nothing_is_left() {
     node.stop().await;
 }
 
-/// What a row had before is not its writer's fault: it is the ALTER that fails.
+/// An UPDATE is not rejected for an existing value that violates the new type and that the UPDATE does not
+/// change. The ALTER TABLE fails instead.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_columns_of_a_row_that_does_not_fit_can_be_written() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, None, "x"), row(2, Some(2), "y")]).await;
-    // As it is while rows are being looked at.
+    // Simulate the table definition during validation.
     let mut table = (*node.table("t")).clone();
     let ty = not_null(int("a")).field_type;
     table.columns[1].changing_type = Some(ty);

@@ -1,5 +1,8 @@
-//! The rows that an import with `on_duplicate_key = 'capture'` leaves out are those of another table, which has no keys. They are sorted,
-//! ingested and verified with all others, and their table appears with the same schema version as the successor.
+//! Builds the conflicts table of an import with `on_duplicate_key = 'capture'`.
+//!
+//! Rows that the import rejects as duplicates are written to a separate table that has no keys. They are
+//! sorted, ingested and verified together with all other rows. The conflicts table becomes visible in the
+//! same schema version as the import's shadow table.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
@@ -12,7 +15,7 @@ use ilmenite_types::{Datum, FieldFlags};
 use crate::error::Result;
 use crate::import::ImportInto;
 
-/// What would be a rule for its rows, or say that there is one.
+/// The column flags that impose or indicate a constraint. They are cleared in the conflicts table.
 const RULES: u32 = FieldFlags::NOT_NULL
     | FieldFlags::NO_DEFAULT_VALUE
     | FieldFlags::PRI_KEY
@@ -21,15 +24,17 @@ const RULES: u32 = FieldFlags::NOT_NULL
     | FieldFlags::AUTO_INCREMENT
     | FieldFlags::ON_UPDATE_NOW;
 
-/// Of a row id, those that count the rows of one subtask. Its ordinal is above them.
+/// The number of low bits of a captured row's id that count the rows of one subtask. The higher bits hold the
+/// subtask's ordinal.
 const ROW_BITS: u32 = 40;
 
-/// So many subtasks give their rows no greater id.
+/// Returns an upper bound on the row ids that this number of subtasks can assign to captured rows.
 pub(crate) fn last_captured_id(subtasks: usize) -> u64 {
     (subtasks as u64) << ROW_BITS
 }
 
-/// The columns of `filled` with their types, and nothing else of it. `None`: the import keeps no rows.
+/// Returns the definition of the conflicts table, which has only the column names and types of the import's
+/// target table `filled`. Returns `None` if the import does not capture conflicting rows.
 pub(crate) fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option<TableInfo> {
     let (name, id) = import.conflicts_name().zip(import.found.conflicts_id)?;
     let plain = |(offset, column): (usize, &ColumnInfo)| {
@@ -55,7 +60,8 @@ pub(crate) fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option
     })
 }
 
-/// Makes rows of that table. They lie in the order in which they were read, and a subtask that is run again makes the same.
+/// Encodes rejected rows as rows of the conflicts table. Row ids follow the order in which the rows were
+/// read, so a retried subtask produces identical rows.
 pub(super) struct Capturing {
     table: TableId,
     last_row_id: i64,
@@ -67,7 +73,8 @@ pub(super) struct Capturing {
 }
 
 impl Capturing {
-    /// For the subtask with this ordinal. `None`: the import keeps no rows.
+    /// Creates the encoder for the subtask with this ordinal. Returns `None` if the import does not capture
+    /// conflicting rows.
     pub(super) fn new(import: &ImportInto, filled: &TableInfo, ordinal: u32) -> Result<Option<Self>> {
         let Some(table) = conflicts_table(import, filled) else {
             return Ok(None);
@@ -83,7 +90,8 @@ impl Capturing {
         }))
     }
 
-    /// Puts it behind what `out` has, with the values that its key has, and those that are computed.
+    /// Appends a rejected row to `out` as a row of the conflicts table. The new row also stores the values
+    /// encoded in the original record key and the values of virtual columns.
     pub(super) fn add(&mut self, record: &[u8], row: &[u8], out: &mut KvBatch) -> Result<()> {
         let (handle, stored) = (decode_record_handle(record)?, Bytes::copy_from_slice(row));
         let stored = self.extension.extended(&stored, handle)?;

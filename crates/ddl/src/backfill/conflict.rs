@@ -1,4 +1,5 @@
-//! What is kept of rows that have the same values under a unique key being built.
+//! Decodes duplicate keys found while building a unique index or importing rows into duplicate-entry errors
+//! and conflict reports.
 
 use bytes::Bytes;
 use ilmenite_catalog::{IndexInfo, TableInfo};
@@ -13,7 +14,7 @@ use super::meta::{BuildFailure, BuildMeta, COPIES};
 use crate::error::{DdlError, Result};
 use crate::job::Conflict;
 
-/// What is kept of entries under one key that are of different rows.
+/// Builds the conflict report for index entries that have the same key but belong to different rows.
 fn conflict_of(
     table: &TableInfo,
     index: &IndexInfo,
@@ -39,7 +40,8 @@ fn conflict_of(
     })
 }
 
-/// What is kept of rows that have the same primary key, and lie by it. `row`: one of them, as stored.
+/// Builds the conflict report for rows that have the same clustered primary key. `row` is the stored value of
+/// one of these rows.
 fn conflict_of_rows(table: &TableInfo, handle: &Handle, row: &Bytes) -> Result<Conflict> {
     let columns: Vec<_> = table.columns.iter().map(row_column).collect::<Result<_, _>>()?;
     let decoder = RowDecoder::new(&columns, &handle_layout(table)?)?;
@@ -58,8 +60,9 @@ fn conflict_of_rows(table: &TableInfo, handle: &Handle, row: &Bytes) -> Result<C
 
 const PRIMARY: &str = "PRIMARY";
 
-/// Of whole rows with all their entries. Two rows with the same primary key have equal entries in other indexes, too: these are told
-/// of only where nothing else is.
+/// Builds the conflict reports for a sort of whole rows together with their index entries. Two rows with the
+/// same primary key can also produce identical entries in other indexes. Those secondary duplicates are
+/// reported only if the sample contains no other conflict.
 fn conflicts_of_rows(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<Conflict>> {
     let (mut conflicts, mut echoes) = (Vec::new(), Vec::new());
     for sample in &duplicates.samples {
@@ -93,7 +96,7 @@ fn error_of(table: &TableInfo, conflict: &Conflict) -> DdlError {
     }
 }
 
-/// The error for a row, or a unique entry, whose key another has, too.
+/// Returns the duplicate-entry error for a row or unique index entry whose key is already in use.
 pub(crate) fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> Result<DdlError> {
     let conflict = match decode_table_key(key)? {
         TableKey::Record { handle, .. } => conflict_of_rows(table, &handle.to_owned(), value)?,
@@ -106,7 +109,7 @@ pub(crate) fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> R
     Ok(error_of(table, &conflict))
 }
 
-/// Decodes what the sort found under one key twice.
+/// Decodes the duplicate keys that the sort found and adds them to `failure`, up to the sample limit.
 pub(super) fn add_duplicates(
     meta: &BuildMeta,
     index_id: i64,
@@ -115,7 +118,7 @@ pub(super) fn add_duplicates(
 ) -> Result<(), TaskError> {
     let conflicts = match index_id {
         COPIES if meta.import.is_some() => conflicts_of_rows(&meta.table, duplicates)?,
-        // Such as an EXCHANGE without validation leaves.
+        // Two partitions can contain the same key after `EXCHANGE PARTITION ... WITHOUT VALIDATION`.
         COPIES => {
             let what = "copying rows of two partitions that have the same key";
             return Err(DdlError::unsupported(what).into());

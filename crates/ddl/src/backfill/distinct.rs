@@ -1,5 +1,7 @@
-//! How many different values the first columns of an index have: counted while its entries go by in their order, where that costs next
-//! to nothing. So an index becomes public with what the planner asks of it first.
+//! Counts the distinct values of each column prefix of an index while the index is ingested.
+//!
+//! Entries pass through in sorted order, so counting is almost free. A new index thus becomes public with the
+//! cardinalities that the planner needs most.
 
 use ilmenite_base::background;
 use ilmenite_catalog::IndexInfo;
@@ -9,30 +11,33 @@ use ilmenite_sort::common_prefix_len;
 use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
 
-/// Of an integer in a key, with its flag.
+/// The length of an encoded integer in a key, including its flag byte.
 const NUMBER_BYTES: usize = 9;
 
-/// Of a range of entries. Ranges that lie next to each other add up.
+/// The distinct-value counts of a range of index entries. The counts of adjacent ranges can be combined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Distinct {
-    /// Of the first column, of the first two, and so on; none: there are no entries.
+    /// The number of distinct values of the first column, of the first two columns, and so on. Empty if the
+    /// range has no entries.
     pub counts: Vec<u64>,
-    /// The keys of the first and of the last entry, without the index's prefix.
+    /// The keys of the first and last entries of the range, without the index prefix.
     first: Vec<u8>,
     last: Vec<u8>,
 }
 
-/// Of each column, whether its bytes are inverted in keys.
+/// For each index column, whether it is descending, in which case its bytes are inverted in keys.
 pub(crate) struct KeyColumns(Vec<bool>);
 
 impl KeyColumns {
-    /// `None`: an index that does not have each row once says little of its columns.
+    /// Returns `None` for an index that does not have exactly one entry per row, because its counts would not
+    /// describe the table's columns.
     pub(crate) fn of(index: &IndexInfo) -> Option<Self> {
         let columns = index.columns.iter().map(|column| column.descending);
         index.has_each_row().then(|| KeyColumns(columns.collect()))
     }
 
-    /// How many of the first columns have the same values in both keys. `inverse`: for those of a descending one.
+    /// Returns the number of leading columns that are equal in both keys. `inverse` is a scratch buffer for
+    /// decoding descending columns.
     #[inline]
     fn shared(&self, a: &[u8], b: &[u8], inverse: &mut Vec<u8>) -> usize {
         let (common, mut end, mut shared) = (common_prefix_len(a, b), 0, 0);
@@ -40,7 +45,8 @@ impl KeyColumns {
             let descending = self.0[shared];
             end += match if descending { !a[end] } else { a[end] } {
                 INT_FLAG | UINT_FLAG => NUMBER_BYTES,
-                // No string is shorter: most differ before their ends have to be looked for.
+                // An encoded string is at least this long. Most strings differ within these bytes, which
+                // avoids searching for the string's end.
                 BYTES_FLAG if end + NUMBER_BYTES > common => NUMBER_BYTES,
                 _ => value_bytes(&a[end..], descending, inverse),
             };
@@ -50,7 +56,8 @@ impl KeyColumns {
     }
 }
 
-/// Of the first value of a key; more than the key has, if there is none.
+/// Returns the encoded length of the first value in `key`, or a length greater than the key's if no value can
+/// be decoded.
 fn value_bytes(key: &[u8], descending: bool, inverse: &mut Vec<u8>) -> usize {
     inverse.clear();
     if descending {
@@ -60,7 +67,7 @@ fn value_bytes(key: &[u8], descending: bool, inverse: &mut Vec<u8>) -> usize {
 }
 
 impl Distinct {
-    /// More entries, behind the last.
+    /// Counts a batch of entries, which must sort after all entries counted so far.
     pub(crate) fn add(&mut self, columns: &KeyColumns, entries: &KvBatch) {
         if entries.is_empty() {
             return;
@@ -70,7 +77,7 @@ impl Distinct {
             self.counts = vec![1; columns.0.len()];
             (self.first, self.last) = (key_at(0).to_vec(), key_at(0).to_vec());
         }
-        // How many entries have so many columns in common with the one before.
+        // `sharing[n]` counts the entries that share exactly `n` leading columns with the previous entry.
         let (mut sharing, mut inverse) = (vec![0; columns.0.len() + 1], Vec::new());
         let mut last = &self.last[..];
         for at in 0..entries.len() {
@@ -87,7 +94,7 @@ impl Distinct {
         }
     }
 
-    /// Of all ranges of an index.
+    /// Combines the counts of all ranges of an index. The ranges may be given in any order.
     pub(crate) fn sum(columns: &KeyColumns, mut ranges: Vec<&Distinct>) -> Distinct {
         ranges.retain(|range| !range.counts.is_empty());
         ranges.sort_by(|a, b| a.first.cmp(&b.first));
@@ -97,7 +104,7 @@ impl Distinct {
                 sum = range.clone();
                 continue;
             }
-            // A value that goes on in the next range is one.
+            // A value that continues across a range boundary is counted only once.
             let same = columns.shared(&sum.last, &range.first, &mut Vec::new());
             for (at, (count, more)) in sum.counts.iter_mut().zip(&range.counts).enumerate() {
                 *count += more - u64::from(at < same);
@@ -138,7 +145,8 @@ mod tests {
                 vec![NULL_FLAG],
             ] {
                 let b: Vec<u8> = b.iter().map(|byte| !byte).collect();
-                // Each twice: the row's handle comes last.
+                // Each combination of column values occurs twice. The row handle at the end makes the keys
+                // distinct.
                 let key = |n: i64| [&[0; INDEX_PREFIX_LEN][..], a, &b, &int(n / 2), &int(n)].concat();
                 keys.extend((0..6).map(key));
             }

@@ -1,4 +1,5 @@
-//! The task `finish`: reconcile → verify. Submitted once the barrier behind the last ingest has been waited for.
+//! Implements the `finish` task, which reconciles unique indexes and then verifies the build. The job submits
+//! this task after waiting for the barrier that follows the last ingest.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use super::{Backfill, reconcile, verify};
 use crate::error::DdlError;
 use crate::statement::Verify;
 
-/// Notes that one subtask of reconcile works off.
+/// The maximum number of notes (unique keys recorded by concurrent DML) that one reconcile subtask processes.
 const NOTES_PER_SUBTASK: u64 = 20_000;
 
 pub(crate) struct FinishKind(pub Arc<Backfill>);
@@ -34,7 +35,8 @@ struct ReconcileFacts {
 #[derive(Debug, Serialize, Deserialize)]
 struct VerifyFacts {
     ts: Timestamp,
-    /// `None`: the rows; otherwise an index. Only those that have keys at all.
+    /// The key ranges to verify, each with its index id (`None` for table rows) and its regions. Empty ranges
+    /// are omitted.
     sides: Vec<(Option<IndexId>, KeyRange, Vec<Piece>)>,
 }
 
@@ -101,23 +103,23 @@ impl TaskKind for FinishKind {
                 step => Err(DdlError::bug(format!("finish has no step {step}")).into()),
             }
         };
-        // Neither has anything else to wait for.
+        // Both steps wait only for the store, so all of their waiting time is attributed to it.
         context.report.waiting_for(Bottleneck::Store, work).await
     }
 
-    /// It leaves nothing: notes go with the job.
+    /// Does nothing, because this task writes no objects and the notes are deleted when the job ends.
     async fn clean_up(&self, _: &Task) -> Result<(), TaskError> {
         Ok(())
     }
 }
 
 impl Backfill {
-    /// Where the notes are, cut between any two of them: a key whose notes are cut apart is reconciled twice, to the
-    /// same end.
+    /// Splits the notes of each unique index into ranges, one per reconcile subtask. A split may fall between
+    /// two notes for the same key. That key is then reconciled twice, with the same result.
     async fn reconcile_facts(&self, meta: &BuildMeta) -> Result<ReconcileFacts, TaskError> {
         let ts = self.store().timestamp().await.map_err(store_error)?;
         let mut parts = Vec::new();
-        // One whose publish was postponed has been set right already.
+        // An index whose publication was postponed has no `building_job` and has already been reconciled.
         for index in meta.indexes().filter(|i| i.unique && i.building_job.is_some()) {
             let all = note_range(meta.table.id, index.id);
             let options = ScanOptions {
@@ -166,7 +168,8 @@ impl Backfill {
                 sides.push((Some(COPIES), range, regions.into_iter().map(Piece::of).collect()));
             }
         } else if meta.verify == Verify::Full {
-            // What an import has made of its rows is known.
+            // An import already knows the checksum of the rows that it produced, so it needs no scan of
+            // source rows.
             let rows = meta.ids_read().into_iter().filter(|_| meta.import.is_none());
             let range = |(start, end): (Vec<u8>, Vec<u8>)| KeyRange::new(start, end);
             let mut ranges: Vec<(Option<IndexId>, KeyRange)> =
@@ -180,7 +183,8 @@ impl Backfill {
             for (index_id, all) in ranges {
                 if let Some(range) = self.occupied_range(&all, ts).await? {
                     let regions = self.store().regions(&range).await.map_err(store_error)?;
-                    // Not only between the ends that were found: the build has found its own in the same way.
+                    // Verify the full range, not just the part between the first and last key. The build
+                    // found its bounds in the same way, so an error in them would otherwise go unnoticed.
                     sides.push((index_id, all, regions.into_iter().map(Piece::of).collect()));
                 }
             }

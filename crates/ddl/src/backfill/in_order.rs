@@ -1,10 +1,13 @@
-//! Rows of an import that come in the order of their keys, as those of most dumps do, are ingested as they are read: only their
-//! entries are sorted. That saves writing most of the bytes to runs and reading them again.
+//! Ingests imported rows directly when they arrive in key order, as they do in most dumps.
 //!
-//! The sort would have found two rows with one key, and a subtask that is run again may number its rows otherwise. Here neither is
-//! noticed before the store is read back and held against all that was made; then the import begins anew and sorts everything. So this
-//! is done only with full verification, and only on a store that no other process has or follows: no attempt that was given up can write behind
-//! the verification's back.
+//! Only the index entries of such rows are sorted. This avoids writing most of the data to sorted runs and
+//! reading it back.
+//!
+//! Skipping the sort has two risks: duplicate row keys are not detected, and a retried subtask may assign
+//! different row ids. Both are only noticed when verification reads the store back and compares it with
+//! everything that the import produced. The import then restarts and sorts everything. This optimization is
+//! therefore used only with full verification, and only on a store that no other process shares or
+//! replicates, so that an abandoned attempt cannot write after verification.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +19,16 @@ use parking_lot::Mutex;
 use super::meta::BuildMeta;
 use super::{Backfill, Ingesting, LiveSettings};
 
-/// Fewer bytes are not worth a table of the engine's.
+/// The minimum input size for direct ingestion. Less data does not justify a separate SST file in the storage
+/// engine.
 const LEAST_BYTES: u64 = 1 << 20;
 
-/// The ranges that a job's subtasks ingest so, by first and last key. Tables that overlap would be merged by the engine, at a greater
-/// cost than the sort's: so the first rows that are out of order, or in another's range, end it for all. Nothing but speed depends on it.
+/// The key ranges that a job's subtasks have claimed for direct ingestion, as a map from first key to last
+/// key.
+///
+/// The storage engine would have to compact overlapping SST files, which costs more than sorting. The first
+/// batch that is out of order or overlaps another subtask's range therefore disables direct ingestion for the
+/// whole job (the map becomes `None`). Claims affect only performance, not correctness.
 pub(super) struct Claims(Mutex<Option<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
 impl Default for Claims {
@@ -30,7 +38,8 @@ impl Default for Claims {
 }
 
 impl Claims {
-    /// Of the subtask whose range begins at `own`, if it has one yet: may it have these rows, too?
+    /// Tries to extend a subtask's claimed range to cover `rows`, and returns whether it succeeded. `own` is
+    /// the first key of the subtask's range, or `None` if it has not claimed one yet.
     fn extend(&self, own: Option<&[u8]>, rows: &KvBatch) -> bool {
         let (first, last) = (rows.key(0), rows.key(rows.len() - 1));
         let ascends = (1..rows.len()).all(|at| rows.key(at - 1) < rows.key(at));
@@ -57,7 +66,8 @@ pub(super) struct InOrder<'a> {
 }
 
 impl<'a> InOrder<'a> {
-    /// For a subtask that reads about so many bytes. `None`: all of its rows are to be sorted.
+    /// Starts direct ingestion for a subtask that reads approximately `bytes` bytes. Returns `None` if all of
+    /// the subtask's rows must be sorted.
     pub(super) async fn begin(
         engine: &'a Backfill,
         context: &'a SubtaskContext,
@@ -79,7 +89,7 @@ impl<'a> InOrder<'a> {
         }))
     }
 
-    /// Whether it has taken the rows: all of them, or none.
+    /// Ingests either all of `rows` or none of them, and returns whether they were ingested.
     pub(super) async fn take(&mut self, rows: &KvBatch) -> Result<bool, TaskError> {
         if rows.is_empty() || !self.settings.claims.extend(self.start.as_deref(), rows) {
             return Ok(false);
@@ -89,7 +99,7 @@ impl<'a> InOrder<'a> {
         self.ingesting.write(rows).await.map(|()| true)
     }
 
-    /// What it has taken is in the store.
+    /// Completes the ingest and returns the digest of the rows that were ingested directly.
     pub(super) async fn finish(self) -> Result<EntryDigest, TaskError> {
         self.ingesting.finish().await.map(|_| self.ingested)
     }
@@ -99,7 +109,8 @@ impl<'a> InOrder<'a> {
 mod tests {
     use super::*;
 
-    /// Each step: the first key of who asks, if it has one, and its rows, a letter each.
+    /// Runs a sequence of claims and returns which were granted. Each step has the first key of the subtask's
+    /// existing range (empty if it has none) and the new row keys, one letter per key.
     fn granted(steps: &[(&str, &str)]) -> Vec<bool> {
         let claims = Claims::default();
         let step = |(own, keys): &(&str, &str)| {

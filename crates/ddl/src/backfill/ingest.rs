@@ -1,4 +1,4 @@
-//! Subtasks of merge-sort and of write&ingest.
+//! Runs the subtasks of the merge-sort and write&ingest steps of a backfill.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use super::meta::{
 use super::sizing::{BATCH_BYTES, merge_budget_bytes};
 use super::{Backfill, LiveSettings, statistics};
 
-/// Shows in the subtask's row what is being retried on the object storage.
+/// Reports retries of object storage requests in the subtask's status.
 struct ShowRetries(SubtaskHandle);
 
 impl RetryObserver for ShowRetries {
@@ -118,7 +118,7 @@ pub(super) async fn run(
         if !next.await.map_err(sort_error)? {
             break;
         }
-        // Nothing of it becomes visible when a duplicate turns up.
+        // Fail before the ingest is finished, so that none of it becomes visible if there is a duplicate.
         fail_on_duplicates(meta, part.index_id, merge.duplicates())?;
         ingesting.write(&batch).await?;
         report(context, &storage, merge.emitted(), part.range.entries);
@@ -135,7 +135,8 @@ pub(super) async fn run(
     })?)
 }
 
-/// Ingests entries of an index, at least one, whose batches have its prefix. `report`: how many so far, and their bytes.
+/// Ingests index entries that were sorted in memory. `entries` must not be empty and must yield keys that
+/// include the index prefix. `report` receives the number of entries and bytes written so far.
 pub(super) async fn of_memory(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -188,7 +189,8 @@ pub(super) fn report(context: &SubtaskContext, storage: &ObjectStorage, so_far: 
     });
 }
 
-/// An ingest at the build's snapshot, within the job's write speed.
+/// A writer that ingests entries at the build's snapshot timestamp, throttled to the job's maximum write
+/// speed.
 pub(crate) struct Ingesting<'a> {
     context: &'a SubtaskContext,
     engine: &'a Backfill,
@@ -196,10 +198,11 @@ pub(crate) struct Ingesting<'a> {
     settings: Arc<LiveSettings>,
     ingest: Box<dyn Ingest>,
     entries: u64,
-    /// Of copies: what the keys begin with that are ingested now, and how many entries were before.
+    /// Used when whole rows are copied: the key prefix of the table or index currently being ingested, and
+    /// the number of entries ingested under earlier prefixes.
     prefix: Vec<u8>,
     ingested: u64,
-    /// Of an index, the values that are counted.
+    /// The index columns whose distinct values are counted, or `None` if nothing is counted.
     columns: Option<KeyColumns>,
     distinct: Distinct,
     looked_at: Instant,
@@ -251,7 +254,7 @@ impl<'a> Ingesting<'a> {
         })
     }
 
-    /// Counts the different values of this index, whose entries are to come.
+    /// Enables counting of distinct values for the index whose entries will be written.
     pub(crate) fn counting(self, meta: &BuildMeta, index: IndexId) -> Result<Self, TaskError> {
         let columns = match index {
             COPIES => None,
@@ -296,7 +299,8 @@ impl<'a> Ingesting<'a> {
         Ok(())
     }
 
-    /// Of several tables and indexes, each of which is ingested by itself.
+    /// Writes a batch that may span several tables and indexes, starting a separate ingest for each key
+    /// prefix.
     async fn write_by_prefix(&mut self, batch: &KvBatch) -> Result<(), TaskError> {
         let has_prefix = |at: usize| !self.prefix.is_empty() && batch.key(at).starts_with(&self.prefix);
         if batch.is_empty() || (has_prefix(0) && has_prefix(batch.len() - 1)) {
@@ -323,7 +327,7 @@ impl<'a> Ingesting<'a> {
         self.ingest.write(&part).await.map_err(store_error)
     }
 
-    /// Makes all of it visible at the snapshot. Gives what was counted.
+    /// Makes all written entries visible at the snapshot timestamp, and returns the distinct-value counts.
     pub(crate) async fn finish(self) -> Result<Distinct, TaskError> {
         if self.context.cancel.is_cancelled() {
             return Err(cancelled());

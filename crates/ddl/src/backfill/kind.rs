@@ -1,5 +1,7 @@
-//! The task `backfill`: read-index → merge-sort → write&ingest. An import that leaves rows out has three steps more before these, which
-//! read, merge and cut into ranges in the same way: see `resolve`.
+//! Implements the `backfill` task: read-index → merge-sort → write&ingest.
+//!
+//! An import that resolves duplicate keys runs three additional steps first, which read, merge and split into
+//! ranges in the same way; see `resolve`.
 
 use std::sync::Arc;
 
@@ -51,7 +53,8 @@ impl TaskKind for BackfillKind {
         }
         let mut boundaries = Vec::new();
         if step == INGEST_STEP {
-            // Of whole keys each table and index is cut by itself.
+            // Copied rows (`COPIES`) need no region boundaries here, because their ingest is split by table
+            // and index prefix.
             for (partition, id) in meta.parts().into_iter().filter(|(_, id)| *id != COPIES) {
                 let prefix = index_prefix(partition.unwrap_or(meta.table.id), id);
                 let regions = self.engine.store().regions(&KeyRange::prefix(&prefix)).await;
@@ -110,7 +113,7 @@ impl TaskKind for BackfillKind {
 }
 
 impl BackfillKind {
-    /// `step`: of the three.
+    /// Runs one subtask. `step` is `READ_STEP`, `MERGE_STEP` or `INGEST_STEP`.
     pub(super) async fn run_step(
         &self,
         step: usize,
@@ -137,8 +140,9 @@ fn plan_step(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
 }
 
 impl Backfill {
-    /// From the first row's key to just after the last one's, at the snapshot, of each partition: reading it fails or tells, nothing
-    /// else.
+    /// Returns, for each partition, the range from its first row key to just past its last row key at the
+    /// snapshot, with the regions of that range. A read error fails the call and is never mistaken for an
+    /// empty partition.
     pub(crate) async fn read_facts(&self, meta: &BuildMeta) -> Result<ReadFacts, TaskError> {
         let mut tables = Vec::new();
         let of_import = meta.import.as_ref().map(|import| import.found.with_rows.clone());
@@ -153,7 +157,8 @@ impl Backfill {
         Ok(ReadFacts { tables })
     }
 
-    /// The part of `all` that has keys at `ts`; `None`: there are none.
+    /// Returns the smallest subrange of `all` that contains every key visible at `ts`, or `None` if there are
+    /// no keys.
     pub(crate) async fn occupied_range(
         &self,
         all: &KeyRange,

@@ -1,5 +1,5 @@
-//! What is written into the rows of a build's tasks: what the build is about, what each subtask is to do and what it made,
-//! and why one failed. All of it is JSON, for any node to read.
+//! Defines the metadata stored with a build's tasks: the description of the build, the input and output of
+//! each subtask, and failure details. Everything is stored as JSON so that any node can read it.
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
@@ -21,81 +21,88 @@ use crate::import::{ImportInto, Remarks};
 use crate::job::Conflict;
 use crate::statement::Verify;
 
-/// read-index → merge-sort → write&ingest.
+/// The task kind with the steps read-index → merge-sort → write&ingest.
 pub(crate) const BACKFILL_KIND: &str = "backfill";
 pub(crate) const READ_STEP: usize = 0;
 pub(crate) const MERGE_STEP: usize = 1;
 pub(crate) const INGEST_STEP: usize = 2;
 
-/// The same behind the steps in which an import finds the rows that are to be left out.
+/// The task kind of an import that resolves duplicate keys. It runs `RESOLVING_STEPS` to find the rows to
+/// skip, and then the ordinary backfill steps.
 pub(crate) const RESOLVING_KIND: &str = "resolve-and-backfill";
 pub(crate) const RESOLVING_STEPS: [&str; 3] = ["read-keys", "merge-keys", "collect-conflicts"];
 
-/// Without runs, but for what is lost: see `shuffle`.
+/// The task kind that sorts entries in the nodes' memory and writes sorted runs only for lost ranges; see
+/// `shuffle`.
 pub(crate) const SHUFFLING_KIND: &str = "shuffle-and-backfill";
 
-/// reconcile → verify.
+/// The task kind with the steps reconcile → verify.
 pub(crate) const FINISH_KIND: &str = "finish";
 pub(crate) const RECONCILE_STEP: usize = 0;
 pub(crate) const VERIFY_STEP: usize = 1;
 
-/// Stands among the ids of indexes for the rows of a table that is divided otherwise, with all their entries: whole keys are sorted,
-/// of whatever partition or index.
+/// A pseudo index id for whole rows together with all their index entries, used by repartitioning and
+/// imports. Under this id full keys are sorted together, regardless of partition or index.
 pub(crate) const COPIES: IndexId = 0;
 
-/// Stands beside it, while conflicts are looked for, for rows in the order in which they were read.
+/// A pseudo index id for imported rows in their input order. It is used alongside `COPIES` while an import
+/// searches for conflicts.
 pub(crate) const AS_READ: IndexId = -1;
 
-/// What a task of a build is about. Fixed at submission.
+/// The description of a build, shared by all subtasks of a task. It does not change after the task is
+/// submitted.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct BuildMeta {
     pub job_id: JobId,
     pub index_ids: Vec<IndexId>,
-    /// As it was when the build began: the indexes in write-reorganization.
+    /// The table definition at the start of the build, with the new indexes in write-reorganization state.
     pub table: TableInfo,
     pub snapshot: Timestamp,
     pub use_cloud_storage: bool,
-    /// Entries go through object storage even if they fit in memory.
+    /// Whether entries are written to object storage even if they fit in memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub always_writes_runs: bool,
     pub verify: Verify,
-    /// The rows of these files are to be the table's; unless they are added in place, with those of the table whose place it takes.
+    /// The import that this task runs, if any. Unless the import is in place, `table` is a shadow table that
+    /// receives both the imported rows and the rows of the table that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<Box<ImportInto>>,
-    /// About how many there are; 0: not known.
+    /// The estimated number of rows, or 0 if unknown.
     #[serde(default)]
     pub rows: u64,
-    /// Where entries are pushed to; `None`: they are sorted into runs.
+    /// The assignment of key ranges to nodes for an in-memory shuffle. `None` if entries are sorted into
+    /// runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
     /// This is the scan after a build, which validates only the new foreign keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_foreign_keys: bool,
-    /// The partition that a subtask is about.
+    /// The partition that the current subtask processes. This field is not stored.
     #[serde(skip)]
     pub partition: Option<TableId>,
 }
 
 impl BuildMeta {
-    /// The same for one partition; `None`: for all of the table.
+    /// Returns this metadata scoped to one partition, or to the whole table if `partition` is `None`.
     pub(crate) fn of_partition(self, partition: Option<TableId>) -> BuildMeta {
         BuildMeta { partition, ..self }
     }
 
-    /// For whoever reads a range of rows, which is never of two partitions.
+    /// Returns this metadata scoped to the partition that contains `range`. A range of rows never spans two
+    /// partitions.
     pub(crate) fn of_range(self, range: &KeyRange) -> BuildMeta {
         let partition = self.table.partition.as_ref();
         let partition = partition.and_then(|_| decode_table_id(&range.start));
         self.of_partition(partition)
     }
 
-    /// Of a build that is shuffled.
+    /// Returns the shuffle layout. Fails if the build does not use a shuffle.
     pub(crate) fn layout(&self) -> Result<&Layout> {
         let missing = || DdlError::bug("a shuffle without its ranges");
         self.layout.as_ref().ok_or_else(missing)
     }
 
-    /// Steps of its task before read-index.
+    /// Returns the number of steps that precede read-index in this build's task.
     pub(crate) fn steps_before(&self) -> usize {
         match &self.import {
             Some(import) if import.resolves() => RESOLVING_STEPS.len(),
@@ -103,7 +110,8 @@ impl BuildMeta {
         }
     }
 
-    /// For one of these: what is sorted as `COPIES` are the rows' unique keys alone.
+    /// Returns this metadata adapted for the conflict resolution steps, in which only the rows' unique keys
+    /// are sorted under `COPIES`.
     pub(crate) fn of_conflicts(self) -> BuildMeta {
         BuildMeta {
             index_ids: vec![COPIES, AS_READ],
@@ -111,12 +119,13 @@ impl BuildMeta {
         }
     }
 
-    /// Does it add rows to a table that is in use?
+    /// Returns whether this is an in-place import, which adds rows directly to a table that is in use.
     pub(crate) fn is_in_place(&self) -> bool {
         self.import.as_ref().is_some_and(|import| import.found.in_place)
     }
 
-    /// What the keys begin with that an import makes: of rows, and of each index.
+    /// Returns the key prefixes that an import writes to: those of the rows (including the conflicts table)
+    /// and those of each index.
     pub(crate) fn prefixes_filled(&self) -> Vec<Bytes> {
         let captured = self.import.as_ref().and_then(|import| import.found.conflicts_id);
         let of_rows = self.table.physical_ids().chain(captured);
@@ -132,7 +141,7 @@ impl BuildMeta {
         self.index_ids.contains(&AS_READ)
     }
 
-    /// What rows' keys have for a table's id.
+    /// Returns the physical table id used in row keys: the current partition's id, or else the table's.
     pub(crate) fn rows_id(&self) -> TableId {
         self.partition.unwrap_or(self.table.id)
     }
@@ -150,7 +159,8 @@ impl BuildMeta {
             .ok_or_else(|| DdlError::bug(format!("task names index {id}, which its table lacks")))
     }
 
-    /// What is sorted by itself: an index, or one of a partition.
+    /// Returns the units that are sorted separately, as (partition, index) pairs. A local index of a
+    /// partitioned table has one unit per partition. Every other index, and `COPIES`, has one unit.
     pub(crate) fn parts(&self) -> Vec<(Option<TableId>, IndexId)> {
         let mut parts = Vec::new();
         if self.copies_rows() {
@@ -169,7 +179,8 @@ impl BuildMeta {
         self.index_ids.contains(&COPIES)
     }
 
-    /// The partitions, or the table, whose rows are read. Indexes over all partitions have those that stay, too.
+    /// Returns the ids of the physical tables whose rows are read. Repartitioning reads only the partitions
+    /// being replaced, unless there is a global index, which also needs the rows of the unchanged partitions.
     pub(crate) fn ids_read(&self) -> Vec<TableId> {
         match self.table.divided_anew() {
             Some(new) if !new.indexes.iter().any(IndexInfo::is_global) => self.table.ids_not_in(&new),
@@ -181,19 +192,21 @@ impl BuildMeta {
         self.table.index_by_id(id).is_some_and(IndexInfo::is_global)
     }
 
-    /// Are keys made of all rows, wherever they are?
+    /// Returns whether the keys sorted under `id` come from the rows of all partitions, as for a global index
+    /// or `COPIES`.
     pub(crate) fn is_of_all_rows(&self, id: IndexId) -> bool {
         id == COPIES || self.is_global(id)
     }
 
-    /// May no two rows have the same key?
+    /// Returns whether the keys sorted under `id` must be unique.
     pub(crate) fn is_unique(&self, id: IndexId) -> bool {
         id == COPIES || self.table.index_by_id(id).is_some_and(|index| index.unique)
     }
 
     pub(crate) fn duplicates(&self, id: IndexId) -> DuplicatePolicy {
         match self.is_unique(id) && !self.finds_conflicts() {
-            // A row of the table may be read twice, one of a file that is there twice is two.
+            // Identical entries from a table come from reading one row twice, so they are collapsed.
+            // Identical rows in an import file are real duplicates.
             true => DuplicatePolicy::Detect {
                 collapse_equal: self.import.is_none(),
             },
@@ -201,7 +214,8 @@ impl BuildMeta {
         }
     }
 
-    /// Says what rows will have elsewhere; `None`: nothing is copied.
+    /// Returns the copier that computes each row's keys and values in the destination table, or `None` if the
+    /// build copies no rows.
     pub(crate) fn copier(&self) -> Result<Option<Copier>> {
         Ok(match self.import {
             Some(_) if self.finds_conflicts() => Some(Copier::filling(&self.table)?.only_unique()),
@@ -210,7 +224,7 @@ impl BuildMeta {
         })
     }
 
-    /// Where what is copied comes to lie.
+    /// Returns the key ranges that copied rows and their index entries are written to.
     pub(crate) fn ranges_copied(&self) -> Vec<KeyRange> {
         match (&self.import, self.table.divided_anew()) {
             (Some(import), _) => {
@@ -223,7 +237,8 @@ impl BuildMeta {
         }
     }
 
-    /// What all keys of the index begin with. What is sorted does without.
+    /// Returns the prefix shared by all keys of the index. The prefix is stripped from keys while they are
+    /// sorted.
     pub(crate) fn key_prefix(&self, id: IndexId) -> Vec<u8> {
         if id == COPIES {
             return Vec::new();
@@ -235,7 +250,7 @@ impl BuildMeta {
         index_prefix(table, id).to_vec()
     }
 
-    /// Encoders of these indexes' entries from stored rows.
+    /// Returns the encoders that produce these indexes' entries from stored rows.
     pub(crate) fn encoders(&self, ids: &[IndexId]) -> Result<Vec<IndexEncoder>> {
         let encoder = |id: &IndexId| {
             let mut encoder = IndexCodec::new(&self.table, self.index(*id)?)?.encoder()?;
@@ -246,7 +261,8 @@ impl BuildMeta {
         indexes.map(encoder).collect()
     }
 
-    /// What the rows need for that, with all that is stored in them.
+    /// Returns the `Extension` that computes the extra columns needed to encode these indexes' entries. It
+    /// assumes that rows already contain all of their stored columns.
     pub(crate) fn extension(&self, ids: &[IndexId]) -> Result<Extension> {
         let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
         Ok(Extension::for_indexes_of_complete_rows(&self.table, &indexes)?)
@@ -259,29 +275,29 @@ impl BuildMeta {
     }
 }
 
-/// What a subtask of read-index made.
+/// The output of a read-index subtask.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ReadOutput {
-    /// The partition that was read; `None`: the table is in one piece.
+    /// The partition that was read, or `None` if the table is not partitioned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<TableId>,
     pub rows: u64,
     pub indexes: Vec<ReadIndex>,
-    /// Of files.
+    /// The warnings and counters from reading import files.
     #[serde(flatten)]
     pub remarks: Remarks,
-    /// Rows that were left out for others with their keys.
+    /// The number of rows that were skipped because they share a unique key with another row.
     #[serde(default)]
     pub conflicting: u64,
-    /// Of an import's rows.
+    /// The partial statistics collected from an import's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gathered: Option<Gathered>,
-    /// Entries, for each range of a shuffle.
+    /// The number of entries pushed to each range of a shuffle.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pushed: Vec<u64>,
 }
 
-/// An object with a piece of a table's statistics.
+/// A reference to an object that holds partial statistics of a table.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Gathered {
     pub path: String,
@@ -291,18 +307,19 @@ pub(crate) struct Gathered {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadIndex {
     pub index_id: IndexId,
-    /// All entries made of the rows.
+    /// The digest of all entries generated from the rows.
     pub entries: EntryDigest,
-    /// Those ingested right away, since all of the index fitted in memory, or they came in order.
+    /// The digest of the entries that this subtask ingested directly, because the whole index fit in memory
+    /// or the rows arrived in key order.
     pub ingested: EntryDigest,
     pub runs: Vec<RunMeta>,
-    /// Of those ingested.
+    /// The distinct-value counts of the directly ingested entries.
     #[serde(default)]
     pub distinct: Distinct,
 }
 
 impl ReadIndex {
-    /// Before anything is known of where the entries are.
+    /// Creates an output that has the digest of the generated entries, but no runs or ingested entries yet.
     pub(crate) fn of(index_id: IndexId, entries: EntryDigest) -> ReadIndex {
         ReadIndex {
             index_id,
@@ -314,7 +331,7 @@ impl ReadIndex {
     }
 }
 
-/// What a subtask of merge-sort made.
+/// The output of a merge-sort subtask.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct MergeOutput {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -323,11 +340,11 @@ pub(crate) struct MergeOutput {
     pub runs: Vec<RunMeta>,
 }
 
-/// What a subtask of write&ingest made.
+/// The output of a write&ingest subtask.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct IngestOutput {
     pub index_id: IndexId,
-    /// Its range of a shuffle, if it has not found the entries.
+    /// The number of the subtask's shuffle range, if that range's entries were lost and must be rebuilt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<usize>,
     pub ingested: EntryDigest,
@@ -335,13 +352,14 @@ pub(crate) struct IngestOutput {
     pub distinct: Distinct,
 }
 
-/// What a subtask of verify found on its side.
+/// The output of a verify subtask: the digests of one range of table rows or of index entries.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FinishOutput {
-    /// Read from the index; otherwise made of the table's rows.
+    /// True if the digests were read from index entries, and false if they were computed from table rows.
     pub of_index: bool,
     pub digests: Vec<(IndexId, EntryDigest)>,
-    /// Of an import in place: others have been at its keys, and it has not looked further.
+    /// For an in-place import, whether other transactions have written some of the ingested keys. If so, the
+    /// subtask stopped early and its digest is incomplete.
     #[serde(default)]
     pub met_writers: bool,
 }
@@ -349,46 +367,49 @@ pub(crate) struct FinishOutput {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadMeta {
     pub range: KeyRange,
-    /// It reads the whole table, or partition: what fits in memory may be ingested right away.
+    /// Whether the subtask reads the whole table or partition. If so, an index that fits in memory can be
+    /// ingested directly.
     pub whole: bool,
-    /// There are no rows but these: so may what is of all partitions.
+    /// Whether the subtask reads all rows of all partitions. If so, global indexes and copied rows can also
+    /// be ingested directly.
     #[serde(default)]
     pub alone: bool,
     #[serde(default)]
     pub source: Source,
-    /// About; 0: not known.
+    /// The estimated number of rows to read, or 0 if unknown.
     #[serde(default)]
     pub rows: u64,
-    /// Ranges of a shuffle, ascending: only their entries are wanted, in runs. Empty: all are.
+    /// The lost shuffle ranges to rebuild, in ascending order. Only the entries in these ranges are produced,
+    /// and they are written to sorted runs. If empty, all entries are produced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<usize>,
 }
 
-/// Where a subtask has its rows from.
+/// The source of the rows that a subtask reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Source {
-    /// Its range of the table.
+    /// The subtask's key range of the table.
     #[default]
     Table,
-    /// Of those that are imported: which file, and which part of it.
+    /// Parts of the import files, as (file number, part number) pairs.
     Files(Vec<(usize, usize)>),
-    /// What the subtask of read-keys with its own ordinal has kept.
+    /// The rows saved by the read-keys subtask that has the same ordinal.
     AsRead(AsRead),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct AsRead {
-    /// Of the rows, and of marks on them.
+    /// The sorted runs that hold the saved rows and their conflict marks.
     pub runs: Vec<RunMeta>,
-    /// Of the rows.
+    /// The total size of the saved rows, in bytes.
     pub bytes: u64,
     pub is_new: bool,
     pub remarks: Remarks,
 }
 
 impl ReadMeta {
-    /// Of rows that are not in the table.
+    /// Creates the input of a subtask that reads rows from files or saved runs rather than from the table.
     pub(crate) fn of(source: Source, rows: u64) -> ReadMeta {
         ReadMeta {
             range: KeyRange::default(),
@@ -416,33 +437,36 @@ pub(crate) struct IngestMeta {
     pub index_id: IndexId,
     pub range: PlannedRange,
     pub runs: Vec<RunMeta>,
-    /// It has no runs, and adds these up instead.
+    /// The partial statistics to merge. If this is not empty, the subtask only merges statistics and has no
+    /// runs to ingest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gathered: Vec<Gathered>,
 }
 
-/// Notes on one index, to be worked off by one subtask.
+/// The input of a reconcile subtask: a range of the notes for one unique index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReconcilePart {
     pub index_id: IndexId,
-    /// Of notes.
+    /// The key range of the notes to process.
     pub range: KeyRange,
-    /// When the notes were looked at: later ones are of transactions whose checks were exact.
+    /// The timestamp at which the notes are scanned. Later notes come from transactions whose uniqueness
+    /// checks were already reliable.
     pub ts: Timestamp,
 }
 
-/// One range of one side.
+/// The input of a verify subtask: one range of table rows (`index_id` is `None`) or of index entries.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct VerifyPart {
     pub index_id: Option<IndexId>,
     pub range: KeyRange,
     pub ts: Timestamp,
-    /// Rows or entries, about; 0: not known.
+    /// The estimated number of rows or entries in the range, or 0 if unknown.
     #[serde(default)]
     pub rows: u64,
 }
 
-/// Why a build's task ended badly: kept whole in the task's error, for the job.
+/// The cause of a build task's failure. It is serialized into the task's error so that the job can report the
+/// original error and conflicts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct BuildFailure {
     pub error: DdlError,
@@ -478,7 +502,8 @@ pub(crate) fn value<T: Serialize>(value: &T) -> Result<serde_json::Value> {
     serde_json::to_value(value).map_err(|e| DdlError::bug(format!("not encodable: {e}")))
 }
 
-/// A job that goes on by itself is not to be kept waiting by a pause or cancel: an error that says so.
+/// Returns the error with which a subtask stops early, so that a pause or cancel request does not have to
+/// wait for the subtask to finish.
 pub(crate) fn cancelled() -> TaskError {
     TaskError::new(ErrorClass::Cancelled, "cancelled")
 }

@@ -1,39 +1,48 @@
-//! Building indexes in the past.
+//! Backfills new indexes from a snapshot of the table while DML continues.
 //!
-//! Once *write-only* holds on every node, the job takes one timestamp S. Rows are scanned at S and their entries
-//! ingested *with commit timestamp S*. What DML writes to the index afterwards has a later timestamp and lies above, by
-//! the ordinary rules of versions; the same entries ingested again at the same S change nothing. So there is no second
-//! index, no merging of changes, and every subtask can be run again. Garbage collection is held at S until the job ends:
-//! otherwise a delete marker newer than S could be collected before the entry it hides arrives.
+//! Once the index is *write-only* on every node, the job takes a single snapshot timestamp S. Rows are
+//! scanned at S, and their index entries are ingested *with commit timestamp S*. Later DML writes to the
+//! index have newer timestamps, so under ordinary MVCC rules they supersede the ingested entries. Ingesting
+//! the same entries again at S changes nothing. As a result there is no temporary index and no phase that
+//! merges concurrent changes, and every subtask can be retried. Garbage collection is held at S until the job
+//! ends. Otherwise a tombstone newer than S could be collected before the entry that it hides is ingested.
 //!
-//! Non-unique entries carry their row's handle, so the index is exact once all are ingested. A **unique** index needs
-//! one thing more. DML cannot see rows whose entries are not ingested yet, so it may put a second row under a key
-//! without noticing, and (see `ilmenite_table`) it leaves an entry of another row alone. After the last ingest each key that
-//! DML noted is *reconciled*: under the key's lock, the rows that really hold it are found among its candidates (every
-//! handle in the key's versions since S, and in its notes); the entry is set to the only one, or removed, or a true
-//! duplicate ends the job with 1062.
+//! A non-unique entry contains its row's handle, so a non-unique index is correct once all entries are
+//! ingested. A **unique** index needs one more step. DML cannot see rows whose entries have not been ingested
+//! yet, so it may add a second row with the same key without noticing. DML also never removes an entry that
+//! belongs to another row (see `ilmenite_table`). During the build, DML therefore records a *note* with the
+//! key and the row handle of every unique entry that it writes or removes. After the last ingest, each noted
+//! key is *reconciled*: while holding the key's lock, the job finds the rows that really have the key among
+//! the candidates (the row that the key's entry pointed to at S, and the rows in the key's notes). The entry
+//! is then pointed at the only such row or removed. A true duplicate fails the job with error 1062.
 //!
-//! Why one pass over the notes is enough:
+//! One pass over the notes is sufficient, for these reasons:
 //!
-//! 1. Between ingest and reconcile lies a *barrier*: a schema version that changes nothing, waited for like any other.
-//!    After it every transaction that made a uniqueness check before the last entry was ingested has ended, and its
-//!    notes can be seen. (Without the barrier a transaction could check a key early, commit its row and its note after
-//!    the pass, and the second row under the key would stay.)
-//! 2. A key nobody noted by then is exact: what is there is what was ingested, and equal keys at S were found by the
-//!    sort. Checks made on it from then on are exact, and ordinary DML keeps it so.
-//! 3. A key noted by then that more than one row has had is reconciled under its lock. A transaction that writes or leaves the key locks it from its
-//!    check to its commit, so it comes wholly before (its row and its note are seen: candidates are read under the lock)
-//!    or wholly after (it checks an exact key). So from its reconciling on the key is exact, whatever the order of keys.
+//! 1. A *barrier* separates ingest from reconciliation. The barrier is a schema version that changes nothing
+//!    and that the job waits for like any other. After the barrier, every transaction that checked uniqueness
+//!    before the last entry was ingested has ended, and its notes are visible. (Without the barrier, a
+//!    transaction could check a key early and commit its row and its note after the pass, and the duplicate
+//!    row would remain.)
+//! 2. A key that has no note by then is correct: its entry is the ingested one, and the sort has already
+//!    detected any duplicates at S. From then on uniqueness checks on that key are reliable, and ordinary DML
+//!    keeps the key correct.
+//! 3. A key that has a note by then, and that more than one row has had, is reconciled under its lock. A
+//!    transaction that writes or removes the key holds the lock from its uniqueness check until its commit.
+//!    The transaction therefore runs either entirely before the reconciliation (its row and its note are
+//!    seen, because candidates are read under the lock) or entirely after it (it checks a correct key). So
+//!    each key stays correct once it is reconciled, regardless of the order in which keys are processed.
 //!
-//! On TiKV, a key that is locked but not written would also hide the version ingested below it. Transactions therefore
-//! write such keys while a job runs: see `ilmenite_table::write_locked_keys`.
+//! On TiKV, a key that is locked but not written would also hide the older version that is ingested for it.
+//! Transactions therefore write such keys while a job runs; see `ilmenite_table::write_locked_keys`.
 //!
-//! When nothing was ingested (an empty table) every row there is has been written under write-only, checks were exact
-//! all along, and barrier and reconciling are left out.
+//! If nothing was ingested (the table was empty at S), every existing row was written with the index in
+//! write-only state. All uniqueness checks were then reliable, so the barrier and the reconciliation are
+//! skipped.
 //!
-//! Two kinds of task: `backfill` (read-index → merge-sort → write&ingest), and, behind the barrier, `finish` (reconcile →
-//! verify). Planning looks at durable rows alone; zero subtasks are an ordinary plan of every step. Where entries fit in
-//! memory, the first does without runs: see `shuffle`.
+//! A build runs two kinds of task: `backfill` (read-index → merge-sort → write&ingest) and, after the
+//! barrier, `finish` (reconcile → verify). Planning depends only on persisted rows, and any step may be
+//! planned with zero subtasks. If the entries fit in memory, the first task does not write sorted runs; see
+//! `shuffle`.
 
 pub(crate) mod captured;
 mod conflict;
@@ -82,32 +91,32 @@ use crate::job::Rows;
 use meta::BuildMeta;
 use shuffle::{Inboxes, ShuffleTransport};
 
-/// How often a running subtask looks whether ADMIN ALTER DDL JOBS changed something.
+/// How often a running subtask reloads the job's settings, which `ADMIN ALTER DDL JOBS` can change.
 const MAX_SETTINGS_AGE: Duration = Duration::from_secs(1);
 
-/// What this node needs to run subtasks of builds.
+/// The resources and settings that this node needs to run backfill subtasks.
 pub struct BackfillConfig {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
-    /// Subtasks at once: one per core.
+    /// The number of subtasks that run concurrently: one per core.
     pub slots: u32,
-    /// `ilmenite_ddl_memory_budget`: shared by all builds of the node.
+    /// The memory budget (`ilmenite_ddl_memory_budget`) shared by all index builds on this node.
     pub memory: MemoryBudget,
-    /// Where runs go without a storage URI.
+    /// The local directory for the sorted runs of jobs that have no storage URI.
     pub scratch_directory: PathBuf,
-    /// Names this cluster's objects apart from those of others in the same bucket.
+    /// The cluster id. It is part of every object path, so that several clusters can share a bucket.
     pub cluster_id: String,
-    /// Opens the object storage of a build instead of `StorageAt::open`: for tests that inject faults.
+    /// An override for `StorageAt::open` that opens a build's object storage. Tests use it to inject faults.
     pub open_storage: Option<OpenStorage>,
 }
 
 pub type OpenStorage = Arc<dyn Fn(StorageAt<'_>) -> ilmenite_sort::Result<ObjectStorage> + Send + Sync>;
 
-/// Where a build's runs are to go.
+/// The location where a build writes its sorted runs.
 #[derive(Debug, Clone, Copy)]
 pub enum StorageAt<'a> {
     Uri(&'a str),
-    /// Of this node alone.
+    /// A local directory that only this node can access.
     Scratch(&'a Path),
 }
 
@@ -120,18 +129,19 @@ impl StorageAt<'_> {
     }
 }
 
-/// One node's means of building indexes.
+/// The per-node backfill engine, which holds the state shared by all index builds and imports on the node.
 pub struct Backfill {
     pub(crate) config: BackfillConfig,
     rows: Rows,
     limiters: Mutex<HashMap<JobId, Arc<LiveSettings>>>,
-    /// Brought by the crates above, once they have started.
+    /// The converter from file contents to rows. A higher-level crate registers it at startup.
     row_maker: OnceLock<Arc<dyn MakeRows>>,
     pub(crate) transport: OnceLock<Arc<dyn ShuffleTransport>>,
     pub(crate) inboxes: Inboxes,
 }
 
-/// Settings of a running job that may change while it runs.
+/// The state that a job's subtasks share on one node, including the settings that can change while the job
+/// runs.
 pub(crate) struct LiveSettings {
     pub limiter: Limiter,
     claims: in_order::Claims,
@@ -157,9 +167,9 @@ impl Backfill {
         })
     }
 
-    /// From now on this node imports files.
+    /// Registers the converter from file contents to rows, which enables this node to run imports.
     pub(crate) fn make_rows_by(&self, maker: Arc<dyn MakeRows>) {
-        // The first one stays: there is no other.
+        // Only one converter is ever registered, so a repeated call can be ignored.
         let _known = self.row_maker.set(maker);
     }
 
@@ -171,7 +181,8 @@ impl Backfill {
         self.row_maker.get().cloned().ok_or_else(starting)
     }
 
-    /// What is in one of the files that the job imports. Their URI is read from its own row each time, as that of the storage.
+    /// Opens a byte range of one of the job's import files. The source URI is read from its separate row in
+    /// the store on every call, as the storage URI is.
     pub(crate) async fn text_of(
         &self,
         job: JobId,
@@ -188,7 +199,8 @@ impl Backfill {
         &self.config.store
     }
 
-    /// For an import in place.
+    /// Returns the store's interface for pending ingests, which an in-place import needs. Fails if the store
+    /// does not support them.
     pub(crate) fn pending_ingests(&self) -> Result<&dyn PendingIngests> {
         let lacking = || DdlError::permanent("the import was begun in place, which this store cannot do");
         self.config.store.pending_ingests().ok_or_else(lacking)
@@ -198,12 +210,12 @@ impl Backfill {
         &self.config.catalog
     }
 
-    /// The memory of one slot.
+    /// Returns the memory budget of one subtask slot, in bytes.
     pub(crate) fn slot_budget_bytes(&self) -> u64 {
         self.config.memory.share(self.config.slots as usize)
     }
 
-    /// Of the budget, as soon as it has so much.
+    /// Reserves `bytes` from the node's memory budget, waiting until that much is available.
     pub(crate) async fn take_memory(
         &self,
         bytes: u64,
@@ -214,7 +226,8 @@ impl Backfill {
         taken.await.map_err(meta::sort_error)
     }
 
-    /// Where a build's runs are. The URI is read from its own row each time: no node remembers it.
+    /// Opens the object storage that holds a build's sorted runs. The URI is read from its separate row in
+    /// the store on every call and is never cached on a node.
     pub(crate) async fn storage(&self, meta: &BuildMeta) -> Result<ObjectStorage> {
         if !meta.use_cloud_storage {
             return self.scratch();
@@ -231,22 +244,24 @@ impl Backfill {
         })
     }
 
-    /// What all objects of this cluster are under.
+    /// Returns the path prefix of all objects of this cluster.
     pub(crate) fn cluster_prefix(&self) -> String {
         format!("ilmenite/{}", self.config.cluster_id)
     }
 
-    /// What all objects of a task are under.
+    /// Returns the path prefix of all objects of a task.
     pub(crate) fn task_prefix(&self, task_id: u64) -> String {
         format!("{}/{task_id}", self.cluster_prefix())
     }
 
-    /// Where one attempt at a subtask writes. No two attempts write to one name.
+    /// Returns the path prefix for one attempt of a subtask. Each attempt has its own prefix, so two attempts
+    /// never write the same object.
     pub(crate) fn run_prefix(&self, task_id: u64, step: usize, ordinal: u32, attempt: u32) -> String {
         format!("{}/{step}/{ordinal}/{attempt}", self.task_prefix(task_id))
     }
 
-    /// The job's settings as they are now, at most a second old.
+    /// Returns the job's current settings and its scan batch size. The values are cached for at most one
+    /// second.
     pub(crate) async fn settings(&self, job: JobId) -> Result<(Arc<LiveSettings>, u32)> {
         let live = self
             .limiters
@@ -278,7 +293,7 @@ impl Backfill {
         self.open_storage(StorageAt::Scratch(&self.config.scratch_directory))
     }
 
-    /// Tasks of this cluster that have objects there.
+    /// Returns the ids of this cluster's tasks that have objects in `storage`.
     pub(crate) async fn tasks_with_objects(&self, storage: &ObjectStorage) -> Result<Vec<u64>> {
         let names = storage
             .list_directories(&self.cluster_prefix(), &CancellationToken::new())

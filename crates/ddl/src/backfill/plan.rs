@@ -1,4 +1,5 @@
-//! Planning of the build's steps: pure functions of the task, of finished subtasks and of facts gathered as a value.
+//! Plans the steps of a backfill task. Each planner is a pure function of the task, the outputs of finished
+//! subtasks, and facts that were gathered from the store beforehand.
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
@@ -18,20 +19,23 @@ use super::sizing::{ingest_target_bytes, merge_budget_bytes};
 use crate::error::DdlError;
 use crate::import::ImportInto;
 
-/// What read-index is planned from: of each partition that had rows at the snapshot, where they are.
+/// The input for planning read-index: the key range and regions of each partition that had rows at the
+/// snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadFacts {
     pub tables: Vec<(KeyRange, Vec<Piece>)>,
 }
 
-/// What write&ingest is planned from.
+/// The input for planning merge-sort and write&ingest.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct IngestFacts {
-    /// Where regions begin, per partition and index, ascending, as keys are sorted.
+    /// The start keys of the regions of each partition and index, in ascending order and without the index
+    /// prefix.
     pub boundaries: Vec<(Option<TableId>, IndexId, Vec<Bytes>)>,
-    /// Memory of a slot, for merge-sort's decision.
+    /// The memory budget of one slot, in bytes. It determines whether the runs need a merge-sort step.
     pub budget_bytes: u64,
-    /// No ingest is planned smaller than this, unless there is no more.
+    /// The minimum size of a planned ingest range, in bytes. A range is smaller only if there is no more
+    /// data.
     pub range_bytes_min: u64,
 }
 
@@ -44,7 +48,7 @@ pub(super) fn outputs<T: DeserializeOwned>(subtasks: Option<&Vec<Subtask>>) -> R
         .collect()
 }
 
-/// The planned ranges must cover the whole, without a gap and without overlap.
+/// Checks that the planned ranges cover `whole` exactly, with no gap or overlap.
 pub(crate) fn check_cover(whole: &KeyRange, ranges: &[KeyRange]) -> Result<(), TaskError> {
     let joined = ranges
         .windows(2)
@@ -91,11 +95,13 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// Small files are read several to a subtask, which costs two commits: so that there are about so many, each of these many bytes.
+/// The target number of subtasks that read import files, and the lower and upper bounds on the target size of
+/// each. Small files are grouped into one subtask because each subtask costs two commits.
 const FILE_GROUPS: u64 = 256;
 const FILE_GROUP_BYTES: (u64, u64) = (1 << 20, 32 << 20);
 
-/// Of each subtask that reads files: which file, and which part of it.
+/// Groups the parts of the import files into subtasks. Returns the (file number, part number) pairs of each
+/// subtask.
 pub(crate) fn file_groups(import: &ImportInto) -> Vec<Vec<(usize, usize)>> {
     let most_bytes = (import.bytes() / FILE_GROUPS).clamp(FILE_GROUP_BYTES.0, FILE_GROUP_BYTES.1);
     let mut groups: Vec<(u64, Vec<(usize, usize)>)> = Vec::new();
@@ -113,7 +119,8 @@ pub(crate) fn file_groups(import: &ImportInto) -> Vec<Vec<(usize, usize)>> {
     groups.into_iter().map(|(_, parts)| parts).collect()
 }
 
-/// The first step of a build: the rows that there are, and then the parts of the files, in their order.
+/// Plans the first step of a build: subtasks for the table's existing rows, followed by subtasks for the
+/// parts of any import files, in file order.
 pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let meta: BuildMeta = parse(&input.task.meta)?;
     let mut plan = plan_read(input)?;
@@ -133,8 +140,8 @@ pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(plan)
 }
 
-/// What a subtask needs to know of a run to read it. Histograms are for planning alone, and most of what a run's
-/// description takes: a run is named by every range it reaches into.
+/// Returns a run's metadata without its histogram. The histogram is needed only for planning and makes up
+/// most of the metadata, which is stored again for every range that the run overlaps.
 pub(super) fn to_read(run: &RunMeta) -> RunMeta {
     RunMeta {
         histogram: Vec::new(),
@@ -142,7 +149,8 @@ pub(super) fn to_read(run: &RunMeta) -> RunMeta {
     }
 }
 
-/// All runs of an index that read-index left: of one partition, or of all.
+/// Returns the runs that read-index wrote for an index, for one partition or, if `partition` is `None`, for
+/// all of them.
 fn runs_of(partition: Option<TableId>, index: IndexId, reads: &[ReadOutput]) -> Vec<RunMeta> {
     let of_index = reads
         .iter()
@@ -251,7 +259,8 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     })
 }
 
-/// The subtask that keeps the table's statistics, where these were gathered of all its rows.
+/// Returns the subtask that merges and stores the table's statistics, or `None` unless every read subtask
+/// collected statistics.
 fn statistics_of(reads: &[ReadOutput]) -> Option<IngestMeta> {
     let gathered: Option<Vec<Gathered>> = reads.iter().map(|read| read.gathered.clone()).collect();
     Some(IngestMeta {
@@ -298,7 +307,7 @@ mod tests {
         }
     }
 
-    /// Against F46 of docs/faults.md.
+    /// Planning must not require a gap-free list of regions, because a large, busy table never reports one.
     #[test]
     fn cuts_cover_the_whole_whatever_the_regions_are() {
         let whole = range("b", "y");
@@ -306,7 +315,7 @@ mod tests {
             &[],
             &[piece("", "c", 900), piece("c", "", 900)],
             &[piece("a", "m", 40), piece("m", "n", 40), piece("n", "z", 40)],
-            // Stale regions: outside, overlapping, out of order.
+            // These regions are stale: outside the range, overlapping and out of order.
             &[
                 piece("x", "z", 90),
                 piece("c", "d", 90),
@@ -323,7 +332,8 @@ mod tests {
         assert_eq!(cut, [range("b", "m"), range("m", "n"), range("n", "y")]);
     }
 
-    /// Against F02, I07 of docs/faults.md.
+    /// An incomplete or invalid set of ranges must fail as a bug. It must not be taken for the whole table or
+    /// be replanned forever.
     #[test]
     fn a_gap_or_an_overlap_is_a_bug() {
         let whole = range("b", "y");

@@ -1,5 +1,8 @@
-//! A subtask of read-index: rows of one range at the snapshot, to entries of every index, to sorted runs or to the nodes of a shuffle. Keys are
-//! sorted without what all keys of an index begin with.
+//! Runs a read-index subtask, which scans one range of rows at the snapshot and generates the entries of
+//! every new index.
+//!
+//! The entries are written to sorted runs or pushed to the nodes of a shuffle. Keys are sorted without the
+//! prefix that all keys of an index share.
 
 mod copying;
 mod importing;
@@ -38,7 +41,7 @@ pub(super) async fn run(
     let meta = &meta.clone().of_range(&part.range);
     let storage = engine.storage(meta).await?;
     let storage = observed(storage, context);
-    // As many indexes at once as memory allows; more of them take another scan.
+    // Sort as many indexes per scan as memory allows. The remaining indexes need additional scans.
     let least = RunSorter::min_budget_bytes(&storage) as u64;
     let source_bytes = match &part.source {
         Source::Table => 0,
@@ -53,7 +56,7 @@ pub(super) async fn run(
     let pushes_to = meta.layout.as_ref().filter(|_| part.lost.is_empty());
     let (at_once, per_index) = match meta.import {
         _ if pushes_to.is_some() => (meta.index_ids.len(), 0),
-        // Files are read once.
+        // Import files are read only once, so all sorters share a single pass.
         Some(_) => (
             meta.index_ids.len(),
             sorters(slot_bytes / meta.index_ids.len() as u64, 1, least).1,
@@ -79,14 +82,14 @@ pub(super) async fn run(
     };
     let mut progress = Progress {
         rows_expected: part.rows,
-        // What is read by one subtask alone is ingested by it, where it fits.
+        // A subtask that reads the whole table also ingests the entries itself if they fit in memory.
         writes_expected: u64::from(part.whole && !meta.always_writes_runs)
             * part.rows
             * meta.index_ids.len() as u64,
         ..Progress::default()
     };
     if let Some(import) = &meta.import {
-        // What is sorted is one thing: whole rows.
+        // An import sorts whole rows and all their entries together, so it needs only one pass.
         let mut pass = ReadPass::new(&reading, 0, &meta.index_ids)?;
         if statistics_bytes > 0 {
             let parts = context.task.subtasks;
@@ -103,7 +106,8 @@ pub(super) async fn run(
     }
     for (pass, ids) in meta.index_ids.chunks(at_once).enumerate() {
         let mut scan = ReadPass::new(&reading, pass, ids)?;
-        // Later ones find rows as the first has left them.
+        // Only the first scan validates and rewrites rows. Later scans see the rows as the first scan left
+        // them.
         let look = match pass {
             0 if part.lost.is_empty() => Look::begin(engine, context, meta, part.range.clone()).await?,
             _ => None,
@@ -119,13 +123,13 @@ pub(super) async fn run(
     Ok(value(&output)?)
 }
 
-/// What is the same for every scan of the range.
+/// The context shared by all scans of a subtask's range.
 struct Reading<'a> {
     engine: &'a Backfill,
     context: &'a SubtaskContext,
     meta: &'a BuildMeta,
     storage: ObjectStorage,
-    /// What each index's sorter may take.
+    /// The memory budget of each index's sorter, in bytes.
     index_budget_bytes: usize,
     part: &'a ReadMeta,
     pushes_to: Option<&'a Layout>,
@@ -140,18 +144,18 @@ impl Reading<'_> {
     }
 }
 
-/// One scan of the range, for some of the indexes.
+/// One scan of a subtask's range, which generates the entries of a subset of the indexes.
 struct ReadPass<'a> {
     of: &'a Reading<'a>,
     ids: &'a [i64],
     extension: Extension,
     encoders: Vec<IndexEncoder>,
-    /// One for each index, or else the outbox.
+    /// One sorter per index. Empty if entries are pushed through `outbox` instead.
     sorters: Vec<RunSorter>,
     outbox: Option<Outbox<'a>>,
-    /// Where rows are copied, and nothing else is made of them.
+    /// The row copier, if this pass copies whole rows instead of generating index entries.
     copying: Option<Copying<'a>>,
-    /// Of an import, as long as nothing went wrong with them.
+    /// The statistics collector of an import. It is dropped if collection fails.
     statistics: Option<Part>,
     buffers: [Vec<u8>; 3],
 }
@@ -241,7 +245,8 @@ impl<'a> ReadPass<'a> {
         Ok(rows)
     }
 
-    /// Takes rows under their records' keys.
+    /// Generates the entries for a batch of rows, keyed by record key, and passes them to the sorters or the
+    /// outbox.
     async fn sort(&mut self, rows: &KvBatch) -> Result<(), TaskError> {
         if let Some(piece) = &mut self.statistics
             && statistics::or_none(self.of.meta, piece.add(rows)).is_none()
@@ -290,7 +295,7 @@ impl<'a> ReadPass<'a> {
         Ok(())
     }
 
-    /// Adds to `output` what has become of its indexes.
+    /// Finishes sorting, ingests the indexes that fit in memory, and adds each index's result to `output`.
     async fn finish(mut self, output: &mut ReadOutput, progress: &mut Progress) -> Result<(), TaskError> {
         if let Some(outbox) = self.outbox.take() {
             let finished = self
@@ -318,13 +323,15 @@ impl<'a> ReadPass<'a> {
             }
             all.push((index_id, sorted));
         }
-        // Before anything is ingested, which may take long: whoever waits for the error need not wait for that.
+        // Report duplicates before ingesting anything, because ingestion can be slow and would delay the
+        // error.
         if let Some(failure) = failure {
             return Err(failure.into());
         }
         let mut indexes = Vec::with_capacity(all.len());
         for (index_id, sorted) in all {
-            // The same row read twice would be a bug of the scan; what was collapsed shows in the totals.
+            // Reading a row twice would be a bug in the scan. The digest includes collapsed duplicates, so
+            // such a bug shows up when the totals are compared.
             let mut index = ReadIndex::of(index_id, sorted.pushed);
             match sorted.run {
                 SortedRun::InMemory(entries) => {
@@ -334,7 +341,8 @@ impl<'a> ReadPass<'a> {
             }
             indexes.push(index);
         }
-        // Last of all: a subtask that is run again should find nothing of this attempt.
+        // Finish the direct ingest last, so that a failed attempt is unlikely to leave rows in the store
+        // before its retry.
         let in_order = self.copying.take().and_then(|copying| copying.in_order);
         if let (Some(in_order), [index]) = (in_order, &mut indexes[..]) {
             index.ingested = in_order.finish().await?;
@@ -345,7 +353,7 @@ impl<'a> ReadPass<'a> {
         Ok(())
     }
 
-    /// All of the index fitted in memory: nothing touches object storage.
+    /// Ingests an index that fit entirely in memory, without using object storage.
     async fn ingest(
         &mut self,
         index_id: i64,

@@ -1,4 +1,5 @@
-//! Reconciling: each key that DML noted while a unique index was being built is set right under its lock.
+//! Reconciles a new unique index with concurrent DML. Each key for which DML recorded a note during the build
+//! is checked against the table's rows, and repaired if necessary, while the key is locked.
 
 use std::time::Duration;
 
@@ -21,23 +22,25 @@ use super::meta::{BuildFailure, BuildMeta, ReconcilePart, cancelled, parse, stor
 use crate::error::{DdlError, Result};
 use crate::job::Conflict;
 
-/// How long to wait for a lock at once: a cancel is heard in between.
+/// The maximum duration of one lock wait. Cancellation is checked between waits.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
-/// How long a key may be kept from us by others before the subtask gives up (and is tried again, within bounds).
+/// The retry policy for a key that other transactions keep locked. When it is exhausted the subtask fails,
+/// and the subtask is then retried a limited number of times.
 const KEY: RetryPolicy = RetryPolicy {
     max_attempts: 10_000,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(10),
     max_delay: Duration::from_millis(160),
 };
-/// Keys set right in one transaction, while nobody else has one of them.
+/// The number of keys reconciled in one transaction, provided that no other transaction has locked any of
+/// them.
 const KEYS_AT_ONCE: usize = 128;
-/// Noted keys of which it is asked at once whether they are contested.
+/// The number of noted keys that are checked in one batch for having more than one candidate row.
 const KEYS_LOOKED_AT: usize = 2048;
-/// Contradicting values kept for people to look at.
+/// The maximum number of duplicate values recorded for the user to inspect.
 const MAX_CONFLICTS: usize = 100;
 
-/// Sets keys of one unique index right.
+/// Repairs the entries of one unique index so that they match the table's rows.
 pub(crate) struct Reconciler<'a> {
     store: &'a StoreRef,
     table: &'a TableInfo,
@@ -72,8 +75,11 @@ impl<'a> Reconciler<'a> {
         })
     }
 
-    /// Those of the keys, ascending and each once, that more than one row has ever had. The others are exact: their only row has
-    /// written and removed its own entry, over whatever was ingested of it; and whoever comes now checks what is exact. Takes no lock.
+    /// Returns the keys that more than one row has had since the snapshot. `keys` must be sorted and
+    /// distinct. Takes no locks.
+    ///
+    /// The other keys are already correct: DML on their only row wrote or removed that row's entry on top of
+    /// any ingested version, and new transactions check against a correct entry.
     pub(crate) async fn contested(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
         let candidates = self.candidates(keys, self.store.timestamp().await?).await?;
         let of_keys = candidates.chunk_by(|a, b| a.0 == b.0);
@@ -83,22 +89,24 @@ impl<'a> Reconciler<'a> {
             .collect())
     }
 
-    /// Finds for each of the keys, ascending and each once, the rows that hold it, and makes its entry theirs: none, or
-    /// the only one's. Two of them are a true duplicate, and nothing is changed for that key.
+    /// Locks `keys`, which must be sorted and distinct, and makes each key's entry match the table. The entry
+    /// is removed if no row has the key, and points to the row if exactly one has it. A key that several rows
+    /// have is a true duplicate: it is left unchanged and returned as a conflict.
     ///
-    /// `wait`: for the locks. Without waiting for any of them nobody can be in a deadlock with us.
+    /// `wait` is the lock wait timeout. With a zero timeout this transaction cannot take part in a deadlock.
     pub(crate) async fn keys(
         &mut self,
         keys: &[Bytes],
         wait: Duration,
         options: CommitOptions,
     ) -> Result<Vec<Conflict>> {
-        // Others wait for its locks.
+        // Raise this work's priority, because other transactions may be waiting for these locks.
         let _urgent = background::urgent();
         let mut txn = Transaction::begin(self.store, TxnMode::Pessimistic).await?;
         let for_update_ts = self.store.timestamp().await?;
         let current = txn.lock(keys.to_vec(), for_update_ts, wait).await?;
-        // Under the locks nobody adds one of the keys to a row or takes it from one: what is read from here on stays so.
+        // While the locks are held, no transaction can add one of these keys to a row or remove it, so the
+        // reads below stay valid.
         let ts = self.store.timestamp().await?;
         let candidates = self.candidates(keys, ts).await?;
         let holders = self.holders(keys, candidates, ts).await?;
@@ -128,8 +136,9 @@ impl<'a> Reconciler<'a> {
         Ok(conflicts)
     }
 
-    /// Every row that may hold one of the keys, with the key's position: the one its entry named at the snapshot, and
-    /// those in its notes. Whoever wrote a later version noted it.
+    /// Returns every row that may have one of the keys, paired with the key's position in `keys`. The
+    /// candidates are the row that the entry pointed to at the snapshot and the rows in the key's notes.
+    /// Every transaction that wrote a later version of the entry also wrote a note.
     async fn candidates(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<(usize, RowId)>> {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return Ok(Vec::new());
@@ -158,7 +167,8 @@ impl<'a> Reconciler<'a> {
         while scan.next_batch(&mut batch).await? {
             for (note, _) in batch.iter() {
                 let (key, row) = split_note(note, self.index).map_err(DdlError::from)?;
-                // Notes lie in the order of their keys. Those on keys between ours came later, and need no setting right.
+                // Notes are sorted by index key. Notes for other keys in this range are skipped, because
+                // those keys need no reconciliation here.
                 while at < keys.len() && keys[at] < key {
                     at += 1;
                 }
@@ -172,7 +182,8 @@ impl<'a> Reconciler<'a> {
         Ok(found)
     }
 
-    /// For each key its holders among the candidates, with the entries that name them.
+    /// Returns, for each key, the candidate rows that really have it at `ts`, each with the index value that
+    /// points to the row.
     async fn holders(
         &mut self,
         keys: &[Bytes],
@@ -289,7 +300,7 @@ async fn set_right(
     Ok(conflicts)
 }
 
-/// All at once if nobody is in the way, else one after the other.
+/// Reconciles all keys in one transaction if none is locked, and otherwise one key at a time.
 async fn under_locks(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -312,13 +323,14 @@ async fn under_locks(
     Ok(conflicts)
 }
 
-/// May it be otherwise the next time? Cancelled was the transaction, not the subtask: its locks ran out while the node
-/// slept or was cut off.
+/// Returns whether a retry may succeed. `Cancelled` refers to the transaction here, not to the subtask: the
+/// transaction's locks expired while the node was suspended or disconnected.
 fn passes(error: &DdlError) -> bool {
     matches!(error.class(), ErrorClass::Transient | ErrorClass::Cancelled)
 }
 
-/// Again and again while others hold the key or get in between, within bounds and not after a cancel.
+/// Reconciles one key. Retries after lock timeouts and write conflicts until the retry policy is exhausted or
+/// the subtask is cancelled.
 async fn one_key(
     engine: &Backfill,
     context: &SubtaskContext,

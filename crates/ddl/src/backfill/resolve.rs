@@ -1,16 +1,21 @@
-//! An import that leaves out rows which have the unique keys of others. Which ones is known only when all are read, and may be any
-//! number of them: so they are found by a sort, too.
+//! Resolves unique key conflicts in an import by deciding which rows to skip.
 //!
-//! 1. *read-keys* gives each row its [`Place`] in the order of all, and keeps it in a run under that. Its unique keys are sorted, each
-//!    with the place for a value. *merge-keys* is merge-sort.
-//! 2. *collect-conflicts* reads the keys in order. Of the places under one key the first or the last wins; the others get a mark.
-//!    Marks are sorted by their places.
-//! 3. *read-index* merges the rows of one subtask of read-keys with the marks, which come right before their rows, and goes on with
-//!    those that have not lost.
+//! Conflicts are known only after all rows have been read, and there can be any number of them, so they are
+//! also found by an external sort:
 //!
-//! REPLACE deletes a row as soon as a later one has any of its keys, whatever becomes of that: so this is exactly what it does. IGNORE
-//! leaves a row out only for one that *stays*. That is the same unless a row has won one key and lost another, which is refused.
-//! Where rows are captured nobody wins, and read-index passes over the marks of rows that the table had.
+//! 1. *read-keys* assigns each row a [`Place`], its position in the whole input, and saves the row in a run
+//!    under that position. The row's unique keys are sorted separately, each with the position as its value.
+//!    *merge-keys* is an ordinary merge-sort.
+//! 2. *collect-conflicts* reads the unique keys in order. Among the rows that share a key, the first or the
+//!    last wins, and the others are marked as losers. The marks are sorted by position.
+//! 3. *read-index* merges the rows saved by one read-keys subtask with the marks, which sort directly before
+//!    their rows, and continues with the rows that did not lose.
+//!
+//! REPLACE deletes a row as soon as a later row has any of its keys, even if the later row is itself
+//! replaced, so this algorithm matches REPLACE exactly. IGNORE skips a row only if it conflicts with a row
+//! that is *kept*. The result is the same unless a row wins one key and loses another, and that case is
+//! rejected with an error. In capture mode no row wins, and read-index ignores the marks on rows that the
+//! table already had.
 
 use ilmenite_error::Error;
 use ilmenite_sort::{
@@ -32,11 +37,13 @@ use super::sizing::{BATCH_BYTES, merge_budget_bytes};
 use crate::error::DdlError;
 use crate::import::OnDuplicate;
 
-/// The ordinal of the subtask that has read a row, and how many it had read before: both big-endian.
+/// A row's position in the import's input: the ordinal of the subtask that read the row, followed by the
+/// number of rows that the subtask had read before. Both are big-endian.
 pub(super) type Place = [u8; PLACE_BYTES];
 const PLACE_BYTES: usize = 12;
 
-/// What follows a place in a key, in this order. Behind `ROW` comes the key of the row's record.
+/// The tag bytes that follow a row position in a run key, in sort order. `ROW` is followed by the row's
+/// record key.
 const WON: u8 = 0;
 const LOST: u8 = 1;
 const ROW: u8 = 2;
@@ -48,7 +55,7 @@ pub(super) fn place(ordinal: u32, row: u64) -> Place {
     place
 }
 
-/// What a row is kept under, in place of what `key` has.
+/// Replaces the contents of `key` with the run key under which a row is saved.
 pub(super) fn row_key(place: &Place, record: &[u8], key: &mut Vec<u8>) {
     key.clear();
     key.extend(place.iter().chain(&[ROW]).chain(record));
@@ -62,7 +69,8 @@ fn damaged() -> TaskError {
     DdlError::bug("a key of a run has no place in it").into()
 }
 
-/// A subtask of collect-conflicts: one range of the unique keys. Its output is the runs of its marks.
+/// Runs a collect-conflicts subtask over one range of the unique keys. The output lists the runs that hold
+/// the conflict marks.
 pub(super) async fn collect(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -70,7 +78,8 @@ pub(super) async fn collect(
 ) -> Result<Value, TaskError> {
     let part: IngestMeta = parse(&context.subtask.meta)?;
     let storage = observed(engine.storage(meta).await?, context);
-    // The plan has reckoned with a slot's memory for the runs; marks take the least there is beside it, and what the runs leave.
+    // The planner assumed that a whole slot's memory is available for merging the runs. The sorter for marks
+    // gets the memory that the merge does not need, but at least its minimum, even if that exceeds the slot.
     let (budget, marks_bytes) = (engine.slot_budget_bytes(), RunSorter::min_budget_bytes(&storage));
     let merge_bytes = ilmenite_sort::least_merge_bytes(&part.runs).max(merge_budget_bytes(budget) / 2);
     let marks_bytes = marks_bytes.max(merge_budget_bytes(budget).saturating_sub(merge_bytes));
@@ -129,7 +138,8 @@ fn merging(budget_bytes: usize) -> MergeOptions {
     }
 }
 
-/// Among the rows that have one key, which come in any order.
+/// Chooses the winner among the rows that share a unique key, and marks the losers. Rows with the same key
+/// arrive in arbitrary order.
 struct Contest {
     rule: OnDuplicate,
     marks: RunSorter,
@@ -172,7 +182,7 @@ impl Contest {
     }
 }
 
-/// read-index: a subtask for each of read-keys.
+/// Plans the read-index step with one subtask for each read-keys subtask.
 pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let reads: Vec<ReadOutput> = outputs(input.earlier.get(READ_STEP))?;
     let marks: Vec<Vec<RunMeta>> = outputs(input.earlier.get(INGEST_STEP))?;
@@ -205,18 +215,19 @@ pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// The rows that one subtask of read-keys has read, but for those that have lost.
+/// A reader of the rows saved by one read-keys subtask that skips the rows that lost a conflict.
 pub(super) struct Remaining<'a> {
     meta: &'a BuildMeta,
     merge: Merge,
     batch: KvBatch,
-    /// Of the row that comes next.
+    /// The conflict marks seen so far for the next row.
     has_won: bool,
     has_lost: bool,
-    /// All stay, whatever their marks are.
+    /// Whether all rows are kept regardless of their marks. This applies to the table's existing rows in
+    /// capture mode.
     keeps_all: bool,
     capturing: Option<Capturing>,
-    /// Those that were left out of the last batch, as rows of the table that captures them.
+    /// The rows skipped in the last batch, encoded as rows of the conflicts table.
     pub captured: KvBatch,
     pub left_out: u64,
 }
@@ -254,7 +265,8 @@ impl<'a> Remaining<'a> {
         })
     }
 
-    /// Replaces what `rows` has with the next ones, if any, each under its record's key; `false` means the end.
+    /// Replaces the contents of `rows` with the next batch, keyed by record key. The batch may be empty.
+    /// Returns `false` at the end of the input.
     pub(super) async fn next_batch(&mut self, rows: &mut KvBatch) -> Result<bool, TaskError> {
         rows.clear();
         self.captured.clear();

@@ -1,33 +1,38 @@
-//! How a build is sized: pure functions, for whoever wants to know beforehand.
+//! Computes the memory budgets and batch sizes of a build. These are pure functions, so that estimates can
+//! use them before the build starts.
 
 pub use ilmenite_table::part_bytes;
 
-/// Of a slot's memory: batches of the scan, and of what is ingested.
+/// The part of a slot's memory reserved for scan and ingest batches, in bytes.
 pub(crate) const SCAN_BYTES: u64 = 2 << 20;
 
-/// How many of the indexes are sorted in one scan with a slot's memory, and what each gets of it. No sorter takes less than
-/// `least_bytes`.
+/// Returns how many indexes one scan can sort within a slot's memory, and the budget of each sorter in bytes.
+/// Every sorter gets at least `least_bytes`.
 pub(crate) fn sorters(slot_bytes: u64, indexes: usize, least_bytes: u64) -> (usize, u64) {
     let bytes = slot_bytes.saturating_sub(SCAN_BYTES);
     let at_once = (bytes / least_bytes.max(1)).clamp(1, indexes.max(1) as u64);
     (at_once as usize, (bytes / at_once).max(least_bytes))
 }
 
-/// A batch handed to the store at once.
+/// The size of one batch written to the store, in bytes.
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
-/// Batches on their way: the merge's, and those the store has taken over.
+/// The number of batches in flight during an ingest: the batch that the merge is filling and the batches that
+/// the store is processing.
 const BATCHES: u64 = 4;
 
-/// What of a slot's memory write&ingest has for reading runs: its plan has to reckon with the same.
+/// Returns the part of a slot's memory that write&ingest uses for reading runs. Planning and execution must
+/// use the same value.
 pub fn merge_budget_bytes(slot_bytes: u64) -> usize {
     slot_bytes.saturating_sub(BATCHES * BATCH_BYTES as u64) as usize
 }
 
-/// Ingests are few and large: each stalls writers for a moment, and many small ones for long.
+/// The minimum size of an ingest, in bytes. Each ingest briefly stalls writers, so a few large ingests are
+/// better than many small ones.
 pub const MIN_INGEST_BYTES: u64 = 64 << 20;
 const MAX_INGEST_BYTES: u64 = 1 << 30;
 
-/// What one subtask ingests of an index of `total_bytes`; no less than `least_bytes`, unless there is no more.
+/// Returns the target size of one ingest subtask for an index of `total_bytes`. The target is at least
+/// `least_bytes`, so a subtask is smaller only if there is no more data.
 pub fn ingest_target_bytes(total_bytes: u64, slots: u32, least_bytes: u64) -> u64 {
     total_bytes
         .div_ceil(u64::from(slots.max(1)))
@@ -35,10 +40,12 @@ pub fn ingest_target_bytes(total_bytes: u64, slots: u32, least_bytes: u64) -> u6
         .min(MAX_INGEST_BYTES)
 }
 
-/// Of all parcels that a reader of a shuffle fills, and the bounds of one.
+/// The target total size of the batches that one shuffle reader fills, and the minimum and maximum size of
+/// one batch, in bytes.
 const PARCELS_BYTES: usize = 8 << 20;
 const PARCEL_BYTES: (usize, usize) = (32 << 10, 512 << 10);
-/// For the label, and what a transport adds: so that a parcel is not moved for them.
+/// Spare capacity in each shuffle batch, so that appending the label and the transport's overhead does not
+/// reallocate the buffer.
 pub(crate) const PARCEL_SPARE_BYTES: usize = 256;
 pub(crate) const PARCELS_IN_FLIGHT: usize = 2;
 
@@ -46,7 +53,7 @@ pub(crate) fn parcel_bytes(ranges: usize) -> usize {
     (PARCELS_BYTES / ranges.max(1)).clamp(PARCEL_BYTES.0, PARCEL_BYTES.1)
 }
 
-/// What a reader's parcels take, for so many ranges.
+/// Returns the memory that one shuffle reader's batches need for the given number of ranges, in bytes.
 pub(crate) fn outbox_bytes(ranges: usize) -> u64 {
     ((ranges + PARCELS_IN_FLIGHT) * (parcel_bytes(ranges) + PARCEL_SPARE_BYTES)) as u64
 }

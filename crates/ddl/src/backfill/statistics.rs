@@ -1,7 +1,11 @@
-//! The statistics of an imported table. Each subtask of read-index gathers them of its rows, and leaves that piece beside its runs; one
-//! more subtask of write&ingest adds up the pieces of the attempts that count, and puts them down for the successor.
+//! Collects table statistics during an import.
 //!
-//! Nothing here fails a job: where a piece is missing the table appears without statistics, and is analysed as any other.
+//! Each read-index subtask collects partial statistics from its rows and writes them next to its sorted runs.
+//! One additional write&ingest subtask merges the partial statistics of the successful attempts and stores
+//! the result for the shadow table.
+//!
+//! A failure here never fails the job. If any partial statistics are missing, the table is published without
+//! statistics and is analyzed later like any other table.
 
 use ilmenite_sort::ObjectStorage;
 use ilmenite_stats::{Detail, Part, SAMPLE_BYTES, TableStatistics};
@@ -14,11 +18,13 @@ use super::distinct::Distinct;
 use super::meta::{BuildMeta, COPIES, Gathered, IngestOutput, cancelled, value};
 use crate::error::DdlError;
 
-/// Of the memory that a subtask's sorter could do without, one part in so many is for gathering; with less than the least there is none.
+/// Statistics collection uses `1 / MEMORY_SHARE` of the memory that a subtask's sorter can spare. Collection
+/// is skipped if that is less than `LEAST_MEMORY_BYTES`.
 const MEMORY_SHARE: u64 = 8;
 const LEAST_MEMORY_BYTES: u64 = 512 << 10;
 
-/// What a subtask that reads takes for gathering; 0: it gathers nothing.
+/// Returns the memory that a read subtask reserves for collecting statistics, in bytes, or 0 if it collects
+/// none.
 pub(super) fn memory_bytes(meta: &BuildMeta, spare_bytes: u64) -> u64 {
     let bytes = (spare_bytes / MEMORY_SHARE).min(SAMPLE_BYTES / 2);
     let sees_all_rows = meta.import.is_some() && !meta.is_in_place();
@@ -35,7 +41,8 @@ pub(super) fn or_none<T>(meta: &BuildMeta, made: Result<T, impl Into<DdlError>>)
     made.map_err(|error| without(error.into())).ok()
 }
 
-/// Leaves a subtask's piece among the objects of its attempt. An error only where it was told to stop.
+/// Writes a subtask's partial statistics to object storage, under the prefix of the current attempt. Returns
+/// `None` if the write fails, and an error only if the subtask was cancelled.
 pub(super) async fn leave(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -54,7 +61,8 @@ pub(super) async fn leave(
     Ok(or_none(meta, put).map(|()| Gathered { path, bytes }))
 }
 
-/// The subtask of write&ingest that ingests nothing. Run again, it writes the same.
+/// Runs the write&ingest subtask that merges and stores the table's statistics instead of ingesting entries.
+/// The subtask is idempotent.
 pub(super) async fn keep(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -93,7 +101,7 @@ async fn add_up(
         all.merge_packed(&packed)?;
     }
     let made = all.statistics();
-    // The table has had these rows and no others: the store has one version of each.
+    // The shadow table has only ever contained these rows, so the store has exactly one MVCC version of each.
     let statistics = TableStatistics {
         version: meta.snapshot.0,
         stored_rows: made.rows,

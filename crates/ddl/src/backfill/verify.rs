@@ -1,5 +1,6 @@
-//! A subtask of verify: adds up what the rows of a range ought to have in the indexes, or what is in a range of one.
-//! It also compares each value that the job has rewritten with the conversion of its source.
+//! Runs a verify subtask, which computes the digest of either the entries that a range of rows should have or
+//! the entries actually stored in a range of an index. It also compares each value that the job has rewritten
+//! with the conversion of its source value.
 
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
 use ilmenite_store::{Clash, EntryDigest, KvBatch};
@@ -75,7 +76,9 @@ pub(super) async fn run(
     })?)
 }
 
-/// What an import has ingested in place. Errors: 1062, where a row has one of its keys and nothing else is to come of that.
+/// Reads back the data that an in-place import has ingested, and checks it for clashes with other writes.
+/// Fails with error 1062 if an existing row has one of the ingested keys and the import does not resolve
+/// conflicts.
 async fn read_back(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -102,7 +105,7 @@ async fn read_back(
             rows_expected: part.rows,
             ..Progress::default()
         });
-        // The store is within the process, and always ready.
+        // Yield explicitly, because the store is in-process and its futures are always ready.
         tokio::task::yield_now().await;
     }
     let met_writers = !clashes.is_empty();

@@ -1,4 +1,5 @@
-//! Which files a URI names. In the last part of its path `*` stands for any letters, `[a-c]` for one of these.
+//! Finds the files that an import URI refers to. In the last path segment, `*` matches any sequence of
+//! characters and `[a-c]` matches one character of the set.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -12,19 +13,21 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{DdlError, Result};
 
-/// Each is named in the job's row, and has a subtask.
+/// The maximum number of files in one import. It is limited because every file is listed in the job's row and
+/// may need its own subtask.
 const MAX_FILES: usize = 10_000;
 
-/// One file of those that are imported, as it was when they were looked for.
+/// The metadata of an import file at the time when the files were listed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceFile {
-    /// Below the URI's directory.
+    /// The file name, relative to the URI's directory.
     pub name: String,
     pub bytes: u64,
-    /// When it was written last, in milliseconds since 1970; 0: that is not known.
+    /// The modification time in milliseconds since the Unix epoch, or 0 if unknown.
     #[serde(default)]
     pub modified_ms: u64,
-    /// Where parts of it begin, but for the first: each is read by itself. Ascending.
+    /// The byte offsets at which the second and later parts of the file start, in ascending order. Each part
+    /// is read independently.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub divisions: Vec<u64>,
 }
@@ -36,7 +39,8 @@ impl SourceFile {
         starts.zip(ends).map(|(start, end)| start..end)
     }
 
-    /// Its name without the ending that says how it is packed, and that ending.
+    /// Splits the file name into the name without its compression extension and that extension, if there is
+    /// one.
     pub fn packing(&self) -> (&str, Option<&str>) {
         let is_packed = |ending: &str| {
             super::unpack::ENDINGS
@@ -50,7 +54,7 @@ impl SourceFile {
     }
 }
 
-/// A URI, taken apart.
+/// A parsed import URI: a directory in object storage and a file name pattern.
 pub(super) struct Source {
     directory: StorageUri,
     storage: ObjectStorage,
@@ -65,7 +69,7 @@ fn invalid(reason: impl std::fmt::Display) -> DdlError {
     Error::import_invalid_uri(reason).into()
 }
 
-/// The directory, and what files of it are called.
+/// Splits a URI into its directory and its file name pattern.
 fn split(uri: &str) -> Result<(StorageUri, String)> {
     let (path, parameters) = uri.split_at(uri.find('?').unwrap_or(uri.len()));
     let begin = path.find("://").map_or(0, |at| at + 3);
@@ -83,7 +87,7 @@ impl Source {
     pub(super) fn open(uri: &str) -> Result<Source> {
         let (directory, pattern) = split(uri)?;
         if directory.scheme == Scheme::File && !Path::new(&directory.prefix).is_dir() {
-            // Opened as a storage it would be made.
+            // Check first, because opening the directory as object storage would create it.
             return Err(cannot_read(format!("there is no directory {}", directory.prefix)));
         }
         let storage = ObjectStorage::open(&directory).map_err(invalid)?;
@@ -103,7 +107,7 @@ impl Source {
             return Ok(vec![self.look_at(&self.pattern, cancel).await?]);
         }
         let names: Vec<String> = match self.directory.scheme {
-            // What is below other directories there is no matter of ours.
+            // List only this directory. An object storage listing would also walk its subdirectories.
             Scheme::File => {
                 let entries = std::fs::read_dir(&self.directory.prefix).map_err(cannot_read)?;
                 let entries = entries.flatten().filter(|entry| entry.path().is_file());
@@ -132,11 +136,11 @@ impl Source {
 
     async fn look_at(&self, name: &str, cancel: &CancellationToken) -> Result<SourceFile> {
         let name = name.to_owned();
-        // Of one that is encrypted the storage knows the length.
+        // For an encrypted file, only the storage layer knows the plaintext length.
         if self.directory.scheme == Scheme::File && !self.directory.is_encrypted() {
             let found = std::fs::metadata(Path::new(&self.directory.prefix).join(&name));
             let found = found.map_err(|error| cannot_read(format!("{name}: {error}")))?;
-            // A pipe has no length, and would pass for empty.
+            // Reject pipes and other special files, which have no length and would appear empty.
             if !found.is_file() {
                 return Err(cannot_read(format!("{name} is no regular file")));
             }
@@ -163,7 +167,7 @@ impl Source {
         })
     }
 
-    /// 8160 where the file is another by now, as far as that can be seen.
+    /// Fails with error 8160 if the file's size or modification time has changed since it was listed.
     pub(super) async fn check_unchanged(&self, file: &SourceFile, cancel: &CancellationToken) -> Result<()> {
         match self.look_at(&file.name, cancel).await? {
             found if (found.bytes, found.modified_ms) == (file.bytes, file.modified_ms) => Ok(()),
@@ -175,7 +179,8 @@ impl Source {
     }
 }
 
-/// What the URI names on this machine's disk: the directory of its files, or the file with its credentials.
+/// Returns the local path that a URI refers to, if any: the directory of a `file://` URI, or the credentials
+/// file of another URI.
 pub fn local_path(uri: &str) -> Result<Option<PathBuf>> {
     let (directory, _) = split(uri)?;
     Ok(match directory.scheme {
@@ -184,12 +189,13 @@ pub fn local_path(uri: &str) -> Result<Option<PathBuf>> {
     })
 }
 
-/// The files that the URI names, by name. 8158, 8160; none is no error.
+/// Returns the files that match the URI, sorted by name. A pattern that matches no file is not an error.
+/// Fails with error 8158 for an invalid URI and 8160 for unreadable files.
 pub async fn find_files(uri: &str, cancel: &CancellationToken) -> Result<Vec<SourceFile>> {
     Source::open(uri)?.find(cancel).await
 }
 
-/// A part of a URI's path as the letters that it means.
+/// Percent-decodes a segment of a URI path. Returns `None` if the result is not UTF-8.
 fn decoded(part: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(part.len());
     let mut rest = part.as_bytes();
@@ -210,11 +216,12 @@ fn decoded(part: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Does the name fit into the pattern?
+/// Returns whether `name` matches the glob pattern.
 fn fits(pattern: &str, name: &str) -> bool {
     let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
     let (mut at, mut of) = (0, 0);
-    // The last `*`, and how much of the name it stands for so far.
+    // The backtracking point: the position of the last `*` in the pattern, and the position in the name up to
+    // which it has matched.
     let mut star: Option<(usize, usize)> = None;
     while of < name.len() {
         let one = match pattern.get(at) {
@@ -239,7 +246,8 @@ fn fits(pattern: &str, name: &str) -> bool {
     pattern[at..].iter().all(|letter| *letter == '*')
 }
 
-/// How long `[…]` is, where the letter is among those in it. Without an end it stands for itself.
+/// Matches `letter` against the character class `[…]` at the start of `pattern`, and returns the length of
+/// the class if it matches. An unterminated `[` matches itself.
 fn one_of(pattern: &[char], letter: char) -> Option<usize> {
     let Some(end) = pattern.iter().skip(2).position(|c| *c == ']').map(|at| at + 2) else {
         return (letter == '[').then_some(1);

@@ -1,30 +1,39 @@
-//! IMPORT INTO: the rows of files are added to a table.
+//! Implements `IMPORT INTO`, which adds the rows of files to a table.
 //!
-//! The table gets a successor, another one of the same definition that no schema knows yet, as TRUNCATE makes it. The task
-//! `backfill` fills it: its first step reads parts of files, and the rows that the table has, and what it sorts is whole rows with all their
-//! entries (`COPIES`), as where a table is divided otherwise. What was read, what was ingested, and what is there in the end
-//! add up to the same. Then one schema version puts the successor in the table's place. So nobody sees a row before all are
-//! there; and where anything fails, the successor's keys are deleted, and the table is as it was.
+//! The job creates a shadow table: a table with the same definition that is not yet part of any schema, like
+//! the new table that TRUNCATE creates. The `backfill` task fills the shadow table. Its first step reads the
+//! file parts and the table's existing rows, and it sorts whole rows together with all their index entries
+//! (`COPIES`), as repartitioning does. The digests of the data read, the data ingested and the data finally
+//! stored must match. A single schema version then replaces the table with the shadow table. No imported row
+//! is visible before all of them are. If anything fails, the shadow table's keys are deleted and the original
+//! table is unchanged.
 //!
-//! From the first step to the last, paused or not, the job holds the lock to read of the table, and of those it refers to: others
-//! see them as they were, and who wants to write waits, for no longer than `lock_wait_timeout`. For the switch it has the table for itself.
+//! From its first step to its last, even while paused, the job holds a read lock on the table and on the
+//! tables that its foreign keys reference. Readers see these tables unchanged, and writers wait for at most
+//! `lock_wait_timeout`. The job takes an exclusive lock on the table for the swap.
 //!
-//! Where the table has rows and the store has `PendingIngests`, they are added *in place* instead: what is ingested goes right into the
-//! table, where nobody sees it before the job's last step publishes it. Its rows stay where they are, and others go on to write, but for
-//! the keys that are ingested. Verification finds the keys that are not free: those that rows have end the import with 1062. Where somebody
-//! has only been at one meanwhile, or conflicts were to be resolved without knowing of it, the import begins anew, with a successor. So it
-//! does at the first row with an AUTO_INCREMENT value that the table has not given out yet: a writer might be given the same.
+//! If the table has rows and the store supports `PendingIngests`, the rows are added *in place* instead. They
+//! are ingested directly into the table and stay invisible until the job's last step publishes them. Existing
+//! rows are not copied, and other transactions can keep writing, except to the ingested keys. Verification
+//! finds ingested keys that are not free. A key that belongs to an existing row fails the import with error 1062.
+//! The import restarts with a shadow table if another transaction has only touched such a key in the
+//! meantime, or if conflicts were resolved without knowledge of that key. It also restarts at the first row
+//! with an AUTO_INCREMENT value that the table has not allocated yet, because a concurrent writer could be
+//! given the same value.
 //!
-//! Where the import is to create its table, the job begins with an empty one that is not public, for the counters that rows are numbered
-//! by. Its successor is the first that anybody sees; where anything fails, both go.
+//! If the import creates its table, the job starts with an empty, non-public table that holds the counters
+//! used to number rows. The shadow table is the first version that users see. If anything fails, both tables
+//! are removed.
 //!
-//! Rows are numbered, and defaults evaluated, as they are read. Read again after a failure they may be others, so what is ingested
-//! comes from sorted runs, and twice is once; `backfill::in_order` has the exception. A build that begins anew fills another successor.
-//! Where rows may have the keys of others, `backfill::resolve` leaves some out before they are sorted.
+//! Row ids are assigned and defaults are evaluated as rows are read, so reading a file again after a failure
+//! may produce different rows. Data is therefore ingested only from sorted runs, which makes ingestion
+//! idempotent; `backfill::in_order` is the exception. A restarted build fills a new shadow table. If the
+//! import resolves duplicate keys, `backfill::resolve` removes the conflicting rows before they are sorted.
 //!
-//! - `files`: which files a URI names; `text`: what is in one, unpacked;
-//! - this file: what a job keeps of the statement, and [`MakeRows`], which the crates above bring: what a text means takes
-//!   expressions and rules of statements.
+//! - `files` finds the files that a URI refers to, and `text` reads a file's decompressed contents.
+//! - This module defines the statement's parameters as stored in the job, and the [`MakeRows`] trait. A
+//!   higher-level crate implements the trait, because converting text to rows needs expression evaluation and
+//!   SQL statement rules.
 
 mod files;
 mod text;
@@ -42,87 +51,94 @@ pub(crate) use text::READING_BYTES;
 use crate::error::Result;
 use crate::statement::{JobWarning, TableName};
 
-/// Of a table's name, what leaves room for `_conflicts` in another.
+/// The maximum number of characters of a table name that still leaves space for the `_conflicts` suffix.
 const STEM_CHARS: usize = 54;
 
-/// What is imported. The URI, secrets and all, is in a row of its own that nobody shows.
+/// The description of an import, as stored in its job. The full URI can contain secrets, so it is stored in a
+/// separate row that is never displayed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ImportInto {
     pub table: TableName,
-    /// Only until the job is queued.
+    /// The full source URI. It is set only until the job is queued and is never serialized with the job.
     #[serde(skip)]
     pub uri: String,
-    /// The URI without its secrets.
+    /// The source URI with its secrets redacted.
     pub source: String,
     pub files: Vec<SourceFile>,
-    /// The files are on a disk of the node with this `local_id`, and of no other.
+    /// If set, the files are on a local disk that only the node with this `local_id` can read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_at: Option<String>,
-    /// How they are to be read: a matter of [`MakeRows`].
+    /// The format options for parsing the files. Only the [`MakeRows`] implementation interprets them.
     pub reading: serde_json::Value,
-    /// Whose statement it is.
+    /// The user that ran the statement.
     pub user: String,
     #[serde(default)]
     pub group_key: String,
-    /// So many records of which no row can be made are left out, in all files together.
+    /// The maximum number of invalid records that may be skipped, across all files.
     #[serde(default)]
     pub tolerated_errors: u64,
     #[serde(default)]
     pub on_duplicate: OnDuplicate,
-    /// It stands for a LOAD DATA, which can do without it, and has found the table empty with this id and `update_ts`. It ends with an
-    /// error where that is so no more, and as soon as the statement would have something to remark.
+    /// Set if the import runs on behalf of a LOAD DATA statement, which can fall back to ordinary inserts. It
+    /// holds the id and `update_ts` that the table had when the statement found it empty. The import fails if
+    /// that is no longer true, or as soon as the statement would raise a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_into: Option<(TableId, u64)>,
-    /// It stands for a CREATE TABLE … SELECT of this table, which has its id from the job's first step on. Rows are made by this
-    /// definition: no name leads to it before they are all there.
+    /// Set if the import runs on behalf of CREATE TABLE … SELECT. It holds the definition of the new table,
+    /// which gets its id in the job's first step. Rows are built from this definition, because the table
+    /// cannot be looked up by name until all rows are loaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub creates: Option<Box<TableInfo>>,
     #[serde(flatten)]
     pub found: Found,
 }
 
-/// What becomes of rows that have a unique key in common. Those of the table come first, then those of the files, in their order.
+/// The policy for rows that share a unique key. Rows are ordered with the table's existing rows first,
+/// followed by the rows of the files in file order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnDuplicate {
-    /// 1062.
+    /// The import fails with error 1062.
     #[default]
     Error,
-    /// The first stays.
+    /// The first row is kept.
     Ignore,
-    /// The last stays.
+    /// The last row is kept.
     Replace,
-    /// None of the files' stays: they go to a table of their own, see [`ImportInto::conflicts_name`].
+    /// All conflicting rows from the files are moved to a separate table; see [`ImportInto::conflicts_name`].
     Capture,
 }
 
-/// What the job finds out as it goes.
+/// The decisions and results that an import job records as it runs.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Found {
-    /// Rows are added to the table itself, while others write to it.
+    /// Whether rows are added directly to the table while other transactions keep writing to it.
     pub in_place: bool,
-    /// That has turned out to be no way.
+    /// Whether an in-place import proved impossible, so that the job uses a shadow table and blocks writers.
     pub(crate) writers_wait: bool,
-    /// The last snapshot that was taken to ingest at in place: until it is published or abandoned, it holds up others.
+    /// The latest pending timestamp taken for an in-place ingest. The ingested keys block writers until this
+    /// timestamp is published or abandoned.
     pub(crate) pending_ts: Option<Timestamp>,
-    /// The table's partitions, or itself, whose rows are read.
+    /// The ids of the physical tables (the partitions, or the table itself) whose existing rows are read.
     pub(crate) with_rows: Vec<TableId>,
-    /// The last AUTO_INCREMENT value given out before.
+    /// The last AUTO_INCREMENT value that the table had allocated before the import.
     pub(crate) last_auto_id: u64,
-    /// What new rows refer to is looked for.
+    /// Whether the foreign keys of new rows are checked against their parent tables.
     pub(crate) checks_foreign_keys: bool,
-    /// Rows that come in the order of their keys need not be sorted.
+    /// Whether rows that arrive in key order may be ingested without sorting.
     pub(crate) trusts_order: bool,
-    /// All rows and entries that were made: what the store has to have.
+    /// The digest of all rows and index entries that the import produced. Verification compares the store
+    /// with it.
     pub(crate) made: EntryDigest,
-    /// The first AUTO_INCREMENT value that a row was given.
+    /// The first AUTO_INCREMENT value that was assigned to an imported row.
     pub first_auto_id: Option<u64>,
-    /// The table that rows are captured in. Each successor has another, and no schema has it before the switch, or without rows.
+    /// The id of the conflicts table. Each shadow table gets a new conflicts table, which is added to the
+    /// schema only at the swap and only if it has rows.
     pub(crate) conflicts_id: Option<TableId>,
-    /// Its rows: they are among those that were made.
+    /// The number of rows in the conflicts table. These rows are included in `made`.
     pub captured: u64,
-    /// None of them has a greater row id.
+    /// An upper bound on the row ids in the conflicts table.
     pub(crate) last_captured_id: u64,
 }
 
@@ -131,12 +147,13 @@ impl ImportInto {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// The file whose first rows are looked at before there is a job.
+    /// Returns the first non-empty file, whose first rows are sampled before the job is submitted.
     pub fn first_file(&self) -> Option<&SourceFile> {
         self.files.iter().find(|file| file.bytes > 0)
     }
 
-    /// Of the table that captured rows are in, should there be any. `None`: none are captured.
+    /// Returns the name of the table that receives conflicting rows, or `None` if the import does not capture
+    /// them.
     pub fn conflicts_name(&self) -> Option<TableName> {
         (self.on_duplicate == OnDuplicate::Capture).then(|| {
             let stem: String = self.table.table.original.chars().take(STEM_CHARS).collect();
@@ -144,29 +161,30 @@ impl ImportInto {
         })
     }
 
-    /// Are rows left out that have the keys of others?
+    /// Returns whether the import skips rows with duplicate keys instead of failing.
     pub(crate) fn resolves(&self) -> bool {
         self.on_duplicate != OnDuplicate::Error
     }
 }
 
-/// What the first file begins with, made on trial.
+/// A sample of rows from a trial conversion of the start of the first file.
 #[derive(Debug, Default)]
 pub struct FirstRows {
-    /// As they are stored, each under the key of a record. Row ids among these mean nothing.
+    /// The rows in storage format, keyed by record key. Generated row ids in these keys are placeholders.
     pub rows: KvBatch,
-    /// Of the file, from 0 to 1.
+    /// The fraction of the file that was read, from 0 to 1.
     pub share: f64,
-    /// Some would be given an AUTO_INCREMENT value, and have any for now.
+    /// Whether some rows need a generated AUTO_INCREMENT value. In the sample they have a placeholder.
     pub are_numbered: bool,
-    /// Some bring one along that the table has not given out yet.
+    /// Whether some rows have an explicit AUTO_INCREMENT value that the table has not allocated yet.
     pub are_ahead: bool,
 }
 
-/// Makes rows of text.
+/// Converts the contents of import files to table rows.
 #[async_trait]
 pub trait MakeRows: Send + Sync + 'static {
-    /// All rows of one part of a file. Errors: 8173 where they cannot be added in place.
+    /// Converts one part of a file and passes all of its rows to `rows`. Fails with error 8173 if the rows
+    /// cannot be added in place.
     async fn make_rows(
         &self,
         import: &ImportInto,
@@ -175,26 +193,26 @@ pub trait MakeRows: Send + Sync + 'static {
     ) -> Result<Remarks>;
 }
 
-/// What there is to say of rows that were made.
+/// The warnings, counters and AUTO_INCREMENT values collected while converting file contents to rows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Remarks {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<JobWarning>,
-    /// Records that were left out.
+    /// The number of invalid records that were skipped.
     pub skipped: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_auto_id: Option<u64>,
-    /// The greatest AUTO_INCREMENT value that a row has brought along.
+    /// The greatest explicit AUTO_INCREMENT value in the input.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub greatest_own_id: Option<u64>,
 }
 
 impl Remarks {
-    /// Kept of a file, and of all.
+    /// The maximum number of warnings retained, both per file and in total.
     pub const MAX_WARNINGS: usize = 64;
 
-    /// `later`: of rows that come behind these.
+    /// Merges in `later`, which must describe rows that come later in the input.
     pub(crate) fn add(&mut self, later: &Remarks) {
         let room = Remarks::MAX_WARNINGS.saturating_sub(self.warnings.len());
         self.warnings.extend(later.warnings.iter().take(room).cloned());
@@ -206,6 +224,7 @@ impl Remarks {
 
 #[async_trait]
 pub trait TakeRows: Send {
-    /// Rows as they are stored, each under the key of a record; they may be changed. With them `share` of the part is read, from 0 to 1.
+    /// Consumes a batch of rows in storage format, keyed by record key, and may modify the batch. `share` is
+    /// the fraction of the file part read so far, from 0 to 1.
     async fn take(&mut self, rows: &mut KvBatch, share: f64) -> Result<()>;
 }

@@ -1,4 +1,4 @@
-//! What is in one part of a file, piece by piece.
+//! Streams the decompressed contents of one part of an import file, in chunks.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,30 +13,32 @@ use super::files::{Source, SourceFile};
 use super::unpack::Unpacker;
 use crate::error::{DdlError, Result};
 
-/// Asked for at once: at first, when perhaps no more is wanted, and from then on, while the last is worked on.
+/// The size of the first read and of later reads. The first read is small because the caller may want only a
+/// sample. Later reads are prefetched while the previous data is processed.
 const FIRST_READ_BYTES: u64 = 256 << 10;
 const READ_BYTES: u64 = 4 << 20;
-/// Handed out at once of a file that is not packed: its rows stay in the processor's cache.
+/// The size of the chunks returned for an uncompressed file. It is small enough for a chunk's rows to stay in
+/// the CPU cache.
 const PIECE_BYTES: usize = 128 << 10;
-/// What reading takes of a slot's memory: pieces on their way, and their rows.
+/// The part of a slot's memory used for reading files: the chunks in flight and the rows built from them.
 pub(crate) const READING_BYTES: u64 = 3 * READ_BYTES;
 
-/// The text of a file, or of a part of one.
+/// A streaming reader of the decompressed contents of an import file, or of one part of it.
 pub struct FileText {
     source: Source,
     file: SourceFile,
     part: Range<u64>,
     unpacker: Unpacker,
-    /// As far as the file was read, and what follows, on its way.
+    /// The file offset up to which data has been read, and the prefetch of the following bytes.
     at: u64,
     ahead: Option<AbortOnDropHandle<Result<Bytes>>>,
-    /// Read, and not unpacked yet.
+    /// The bytes that have been read but not yet decompressed.
     packed: Bytes,
     cancel: CancellationToken,
 }
 
 impl FileText {
-    /// 8160 where the file is not as it was.
+    /// Opens a byte range of the file. Fails with error 8160 if the file has changed since it was listed.
     pub async fn open(
         uri: &str,
         file: &SourceFile,
@@ -65,13 +67,13 @@ impl FileText {
         self.part.clone()
     }
 
-    /// How much of the part was handed out, from 0 to 1.
+    /// Returns the fraction of the part that has been consumed, from 0 to 1.
     pub fn share_read(&self) -> f64 {
         (self.at - self.part.start - self.packed.len() as u64) as f64
             / (self.part.end - self.part.start).max(1) as f64
     }
 
-    /// What gives any bytes of the file, as they are stored.
+    /// Returns a function that reads any byte range of the file, without decompression.
     pub fn reader(&self) -> impl Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes>> + Send + Sync + use<> {
         let of = Arc::new((
             self.source.storage().clone(),
@@ -84,12 +86,12 @@ impl FileText {
         }
     }
 
-    /// 8160 where the file is another by now.
+    /// Fails with error 8160 if the file has changed since it was listed.
     pub async fn check_unchanged(&self) -> Result<()> {
         self.source.check_unchanged(&self.file, &self.cancel).await
     }
 
-    /// The next piece; an empty one at the end.
+    /// Returns the next chunk of decompressed data, or an empty chunk at the end of the part.
     pub async fn next(&mut self) -> Result<Bytes> {
         loop {
             let needs_more = self.packed.is_empty() && !self.unpacker.has_more();
@@ -121,7 +123,7 @@ impl FileText {
         Ok(())
     }
 
-    /// 8160, with the file's name.
+    /// Returns error 8160 (failed to read source files) with this file's name and the given reason.
     pub fn cannot_read(&self, reason: impl std::fmt::Display) -> Error {
         Error::import_cannot_read(format!("{}: {reason}", self.file.name))
     }

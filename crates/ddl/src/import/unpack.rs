@@ -1,4 +1,4 @@
-//! Files that are packed, by what their names end with: gzip, zstd, and Snappy in its framing format.
+//! Decompresses import files according to their extension: gzip, zstd, or Snappy in its framing format.
 
 use std::io::{self, Read, Write};
 
@@ -10,22 +10,22 @@ use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 use crate::error::Result;
 
 pub(super) const ENDINGS: [&str; 5] = ["gz", "gzip", "zst", "zstd", "snappy"];
-/// The frame that each stream of Snappy begins with.
+/// The stream identifier frame that starts every Snappy stream.
 const SNAPPY: &[u8] = b"\xff\x06\0\0sNaPpY";
-/// Unpacked at once: a little may become a thousand times as much.
+/// The number of compressed bytes processed per call. It is small because data can expand a thousandfold.
 const PACKED_AT_ONCE: usize = 16 << 10;
 const UNPACKED_AT_ONCE: usize = 256 << 10;
 
 pub(super) enum Unpacker {
     None,
     Gzip(Box<MultiGzDecoder<Vec<u8>>>),
-    /// The beginning of a frame.
+    /// Snappy, with the buffered bytes of an incomplete frame.
     Snappy(Vec<u8>),
     Zstd {
         decoder: Decoder<'static>,
-        /// All that was begun has come to its end.
+        /// Whether the decoder is at a frame boundary, with no partially decoded frame.
         whole: bool,
-        /// There was no room for all that it had.
+        /// Whether the last call filled the output buffer, so that the decoder may have more output.
         full: bool,
     },
 }
@@ -45,13 +45,14 @@ impl Unpacker {
         })
     }
 
-    /// Takes some of `packed`, or all, and gives what is in it: of a file that is not packed, `plain_bytes` at most.
+    /// Consumes some or all of `packed` and returns the decompressed bytes. For an uncompressed file, returns
+    /// at most `plain_bytes` bytes.
     pub(super) fn unpack(&mut self, packed: &mut Bytes, plain_bytes: usize) -> io::Result<Bytes> {
         match self {
             Unpacker::None => Ok(packed.split_to(packed.len().min(plain_bytes))),
             Unpacker::Snappy(frames) => {
                 frames.extend_from_slice(&packed.split_to(packed.len().min(PACKED_AT_ONCE)));
-                // A kind, and a length of three bytes.
+                // A frame header is one type byte followed by a three-byte length.
                 let end_of = |at: usize| {
                     Some(at + 4 + (u32::from_le_bytes(*frames[at..].first_chunk()?) >> 8) as usize)
                 };
@@ -69,7 +70,7 @@ impl Unpacker {
             }
             Unpacker::Zstd { decoder, whole, full } => {
                 if *whole {
-                    // Frames may follow each other.
+                    // A file may contain several concatenated frames.
                     decoder.reinit()?;
                 }
                 let mut text = vec![0; UNPACKED_AT_ONCE];
@@ -86,12 +87,12 @@ impl Unpacker {
         }
     }
 
-    /// Is there more, without any further byte of the file?
+    /// Returns whether the decoder can produce more output without further input.
     pub(super) fn has_more(&self) -> bool {
         matches!(self, Unpacker::Zstd { full: true, .. })
     }
 
-    /// There is no more of the file: an error where that cannot be all.
+    /// Signals the end of the file. Fails if the compressed stream is truncated.
     pub(super) fn finish(&mut self) -> io::Result<()> {
         match self {
             Unpacker::Gzip(decoder) => decoder.try_finish(),

@@ -1,7 +1,9 @@
-//! What becomes of an index that is built: its publish is postponed and completed, it is dropped and kept, the drop is undone.
+//! Model-checks the states of an index after its build: postponed and completed publication, retention after
+//! a drop, and undo of the drop.
 //!
-//! None of these goes through rows, so the index has to be exact in all of them. That is shown by induction: from every exact state,
-//! two transactions at once, of two schema versions that can meet, leave it exact in whichever order they commit.
+//! None of these transitions scans rows, so the index must be consistent in every one of these states. The
+//! proof is by induction: starting from any consistent state, two concurrent transactions on adjacent schema
+//! versions leave the index consistent in either commit order.
 
 use ilmenite_catalog::TableInfo;
 use ilmenite_store::Timestamp;
@@ -11,12 +13,14 @@ use super::memory::State;
 use super::{HANDLES, S, Search, Statement, now};
 
 impl Search {
-    /// `versions`: in the order in which they come. Tells how many pairs of transactions have both committed.
+    /// Checks every pair of adjacent schema versions in `versions`, which must be in chronological order.
+    /// Returns the number of transaction pairs in which both transactions committed.
     pub(super) fn afterwards(&mut self, versions: &[TableInfo]) -> Result<u64, String> {
         let writer = |table: &TableInfo| TableWriter::new(table.clone().into()).unwrap();
         let writers: Vec<TableWriter> = versions.iter().map(writer).collect();
         let meet = (1..writers.len()).flat_map(|at| [(at - 1, at), (at, at - 1)]);
-        // The handles are alike: the first transaction is about one row, the second about that or another.
+        // Handles are symmetric, so the first transaction uses one fixed row, and the second uses the same
+        // row or one other row.
         let firsts = self.statements_about(HANDLES[0]);
         let seconds = [firsts.clone(), self.statements_about(HANDLES[1])].concat();
         let pairs: Vec<_> = firsts
@@ -40,7 +44,8 @@ impl Search {
         Ok(committed)
     }
 
-    /// Two rows with all values that the index bears, and their entries.
+    /// Returns every consistent state of up to two rows with their index entries, over all value combinations
+    /// that the index allows.
     fn exact_states(&mut self) -> Vec<State> {
         let choices = [None].into_iter().chain(self.model.values().map(Some));
         let mut states = Vec::new();
@@ -59,7 +64,8 @@ impl Search {
         states
     }
 
-    /// Tells how many have committed: one that has to wait for the other, or changes nothing, does not.
+    /// Runs two transactions concurrently and returns how many committed. A transaction that is blocked by
+    /// the other, or that changes nothing, is rolled back.
     fn at_once(&self, both: [(&TableWriter, Statement); 2], in_order: bool) -> Result<usize, String> {
         let mut open = Vec::new();
         for (writer, statement) in both {

@@ -1,4 +1,5 @@
-//! `ilmenite_store::memory` as a store whose whole state can be copied and put back: what an exhaustive search needs.
+//! Wraps `ilmenite_store::memory` in a store whose entire state can be saved and restored, as an exhaustive
+//! search requires.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,9 +19,9 @@ pub(super) struct State {
 #[derive(Default)]
 pub(super) struct MemoryStore {
     pub state: Mutex<State>,
-    /// The next transaction gets this identity: one that was put aside goes on.
+    /// The start timestamp to give the next transaction. Setting it resumes a suspended transaction.
     pub next_start: Mutex<Option<u64>>,
-    /// Ignore `unlock`: transactions are only put aside.
+    /// Whether `unlock` is ignored, so that a transaction can be suspended without releasing its locks.
     pub mute: AtomicBool,
 }
 
@@ -45,7 +46,7 @@ struct MemoryIngest {
     ts: Timestamp,
 }
 
-/// The store behind an ingest: it outlives the call that opened it.
+/// A shared reference to the store. An ingest needs one because it outlives the call that opened it.
 type StoreHandle = Arc<MemoryStore>;
 
 #[async_trait]

@@ -1,18 +1,21 @@
-//! Every interleaving, to a stated depth, of DML with the build of an index, over the code that really does it:
-//! `TableWriter`, ingest at S, `Reconciler`.
+//! A model checker for online index builds. It explores every interleaving of DML with a build, up to a given
+//! depth, using the production code: `TableWriter`, ingestion at the snapshot timestamp S, and `Reconciler`.
 //!
-//! Three rows' handles; values that collide, and NULL; two transactions at a time, of any number of statements, each
-//! committed, rolled back, or left open over the publish; the entries of the rows at S ingested one by one in any order;
-//! then the barrier, the look at the notes, each noted key reconciled, in any order. At the publish, and again after
-//! every open transaction has ended, the index must hold exactly what the rows say, and no two rows one unique key;
-//! after it one more statement of each kind must keep it so. When the build fails instead, two rows must really hold the
-//! key. The depth is the number of statements: 2 by default, in seconds; `ILMENITE_MODEL_DEPTH=3` takes minutes.
+//! The model has three row handles and a set of values that includes collisions and NULL. Two transactions
+//! can be open at a time. Each runs any number of statements and then commits, rolls back, or stays open
+//! while the index is published. The entries of the rows at S are ingested one at a time in any order. Then
+//! come the barrier, the scan of the notes, and the reconciliation of each noted key in any order.
 //!
-//! The same where the job writes rows again, since their column is to have another type, or since their key is to be no column's any
-//! more: then the rows at S are ingested, too, in any order, before the entries made of them.
+//! At publication, and again after all open transactions have ended, the index must match the rows exactly,
+//! and no two rows may share a unique key. One more statement of each kind must preserve this. If the build
+//! fails with a duplicate instead, two rows must really have that key. The depth is the number of statements.
+//! The default of 2 runs in seconds, and `ILMENITE_MODEL_DEPTH=3` takes minutes.
 //!
-//! The search must find the hole when reconciling is left out, when the barrier is, and when rows are not written: otherwise it
-//! proves nothing.
+//! The model also covers jobs that rewrite rows because a column changes type or a clustered primary key is
+//! dropped. The rewritten rows are then also ingested at S, in any order, before their index entries.
+//!
+//! To show that it can detect bugs, the search must find a violation when reconciliation, the barrier or the
+//! row rewrite is disabled.
 
 mod afterwards;
 mod memory;
@@ -43,32 +46,33 @@ const SLOTS: usize = 2;
 
 type Value = (Option<i64>, i64);
 
-/// What is searched.
+/// The configuration of one model-checking run.
 #[derive(Clone, Copy)]
 struct Model {
     unique: bool,
-    /// Columns of the index: (a) or (a, b).
+    /// Whether the index is on `(a, b)` rather than on `(a)`.
     composite: bool,
     reconcile: bool,
     barrier: bool,
-    /// Rows that lack something are written again.
+    /// Whether the job rewrites rows that lack a new column value.
     rewrites: bool,
     beside: Beside,
     depth: u32,
 }
 
-/// What the statement that adds the index does besides.
+/// The other change made by the ALTER TABLE statement that adds the index.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Beside {
     Nothing,
-    /// `a` becomes a text.
+    /// Column `a` is changed to a string type.
     Modify,
-    /// Rows keep their keys, which were the column `id`.
+    /// The clustered primary key on `id` is dropped. Existing rows keep their handles.
     DropPrimaryKey,
 }
 
 impl Model {
-    /// Two keys that collide between rows, and one that, for its NULL, never does.
+    /// Returns the values to test: two keys that can collide between rows, and one that never collides
+    /// because it contains NULL.
     fn values(self) -> [Value; 3] {
         if self.composite {
             [(Some(1), 1), (Some(1), 2), (None, 2)]
@@ -95,7 +99,7 @@ enum Action {
     Reconcile(Vec<u8>),
 }
 
-/// A transaction put aside.
+/// The saved state of an open transaction, from which the transaction can be resumed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Open {
     start: u64,
@@ -107,11 +111,11 @@ struct Open {
 struct World {
     state: State,
     open: [Option<Open>; SLOTS],
-    /// Rows still to be written again, and entries still to be ingested.
+    /// The rewritten rows and index entries that have not been ingested yet.
     pending: Vec<(Bytes, Bytes)>,
-    /// How many of them are rows: these go first.
+    /// The number of leading items in `pending` that are rows. Rows are ingested before index entries.
     rows: usize,
-    /// Noted keys still to be reconciled; `None` before the barrier.
+    /// The noted keys that have not been reconciled yet, or `None` before the barrier.
     todo: Option<BTreeSet<Vec<u8>>>,
 }
 
@@ -136,7 +140,7 @@ struct Search {
     stats: Stats,
 }
 
-/// Nothing in memory ever waits.
+/// Runs a future synchronously. This works because the in-memory store never blocks.
 fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("the memory store never waits")
 }
@@ -166,13 +170,14 @@ impl Search {
         }
     }
 
-    /// From every set of rows at S that a sort would pass. The first wrong outcome, with the way to it.
+    /// Searches from every initial set of rows that has no duplicate key at the snapshot. Returns the first
+    /// violation, with the trace that leads to it.
     fn run(&mut self) -> Result<(), String> {
         let values = self.model.values();
         let choices: Vec<Option<Value>> = std::iter::once(None)
             .chain(values.into_iter().map(Some))
             .collect();
-        // The handles are alike: their values in one order will do.
+        // Handles are symmetric, so one ordering of each combination of values is enough.
         for (i, a) in choices.iter().enumerate() {
             for (j, b) in choices.iter().enumerate().skip(i) {
                 for c in choices.iter().skip(j) {
@@ -225,7 +230,7 @@ impl Search {
                 .insert(Bytes::from(entry_key), Bytes::from(entry))
                 .is_some()
             {
-                // A true duplicate at S: found by the sort.
+                // The sort would detect this duplicate at the snapshot, so there is nothing to explore.
                 return None;
             }
             let key = Bytes::from(key);
@@ -291,7 +296,7 @@ impl Search {
             }
         }
         if depth > 0 {
-            // The slots are alike: the second is used only beside the first.
+            // Transaction slots are symmetric, so the second slot is used only while the first is open.
             for slot in 0..SLOTS {
                 if slot > 0 && world.open[0].is_none() {
                     break;
@@ -339,7 +344,7 @@ impl Search {
         open
     }
 
-    /// `None`: not possible now, or without effect.
+    /// Applies an action and returns the next state, or `None` if the action is blocked or has no effect.
     fn apply(&mut self, world: &World, action: &Action) -> Result<Option<World>, String> {
         *self.memory.state.lock() = world.state.clone();
         let mut next = world.clone();
@@ -393,7 +398,7 @@ impl Search {
             Action::Reconcile(key) => {
                 let index = self.table.indexes[0].id;
                 let mut reconciler = Reconciler::new(&self.store, &self.table, index, Timestamp(S)).unwrap();
-                // It waits for the lock of one who commits.
+                // The read is blocked by the lock of a committing transaction.
                 let Ok(keys) = now(reconciler.contested(&[Bytes::copy_from_slice(key)])) else {
                     return Ok(None);
                 };
@@ -411,7 +416,7 @@ impl Search {
                         }
                         return Ok(None);
                     }
-                    // Another transaction holds the key.
+                    // Another transaction holds the lock on the key.
                     Err(_) => return Ok(None),
                 }
             }
@@ -420,7 +425,8 @@ impl Search {
         Ok(Some(next))
     }
 
-    /// Whether it changed something; `None`: it has to wait for a lock.
+    /// Runs a statement and returns whether it changed anything, or `None` if it would have to wait for a
+    /// lock.
     fn statement(&self, writer: &TableWriter, txn: &mut Transaction, statement: Statement) -> Option<bool> {
         let (old, new) = match statement {
             Statement::Insert(handle, value) => (None, Some((handle, datums(writer, handle, value)))),
@@ -463,7 +469,7 @@ impl Search {
         }
     }
 
-    /// The committed rows' entries: values under each key.
+    /// Returns the index entries that the committed rows should have, as a list of values per index key.
     fn expected(&mut self) -> Option<BTreeMap<Vec<u8>, Vec<Vec<u8>>>> {
         let mut entries: BTreeMap<Vec<u8>, Vec<Vec<u8>>> = BTreeMap::new();
         let state = self.memory.state.lock();
@@ -482,7 +488,8 @@ impl Search {
         Some(entries)
     }
 
-    /// Has every row what the job gives it? Then another look would change nothing.
+    /// Checks that every row has the column values that the job adds, so that another rewrite pass would
+    /// change nothing.
     fn complete(&mut self) -> Result<(), String> {
         let state = self.memory.state.lock();
         for handle in HANDLES.map(Handle::Int) {
@@ -520,7 +527,7 @@ impl Search {
         *self.memory.state.lock() = world.state.clone();
         self.exact()?;
         self.complete()?;
-        // Open transactions end in either order, whichever way.
+        // Try both orders of ending the open transactions, with every combination of commit and rollback.
         for order in [[0, 1], [1, 0]] {
             for commits in 0..4 {
                 *self.memory.state.lock() = world.state.clone();
@@ -545,12 +552,13 @@ impl Search {
         Ok(())
     }
 
-    /// Ordinary DML keeps it exact.
+    /// Checks that any single DML statement after publication leaves the index consistent.
     fn one_more(&mut self) -> Result<(), String> {
         let state = self.memory.state.lock().clone();
         for handle in HANDLES {
             let key = ilmenite_codec::key::record_key(self.table.id, Handle::Int(handle).as_ref());
-            // Where keys are no column's any more, a new row has one that no other has.
+            // After the clustered primary key is dropped, a new row always gets an unused handle, so inserts
+            // with an existing handle are skipped.
             let is_taken = !self.public.table().has_clustered_key() && state.memory.newest(&key).is_some();
             let mut statements = self.statements_about(handle);
             statements.retain(|statement| !(is_taken && matches!(statement, Statement::Insert(..))));
@@ -566,7 +574,8 @@ impl Search {
         Ok(())
     }
 
-    /// What distinguishes worlds: of timestamps only their order, and their place about S.
+    /// Hashes a state for deduplication. Timestamps contribute only their order and whether they are before,
+    /// at or after the snapshot.
     fn hash(&self, world: &World) -> u64 {
         use std::hash::{DefaultHasher, Hash, Hasher};
         let mut hasher = DefaultHasher::new();

@@ -1,4 +1,4 @@
-//! The table of the model: before the job, while it is at work, and after it.
+//! Builds the model's table definitions before, during and after the job.
 
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState, TableInfo};
 use ilmenite_expr::{EvalContext, StatementFacts};
@@ -83,7 +83,7 @@ fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
     }
 }
 
-/// The table while the job is at work, and after it.
+/// Returns the table definition during the job and after it.
 pub(super) fn altered(model: Model, before: &TableInfo) -> (TableInfo, TableInfo) {
     let columns: &[&str] = if model.composite { &["a", "b"] } else { &["a"] };
     let mut actions = vec![AlterAction::AddIndex(index("i", columns, model.unique))];
@@ -112,7 +112,9 @@ pub(super) fn altered(model: Model, before: &TableInfo) -> (TableInfo, TableInfo
     (building, after)
 }
 
-/// Being built, postponed, public; and of an index that can be kept: dropped, back again.
+/// Returns the table's successive definitions: index being built, publication postponed, and index public.
+/// For a non-unique index, which can be retained, it also returns the definitions after a drop and after the
+/// undo of the drop.
 pub(super) fn versions(model: Model) -> Vec<TableInfo> {
     let (building, public) = altered(model, &table());
     let mut postponed = building.clone();
@@ -136,7 +138,7 @@ pub(super) fn versions(model: Model) -> Vec<TableInfo> {
     versions
 }
 
-/// As DML completes it for the table of the writer.
+/// Builds a row for the writer's table, completing non-public and generated columns as DML does.
 pub(super) fn datums(writer: &TableWriter, handle: i64, (a, b): Value) -> Vec<Datum> {
     let is_text = writer.table().columns[1].field_type.is_string();
     let a = a.map_or(Datum::Null, |a| match is_text {

@@ -1,4 +1,5 @@
-//! What is searched, and what must be found.
+//! Runs the model checker on correct configurations, which must pass, and on deliberately broken ones, in
+//! which it must find a violation.
 
 use super::tables::versions;
 use super::{Beside, Model, Search, Stats};
@@ -36,7 +37,9 @@ const UNIQUE: Model = Model {
     depth: 2,
 };
 
-/// Against F16, F17, F19, F20 of docs/faults.md.
+/// Guards against races between DML and a unique index build, such as unchanged or deferred entries going
+/// wrong, one change overwriting another, DML removing another row's entry, or a tombstone hiding an entry
+/// from a uniqueness check.
 #[test]
 fn a_unique_index_is_exact_in_every_interleaving() {
     for composite in [false, true] {
@@ -50,7 +53,7 @@ fn a_unique_index_is_exact_in_every_interleaving() {
     }
 }
 
-/// Against F21 of docs/faults.md.
+/// Guards against races between DML and the build on a key of a non-unique index.
 #[test]
 fn a_non_unique_index_is_exact_in_every_interleaving() {
     for composite in [false, true] {

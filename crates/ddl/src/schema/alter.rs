@@ -1,11 +1,17 @@
-//! ALTER TABLE as one change. New columns and indexes walk through their states invisibly; one *publish* makes them
-//! public, applies what needs no walk, and takes what is dropped out of sight, all in one schema version; then what is
-//! dropped walks out. Up to the publish everything can be rolled back, after it nothing needs to be.
+//! Executes all clauses of an ALTER TABLE as one atomic schema change.
 //!
-//! Columns walk none → write-only → public: while nodes in `none` and in `write-only` coexist every row reads as the
-//! column's default; nodes in `write-only` keep the values that nodes in `public` write. Indexes walk none →
-//! delete-only → write-only → write-reorganization → public, and back public → write-only → delete-only →
-//! delete-reorganization → none: nodes that only write and nodes that do not must not meet on a unique index.
+//! New columns and indexes first move through their intermediate schema states invisibly. A single *publish*
+//! step then makes them public, applies the changes that need no intermediate states, and hides dropped
+//! objects, all in one schema version. Dropped objects then move through their states until they are removed.
+//! Everything can be rolled back before the publish step, and nothing needs to be rolled back after it.
+//!
+//! A column moves through none → write-only → public. While nodes in `none` and `write-only` coexist, every
+//! row reads as the column's default. Nodes in `write-only` preserve the values that nodes in `public` write.
+//!
+//! An index is added through none → delete-only → write-only → write-reorganization → public, and dropped
+//! through public → write-only → delete-only → delete-reorganization → none. The intermediate states ensure
+//! that nodes that write entries never coexist with nodes that ignore the index, which would corrupt a unique
+//! index.
 
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
@@ -30,10 +36,12 @@ use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::statement::{AlterAction, ForeignKeySpec, JobWarning, Reversible};
 
-/// Checks the actions by the table that they produce, and resolves names to ids. Puts new columns (write-only), new
-/// indexes (delete-only) and new rules for rows into `table`. New foreign keys are left to the worker, because they may
-/// need what the job builds. `zone` is the session's time zone. After an error, `table` may be half changed. Also returns
-/// the final table.
+/// Starts an ALTER TABLE. Validates the actions against the table that they produce, resolves names to ids,
+/// and adds the new columns (write-only), indexes (delete-only) and constraints to `table`. New foreign keys
+/// are left to the worker, because they may depend on objects that the job builds.
+///
+/// `zone` is the session's time zone. Returns the subjobs and a preview of the final table. After an error,
+/// `table` may be partially modified.
 pub fn begin_alter(
     table: &mut TableInfo,
     job: JobId,
@@ -90,7 +98,8 @@ pub fn begin_alter(
     Ok((subjobs, preview))
 }
 
-/// Applies one action to `preview`, and puts its new columns and indexes into `table`.
+/// Applies one action to `preview`, the final table definition, and adds the action's new columns and indexes
+/// to `table`.
 fn apply(
     table: &mut TableInfo,
     preview: &mut TableInfo,
@@ -125,7 +134,8 @@ fn apply(
     Ok(subjob)
 }
 
-/// Returns the table as it will be once the job that `begin_alter` began has ended, with its final ids.
+/// Returns the table definition as it will be after the job started by `begin_alter` has finished, with its
+/// final ids.
 pub fn finished_table(table: &TableInfo, leaves_key: bool, subjobs: &[SubJob]) -> Result<TableInfo> {
     let mut table = table.clone();
     change_row_keys(&mut table, leaves_key, subjobs);
@@ -134,8 +144,9 @@ pub fn finished_table(table: &TableInfo, leaves_key: bool, subjobs: &[SubJob]) -
     Ok(table)
 }
 
-/// New columns are not converted as old ones are: they have from the start the type that later actions give them (CONVERT TO, ADD
-/// PRIMARY KEY), since their indexes are built by it.
+/// Gives each new column its final type from the start, including changes made by later actions (CONVERT TO,
+/// ADD PRIMARY KEY). Unlike existing columns, new columns are never converted, and their indexes are built
+/// with this type.
 fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob]) {
     for column in &mut table.columns {
         let is_added = subjobs
@@ -153,8 +164,8 @@ fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob
     }
 }
 
-/// Puts what the action adds into both tables, with the same ids. In the preview offsets may differ: names were
-/// resolved there, and are carried over by column id.
+/// Adds the objects that an action creates to both `table` and `preview`, with the same ids. Names are
+/// resolved in `preview`, where column offsets may differ, so they are mapped to `table` by column id.
 fn add_objects(
     table: &mut TableInfo,
     preview: &mut TableInfo,
@@ -212,7 +223,7 @@ fn add_objects(
             let mut made = last_made_number(preview);
             let id = add_foreign_key(preview, spec, SchemaState::WriteOnly, &mut made)?;
             table.foreign_keys.max_id = id;
-            // The job adds the key later, under the name that it got here.
+            // The job adds the foreign key later, so record the name that was assigned here.
             let name = preview.foreign_keys.by_id(id).map(|key| key.name.clone());
             subjob.action = AlterAction::AddForeignKey(Box::new(ForeignKeySpec {
                 name,
@@ -241,15 +252,16 @@ fn remove_dropped(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     drop_unused(table)
 }
 
-/// Takes what the actions drop one state further. `None`: everything is gone already; otherwise the state reached.
-/// Columns leave with the last step of the indexes.
+/// Advances the dropped indexes and columns by one schema state. Returns the state reached, or `None` if
+/// everything has already been removed. Columns are removed together with the indexes' last step.
 pub fn drop_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option<SchemaState>> {
     let indexes: Vec<IndexId> = subjobs.iter().flat_map(SubJob::dropped_indexes).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::dropped_column).collect();
     walk_out(table, &indexes, &columns)
 }
 
-/// Begins to take back what `begin_alter` put there: the indexes to delete-only. Rules that were new go at once.
+/// Starts rolling back the changes of `begin_alter`. New indexes go to delete-only, and new constraints are
+/// removed immediately.
 pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
     forget_foreign_keys(table, subjobs);
     end_retype(table);
@@ -261,7 +273,8 @@ pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
     }
 }
 
-/// Takes what the actions added one state further out.
+/// Advances a rollback by moving the added indexes and columns one schema state closer to removal. Returns
+/// the state reached, or `None` if nothing is left.
 pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option<SchemaState>> {
     forget_foreign_keys(table, subjobs);
     end_retype(table);
@@ -269,7 +282,8 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
     let reached = walk_out(table, &indexes, &columns)?;
-    // The job's expressions are evaluated until they are gone.
+    // Keep the new column names until the end, because the job's new expressions use them until they are
+    // removed.
     if matches!(reached, None | Some(SchemaState::None)) {
         end_renames(table);
     }

@@ -1,4 +1,4 @@
-//! CREATE TABLE: the whole of a table from its specification.
+//! Builds a complete table definition for CREATE TABLE and CREATE TABLE … LIKE.
 
 use ilmenite_catalog::{IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_error::Error;
@@ -16,7 +16,7 @@ use crate::statement::CreateTable;
 
 const MAX_TABLE_COMMENT_CHARS: usize = 2048;
 
-/// Makes the table the statement describes, in state public, with id 0.
+/// Builds the table that the statement describes, in public state and with id 0.
 pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     let given = &create.table;
     let indexes = with_needed_keys(&create.indexes, &create.foreign_keys);
@@ -66,7 +66,8 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     if let Some(primary) = indexes.iter().find(|i| i.primary) {
         forbid_nulls(&mut table, primary);
     }
-    // Named keys first, so that made-up names keep out of their way; the primary key before all, as SHOW lists it.
+    // Build the primary key first, as SHOW lists it, and then named keys before unnamed ones, so that
+    // generated names do not collide with explicit names.
     let mut order: Vec<usize> = (0..indexes.len()).collect();
     order.sort_by_key(|&i| (!indexes[i].primary, indexes[i].name.is_none()));
     let mut built: Vec<(usize, IndexInfo)> = Vec::new();
@@ -95,7 +96,8 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     Ok(table)
 }
 
-/// Decides what the handle is: an integer primary key itself, the encoded primary key, or a hidden row id.
+/// Chooses the row handle: an integer primary key, the encoded primary key columns (a common handle), or a
+/// hidden row id.
 fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
     let Some(at) = table.indexes.iter().position(|i| i.primary) else {
         return Ok(());
@@ -112,14 +114,14 @@ fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
     if table.indexes[at].is_global() {
         return Err(DdlError::unsupported(GLOBAL_AND_CLUSTERED));
     }
-    // Rows' handles tell them apart in all partitions.
+    // A clustered key is unique across all partitions, so global indexes need no partition id in their keys.
     for index in &mut table.indexes {
         index.global.version = 0;
     }
     if let [only] = &table.indexes[at].columns[..] {
         let offset = only.offset;
         if table.columns[offset].field_type.is_integer() {
-            // As in TiDB: such a key is no index of its own.
+            // As in TiDB, an integer clustered primary key is not listed as an index.
             table.indexes.remove(at);
             table.pk_is_handle = true;
             table.columns[offset]
@@ -134,7 +136,8 @@ fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
     Ok(())
 }
 
-/// CREATE TABLE … LIKE: the same columns and public keys, none of the rows, nothing of what is being changed just now.
+/// Builds the definition for CREATE TABLE … LIKE. It has the same columns and public indexes, but no objects
+/// from schema changes in progress. No rows are copied.
 pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     check_table_name(&name.original)?;
     if like.ends_with_transaction {
@@ -147,8 +150,8 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     table.auto_inc_id = 0;
     table.foreign_keys = Default::default();
     forget_row_keys(&mut table);
-    // Ids and origin defaults stay, so that EXCHANGE PARTITION between the two tables needs no copy.
-    // They are named after their table.
+    // Ids and origin defaults are preserved, so that EXCHANGE PARTITION between the two tables needs no copy.
+    // CHECK constraints are renamed after the new table.
     for (number, check) in (1..).zip(&mut table.checks.list) {
         check.name = Name::new(format!("{name}_chk_{number}"));
         check.table = name.clone();

@@ -1,4 +1,4 @@
-//! Columns: what may stand in a definition, and where a column stands among the others.
+//! Validates column definitions and positions columns within a table.
 
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
@@ -9,7 +9,7 @@ use crate::statement::ColumnPosition;
 
 const MAX_COLUMN_COMMENT_CHARS: usize = 1024;
 
-/// Checks of one definition that need nothing but the definition.
+/// Validates a column definition on its own, without reference to its table.
 pub(super) fn check_column(column: &ColumnInfo) -> Result<()> {
     let name = &column.name.original;
     check_name(name, |name| DdlError::WrongColumnName { name })?;
@@ -46,7 +46,8 @@ pub(super) fn check_default(column: &ColumnInfo) -> Result<()> {
     Ok(())
 }
 
-/// At most one AUTO_INCREMENT column, and it is the first part of some key.
+/// Checks that the table has at most one AUTO_INCREMENT column, and that this column is the first column of
+/// some key.
 pub(super) fn check_auto_increment(table: &TableInfo) -> Result<()> {
     let mut auto = table
         .columns
@@ -76,12 +77,14 @@ pub(super) fn check_column_count(count: usize) -> Result<()> {
     }
 }
 
-/// What rows older than a NOT NULL column without a default read as: MySQL's implicit default.
+/// Returns MySQL's implicit default for a type. Existing rows read as this value in a new NOT NULL column
+/// that has no default.
 pub(super) fn implicit_default(ft: &FieldType) -> Option<String> {
     Datum::implicit_default(ft).to_default(ft)
 }
 
-/// Moves the column to its place among the public ones; `None`: behind the last of them.
+/// Moves a column to `position` among the visible columns, or after the last visible column if `position` is
+/// `None`.
 pub(super) fn place_column(table: &mut TableInfo, id: i64, position: Option<&ColumnPosition>) -> Result<()> {
     if let Some(ColumnPosition::After(name)) = position {
         find_public(table, name, "table definition")?;
@@ -114,14 +117,14 @@ pub(super) fn find_public<'t>(table: &'t TableInfo, name: &Name, place: &str) ->
         })
 }
 
-/// What the rows that are there have in a new column that cannot be NULL.
+/// Gives a new NOT NULL column without a default the type's implicit default as its value in existing rows.
 pub(super) fn default_if_required(column: &mut ColumnInfo) {
     if column.origin_default.is_none() && column.field_type.is_not_null() && !column.is_generated() {
         column.origin_default = implicit_default(&column.field_type);
     }
 }
 
-/// Characters rather than bytes or numbers.
+/// Returns whether the column holds character data (a string, ENUM or SET with a non-binary collation).
 pub(super) fn is_text(column: &ColumnInfo) -> bool {
     let ty = &column.field_type;
     let texts = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);

@@ -1,4 +1,5 @@
-//! What a change of a table makes of the values that its rows have.
+//! Compares a table's old and new definitions to determine how a schema change affects the values in existing
+//! rows.
 
 use std::collections::BTreeSet;
 
@@ -11,24 +12,26 @@ use super::derived::condition_reads;
 use super::leaves_clustered_key;
 use crate::error::Result;
 
-/// What the change of one column takes.
+/// The work needed to change one column from its old definition to its new one.
 pub(super) struct Change<'t> {
     pub old: ColumnInfo,
     pub new: &'t ColumnInfo,
-    /// There are values that do not fit.
+    /// Whether existing rows must be validated, because some old values may not fit the new type.
     pub looks: bool,
-    /// They have other bytes, in rows or in the keys of an index, or have to be computed anew.
+    /// Whether the column needs a shadow column, because its values are encoded differently in rows or index
+    /// keys, or must be recomputed.
     pub copies: bool,
 }
 
 pub(super) struct Comparison<'t> {
-    /// Of the columns that stay.
+    /// One entry per existing column that the table keeps.
     pub changes: Vec<Change<'t>>,
-    /// Names of columns from which expressions may make something else than before.
+    /// The names of the columns for which expressions may produce different results after the change.
     pub differing: BTreeSet<String>,
 }
 
-/// Compares the columns of the table as it is with those it is to have, whichever actions make them so.
+/// Compares the table's current columns with its final columns, regardless of which actions cause the
+/// differences.
 pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Comparison<'t>> {
     let pairs: Vec<_> = after
         .columns
@@ -45,13 +48,15 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
         let is_indexed = parts.any(|part| part.offset == old.offset);
         let is_read = read.contains(&old.name.lower);
         let is_kept = is_indexed || is_read;
-        // A virtual column's values are of the new type at once, unless they stand somewhere.
+        // A virtual column takes its new type immediately, unless it is indexed or another expression depends
+        // on it.
         if new.is_virtual() && !is_kept {
             continue;
         }
         let (o, n) = (&old.field_type, &new.field_type);
         let (was, is) = (ColumnCodec::new(o)?, ColumnCodec::new(n)?);
-        // An integer that is the row's key is no cell of it, and has the same bits whatever its sign.
+        // An integer handle is stored in the row key rather than in the row value, and its bits are the same
+        // whether signed or unsigned.
         let is_key = before.handle_column().is_some_and(|key| key.id == old.id) && n.is_integer();
         let rewrites = !is_key && (!keeps_values(o, n) || !is.has_cells_of(&was));
         let looks = (n.is_not_null() && !o.is_not_null()) || !n.holds_all_of(o);
@@ -79,7 +84,7 @@ fn changes_key_prefix(before: &TableInfo, after: &TableInfo, column: &ColumnInfo
         part.map(|part| part.length)
     };
     before.indexes.iter().any(|old| {
-        // A clustered key may have got another id already.
+        // The primary key is also matched by its flag, because a clustered key may already have a new id.
         let new = after
             .indexes
             .iter()
@@ -100,7 +105,7 @@ pub(crate) fn lossy_columns<'t>(before: &TableInfo, after: &'t TableInfo) -> Vec
 
 fn rounds(old: &FieldType, new: &FieldType) -> bool {
     use TypeCode as T;
-    // Digits after the point; `None` if their number is not fixed.
+    // The number of digits after the decimal point, or `None` if it is not fixed.
     let scale = |ty: &FieldType| match ty.tp {
         T::Float | T::Double => u32::try_from(ty.decimal).ok(),
         T::NewDecimal | T::DateTime | T::Timestamp | T::Duration => Some(ty.decimal.max(0).unsigned_abs()),
@@ -121,7 +126,8 @@ fn rounds(old: &FieldType, new: &FieldType) -> bool {
     loses_part || (has_digits && scale(new).is_some_and(|new| scale(old).is_none_or(|old| old > new)))
 }
 
-/// Has an ENUM or a SET more members than it had? Who goes by the old definition reads values without them, and writes those back.
+/// Returns whether an ENUM or SET column gains members. A transaction that uses the old definition would read
+/// values without the new members and write those truncated values back.
 pub(crate) fn gains_members(before: &TableInfo, after: &TableInfo) -> bool {
     let members = |column: &ColumnInfo| column.field_type.elems.as_ref().map_or(0, |all| all.len());
     let gains = |new: &ColumnInfo| known(before, new).is_some_and(|old| members(old) < members(new));
@@ -133,7 +139,8 @@ fn known<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> 
     old.filter(|old| old.state == SchemaState::Public)
 }
 
-/// Names of the columns that others, conditions and indexes of some of the rows are computed from.
+/// Returns the names of the columns that generated columns, CHECK constraints and partial index conditions
+/// depend on.
 fn names_read(table: &TableInfo) -> Result<BTreeSet<String>> {
     let columns = table
         .columns
@@ -147,7 +154,9 @@ fn names_read(table: &TableInfo) -> Result<BTreeSet<String>> {
     Ok(read)
 }
 
-/// Those whose type expressions tell from the one before, those with another expression, and whatever is computed from any of them.
+/// Returns the names of the columns that may evaluate differently after the change: columns whose new type
+/// behaves differently in expressions, generated columns with a new expression or a wider type, and all
+/// columns computed from these.
 fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
     let mut differing = BTreeSet::new();
     loop {
@@ -172,9 +181,9 @@ fn admits_more(old: &FieldType, new: &FieldType) -> bool {
     !old.holds_all_of(new) || (old.is_not_null() && !new.is_not_null())
 }
 
-/// Does an expression make the same of a value, whichever of the types it has?
+/// Returns whether expressions give the same result for a value under both types.
 pub(super) fn is_read_alike(old: &FieldType, new: &FieldType) -> bool {
-    // As a text it is filled up to so many places.
+    // ZEROFILL and BIT values are padded to this width when they are converted to strings.
     let width =
         |ty: &FieldType| (ty.flags.has(FieldFlags::ZEROFILL) || ty.tp == TypeCode::Bit).then_some(ty.flen);
     width(old) == width(new) && are_values_alike(old, new)
@@ -190,21 +199,22 @@ fn are_values_alike(old: &FieldType, new: &FieldType) -> bool {
         && (old.is_string() || old.decimal == new.decimal)
 }
 
-/// Is a value that fits both types the same one in both?
+/// Returns whether a value that fits both types stays unchanged when it is converted from the old type to the
+/// new one.
 pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
     if old.is_integer() && new.is_integer() {
         return true;
     }
     if old.is_string() && new.is_string() {
-        // BINARY(n) is filled up, CHAR(n) loses the blanks at its end.
+        // BINARY(n) pads its values, and CHAR(n) strips trailing spaces.
         let is_filled = new.is_binary_string() && old.flen != new.flen;
         return new.tp != TypeCode::String || (old.tp == new.tp && !is_filled);
     }
     match (&old.elems, &new.elems) {
         _ if old.tp != new.tp => false,
-        // Members are stored by their numbers.
+        // ENUM and SET members are stored by position.
         (Some(old), Some(new)) => old.starts_with(new) || new.starts_with(old),
-        // Digits behind the point are rounded.
+        // A FLOAT or DOUBLE with a different number of decimals rounds its values.
         _ => {
             !matches!(new.tp, TypeCode::Float | TypeCode::Double)
                 || new.decimal < 0

@@ -1,5 +1,8 @@
-//! What a table computes: generated columns, parts of keys that are expressions, CHECK constraints. Here their names become
-//! those of columns that are there, and who reads a column keeps it.
+//! Handles the expressions in a table definition: generated columns, functional index parts and CHECK
+//! constraints.
+//!
+//! This module resolves the column names in expressions, and prevents dropping or renaming a column that an
+//! expression depends on.
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, Generated, IndexInfo, Name, Present, SchemaState, TableInfo};
 use ilmenite_error::Error;
@@ -12,11 +15,12 @@ use super::{check_name_length, reorder_columns};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, IndexSpec};
 
-/// A part of a key that takes more bytes is a TEXT.
+/// The maximum length of a functional index part, in bytes. A longer result would be a TEXT, which cannot be
+/// indexed.
 const MAX_PART_BYTES: i64 = 65_535;
 
-/// Completes an action from the table's definition: the columns that its expressions read, and missing names.
-/// `later` are the statement's remaining actions.
+/// Completes an action from the table definition by resolving the columns that its expressions read and
+/// generating missing names. `later` holds the statement's remaining actions.
 pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterAction]) -> Result<AlterAction> {
     let mut action = action.clone();
     match &mut action {
@@ -71,7 +75,8 @@ fn define_default(columns: &[ColumnInfo], column: &str, default: &str) -> Result
     Ok(())
 }
 
-/// Looks at what the column is computed from, or by default, and notes which of the columns a generated one reads.
+/// Validates a column's default expression and generation expression, and records which columns a generated
+/// column reads.
 pub(super) fn define_column(columns: &[ColumnInfo], column: &mut ColumnInfo) -> Result<()> {
     if let Some(default) = column.default.as_ref().filter(|_| column.default_is_expr) {
         define_default(columns, &column.name.original, default)?;
@@ -90,7 +95,7 @@ fn names_read(columns: &[ColumnInfo], made: &TableExpr) -> impl Iterator<Item = 
     made.reads.iter().map(|at| columns[*at].name.lower.clone())
 }
 
-/// Gives the constraint a name, if it has none, and its columns.
+/// Validates a CHECK constraint, records the columns that it reads, and generates a name if it has none.
 pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<()> {
     if check.name.original.is_empty() {
         let prefix = format!("{}_chk_", table.name.lower);
@@ -121,7 +126,8 @@ pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<(
     Ok(())
 }
 
-/// A constraint of any kind, by its name alone.
+/// Resolves DROP CONSTRAINT to the action that drops the primary key, CHECK constraint, foreign key or unique
+/// index with that name.
 fn drop_constraint(table: &TableInfo, name: &Name) -> Result<AlterAction> {
     if name.lower == "primary" {
         return Ok(AlterAction::DropPrimaryKey);
@@ -146,7 +152,8 @@ fn drop_constraint(table: &TableInfo, name: &Name) -> Result<AlterAction> {
     }
 }
 
-/// Makes a hidden column in `state` for each part of the key that is an expression, and has the part name it.
+/// Adds a hidden generated column in `state` for each index part that is an expression. Returns the index
+/// specification with those parts referring to the hidden columns.
 pub(super) fn hide_expressions(
     table: &mut TableInfo,
     spec: &IndexSpec,
@@ -168,7 +175,7 @@ pub(super) fn hide_expressions(
         if made.is_column() {
             return Err(Error::index_expression_is_column().into());
         }
-        // An index may have been renamed, and left its name behind here.
+        // The name may be taken, because a renamed index keeps the original names of its hidden columns.
         let mut hidden = format!("_V$_{name}_{at}");
         while table.column(&hidden).is_some() {
             hidden.push('_');
@@ -213,7 +220,7 @@ pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -
         if !column.generated.hidden || !reads_changed {
             continue;
         }
-        // An expression that has lost a column is reported by `check_readers`.
+        // An expression that refers to a dropped column is reported later by `check_readers`.
         if let Ok(made) = TableExpr::new(&table.columns, &column.generated.expression, Owner::Index("")) {
             table.columns[at].field_type = part_type(&made)?;
         }
@@ -221,7 +228,7 @@ pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -
     Ok(())
 }
 
-/// The type of a column that holds the values of an expression.
+/// Returns the type of the hidden column that holds the values of an index expression.
 fn part_type(made: &TableExpr) -> Result<FieldType> {
     let mut ty = made.array.as_ref().unwrap_or(made.expr.field_type()).clone();
     let kept = ty.flags.0 & (FieldFlags::UNSIGNED | FieldFlags::BINARY);
@@ -239,7 +246,7 @@ fn part_type(made: &TableExpr) -> Result<FieldType> {
     Ok(ty)
 }
 
-/// Hidden columns go with the last index that has them.
+/// Removes the hidden columns that no index uses any longer.
 pub(super) fn drop_unused(table: &mut TableInfo) -> Result<()> {
     let parts = table.indexes.iter().flat_map(|index| &index.columns);
     let used: Vec<usize> = parts.map(|part| part.offset).collect();
@@ -250,7 +257,7 @@ pub(super) fn drop_unused(table: &mut TableInfo) -> Result<()> {
     Ok(())
 }
 
-/// The columns by which an index of some of the rows says which.
+/// Returns the names of the columns that a partial index's condition reads.
 pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<impl Iterator<Item = String>> {
     let names = match &index.condition[..] {
         "" => Vec::new(),
@@ -262,7 +269,8 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     Ok(names.into_iter())
 }
 
-/// What is dropped is still computed for older transactions, by the names that it knows.
+/// Rejects renaming a column in the statement that drops a generated column or partial index that reads it.
+/// Older transactions still evaluate the dropped expression, which uses the old column name.
 fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
     let leaving = before
         .columns
@@ -296,7 +304,8 @@ fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
     }
 }
 
-/// Who is computed from a column keeps it, under its name.
+/// Checks that every column read by a generated column, CHECK constraint or index expression still exists
+/// under the same name, and that generated columns read only permitted columns.
 pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
     check_leaving_readers(before, after)?;
     for check in &after.checks.list {
@@ -343,7 +352,8 @@ fn shown_name<'n>(table: &'n TableInfo, name: &'n str) -> &'n str {
     table.column(name).map_or(name, |column| &column.name.original)
 }
 
-/// The column so named, if whoever read it before finds the same one.
+/// Returns the column called `name` after the change. If the referencing expression already existed
+/// (`was_there`), the name must still refer to the same column.
 fn still_read<'t>(
     before: &TableInfo,
     after: &'t TableInfo,
@@ -355,7 +365,7 @@ fn still_read<'t>(
     (same || !was_there).then_some(read)
 }
 
-/// Can the column be changed, as far as it is or becomes a generated one?
+/// Rejects a column modification that switches between a virtual generated column and a stored one.
 pub(super) fn check_modified(old: &ColumnInfo, new: &ColumnInfo) -> Result<()> {
     if old.is_virtual() != new.is_virtual() {
         return Err(Error::unsupported_on_generated_column("Changing the STORED status").into());
@@ -363,7 +373,8 @@ pub(super) fn check_modified(old: &ColumnInfo, new: &ColumnInfo) -> Result<()> {
     Ok(())
 }
 
-/// Conditions that are new, or in force again: whoever writes keeps them from now on, and then the rows there are looked at.
+/// Puts new and newly enforced CHECK constraints into write-only state. Writers enforce them from then on,
+/// and existing rows are validated afterwards.
 pub(super) fn begin_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
     for subjob in subjobs {
         match &subjob.action {
@@ -382,7 +393,8 @@ pub(super) fn begin_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
     }
 }
 
-/// Lets the job's new expressions find the columns that it renames by their new names.
+/// Records the new names of renamed columns, so that the job's new expressions can refer to the columns by
+/// those names.
 pub(super) fn begin_renames(table: &mut TableInfo, after: &TableInfo) {
     for column in &mut table.columns {
         let renamed = after
@@ -399,8 +411,8 @@ pub(super) fn end_renames(table: &mut TableInfo) {
         .for_each(|column| column.changing_name = None);
 }
 
-/// Until the change is visible, what is new is computed from the columns that there are: it has to find them under the names that
-/// it will read.
+/// Checks that the names in new expressions resolve to the intended columns while the job runs. Until the
+/// change is published, these expressions are evaluated against the table's current columns.
 pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<()> {
     let is_found = |name: &str| {
         let found = newest_column(&table.columns, name, None);
@@ -435,7 +447,7 @@ pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<(
     Ok(())
 }
 
-/// Gives up what `begin_checks` began.
+/// Reverts the changes made by `begin_checks`.
 pub(super) fn end_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
     let is_new = |check: &CheckInfo| {
         let added =
@@ -453,7 +465,7 @@ pub(super) fn end_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
     }
 }
 
-/// Puts the constraint into the table, or into another state there.
+/// Adds a CHECK constraint to the table in `state`, or changes its state if it already exists.
 pub(super) fn put_check(table: &mut TableInfo, check: &CheckInfo, state: SchemaState) {
     if let Some(known) = table
         .checks

@@ -1,4 +1,5 @@
-//! EXCHANGE PARTITION: may a table become a partition, and the partition the table?
+//! Checks whether EXCHANGE PARTITION may swap a table with a partition, and whether the swap needs to convert
+//! data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,12 +49,12 @@ pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableI
 fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &Generated) {
     let mut ty = column.field_type.clone();
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
-    // Tables from older versions can have older weights for the same collation.
+    // A table created by an older version can use older sort weights for the same collation.
     ty.collation = Collation::by_name(ty.collation.name()).unwrap_or(ty.collation);
     (&column.name.lower, ty, &column.generated)
 }
 
-/// Returns the keys by name, without the attributes that depend only on the table's history.
+/// Returns the index definitions by name, without the attributes that depend only on the table's history.
 fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
     let mut table = table.clone();
     make_key_plain(&mut table, 0);
@@ -77,8 +78,8 @@ fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
         .collect()
 }
 
-/// Returns whether two tables with the same definition also store rows and entries alike, so that they can swap their
-/// data without converting it.
+/// Returns whether two tables with the same definition also encode rows and index entries identically, so
+/// that they can swap their data without converting it.
 pub(crate) fn have_same_layout(table: &TableInfo, other: &TableInfo) -> bool {
     let kind = |table: &TableInfo| {
         (

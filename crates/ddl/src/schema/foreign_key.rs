@@ -1,4 +1,5 @@
-//! Foreign keys: the keys they need in their own table, and how a table and the one it refers to find each other's rows.
+//! Validates foreign keys, creates the implicit indexes that they need, and determines the keys by which
+//! child and parent rows are looked up.
 
 use ilmenite_catalog::{
     ColumnId, ColumnInfo, ForeignKey, IndexInfo, KeyOf, KeyPath, Name, ReferentialAction, Referral,
@@ -12,7 +13,7 @@ use super::compare::keeps_values;
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 
-/// Returns whether the key can serve a foreign key on these columns.
+/// Returns whether the index starts with `columns`, so that it can support a foreign key on them.
 fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
     key.condition.is_none()
         && key.columns.len() >= columns.len()
@@ -22,7 +23,8 @@ fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
         })
 }
 
-/// The keys as given, with one more for each foreign key whose columns none begins with, where it stands.
+/// Returns the given indexes plus an implicit index for each foreign key that no index supports. Each
+/// implicit index is inserted at the position of its foreign key in the statement.
 pub(super) fn with_needed_keys(given: &[IndexSpec], foreign: &[ForeignKeySpec]) -> Vec<IndexSpec> {
     let mut needed: Vec<(usize, IndexSpec)> = Vec::new();
     for (at, spec) in foreign.iter().enumerate() {
@@ -42,7 +44,7 @@ pub(super) fn with_needed_keys(given: &[IndexSpec], foreign: &[ForeignKeySpec]) 
     keys
 }
 
-/// The key that the foreign key has made for it.
+/// Returns the specification of the implicit index for a foreign key.
 fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     let part = |column: &Name| IndexPart {
         column: column.clone(),
@@ -103,7 +105,8 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
     }
 }
 
-/// The number in a name that was made for a constraint of this table; `kind`: `ibfk` or `chk`.
+/// Returns the number in a generated constraint name of the form `<table>_<kind>_<number>`, where `kind` is
+/// `ibfk` or `chk`.
 fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
     name.lower
         .strip_prefix(&format!("{}_{kind}_", table.lower))?
@@ -111,7 +114,7 @@ fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
         .ok()
 }
 
-/// The greatest number that a name was made with.
+/// Returns the highest number used in the table's generated foreign key names, or 0 if there are none.
 pub(super) fn last_made_number(table: &TableInfo) -> u64 {
     let names = table.foreign_keys.own.iter().map(|key| &key.name);
     names
@@ -120,7 +123,7 @@ pub(super) fn last_made_number(table: &TableInfo) -> u64 {
         .unwrap_or_default()
 }
 
-/// Names of constraints that were made follow their table's, which was `from`.
+/// Updates generated constraint names after a table is renamed. `from` is the table's old name.
 pub fn rename_constraints(table: &mut TableInfo, from: &Name) {
     let keys = table
         .foreign_keys
@@ -135,8 +138,8 @@ pub fn rename_constraints(table: &mut TableInfo, from: &Name) {
     }
 }
 
-/// Gives the table one more foreign key, tied to no other table yet. Returns its id. `made`: the last number that a name
-/// was made with.
+/// Adds a foreign key that is not yet linked to its parent table, and returns its id. `made` is the last
+/// number used in a generated name, and is incremented if a name is generated.
 pub(super) fn add_foreign_key(
     table: &mut TableInfo,
     spec: &ForeignKeySpec,
@@ -178,7 +181,8 @@ pub(super) fn foreign_key_of(spec: &ForeignKeySpec, id: i64, name: Name, state: 
     }
 }
 
-/// The columns that refer, if they are as the foreign key needs them.
+/// Returns the referencing columns of a foreign key, after checking that they exist and permit its
+/// referential actions.
 fn own_columns<'t>(table: &'t TableInfo, key: &ForeignKey) -> Result<Vec<&'t ColumnInfo>> {
     let sets_null = [key.on_delete, key.on_update].contains(&ReferentialAction::SetNull);
     let find = |name: &Name| {
@@ -204,10 +208,11 @@ fn public_column<'t>(table: &'t TableInfo, name: &Name) -> Option<&'t ColumnInfo
     table.public_columns().find(|c| c.name.lower == name.lower)
 }
 
-/// How `child`'s foreign key and the table it refers to find each other's rows. The one place that says whether two tables
-/// may be tied so: when one is made, and after every change of either.
+/// Links a foreign key of `child` to `parent`, and returns the keys by which each table looks up the other's
+/// rows. This is the only place that decides whether a foreign key between two tables is valid. It runs when
+/// the foreign key is created and after every change to either table.
 pub fn tie(child: &TableInfo, key: &ForeignKey, parent: &TableInfo) -> Result<(KeyOf, Referral)> {
-    // Nobody but one transaction would see what is referred to.
+    // The rows of a transaction-scoped temporary table are visible to only one transaction.
     if child.ends_with_transaction || parent.ends_with_transaction {
         return Err(Error::cannot_add_foreign_key().into());
     }
@@ -240,7 +245,7 @@ pub fn tie(child: &TableInfo, key: &ForeignKey, parent: &TableInfo) -> Result<(K
             table: parent.name.original.clone(),
         })?;
     let child_path = own_path(child, key)?;
-    // Rows are changed by it only once it stays for certain.
+    // Cascading actions apply only once the foreign key is public and can no longer be rolled back.
     let is_public = child.state == SchemaState::Public && key.state == SchemaState::Public;
     let action = |action| match is_public {
         true => action,
@@ -263,7 +268,8 @@ pub fn tie(child: &TableInfo, key: &ForeignKey, parent: &TableInfo) -> Result<(K
     Ok((parent, referral))
 }
 
-/// By what the rows that refer are found. There is such a key even while there is nothing to refer to.
+/// Returns the key by which the referencing rows of a foreign key are looked up. This key is required even if
+/// the parent table does not exist.
 pub fn own_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
     let columns: Vec<ColumnId> = own_columns(table, key)?.iter().map(|c| c.id).collect();
     let missing = || DdlError::ForeignKeyNeedsIndex {
@@ -272,7 +278,8 @@ pub fn own_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
     table.path_by(&columns).ok_or_else(missing)
 }
 
-/// Values that are converted, or rounded, in one of two tables may refer to other rows than before, or to none.
+/// Rejects a change that converts or rounds the values of a foreign key's child or parent column. Rows could
+/// otherwise end up referencing different rows, or none.
 pub(crate) fn check_tied_values(before: &TableInfo, after: &TableInfo) -> Result<()> {
     let keys = &before.foreign_keys;
     let own = keys
@@ -304,12 +311,13 @@ pub(crate) fn check_tied_values(before: &TableInfo, after: &TableInfo) -> Result
     Ok(())
 }
 
-/// Have equal values of both columns the same key? Rows of one table are looked up by the keys of the other.
+/// Returns whether equal values in both columns have the same key encoding. This is required because each
+/// table's rows are looked up with key values from the other table.
 fn compare_alike(a: &ColumnInfo, b: &ColumnInfo) -> bool {
     let (a, b) = (&a.field_type, &b.field_type);
     if a.is_string() && b.is_string() {
         let fixed = |tp| tp == TypeCode::String;
-        // BINARY is padded with bytes that count.
+        // The padding bytes of BINARY(n) are significant in comparisons.
         return a.collation == b.collation
             && (!a.is_binary_string() || (fixed(a.tp) == fixed(b.tp) && (!fixed(a.tp) || a.flen == b.flen)));
     }

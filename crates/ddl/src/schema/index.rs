@@ -1,4 +1,4 @@
-//! Keys: from their specification to `IndexInfo`, with MySQL's limits.
+//! Builds an `IndexInfo` from an index specification and enforces MySQL's limits on indexes.
 
 use ilmenite_catalog::{ColumnInfo, Global, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_error::Error;
@@ -13,7 +13,7 @@ const MAX_INDEX_COMMENT_CHARS: usize = 1024;
 pub(super) const PRIMARY: &str = "PRIMARY";
 pub(super) const GLOBAL_AND_CLUSTERED: &str = "a primary key that is both GLOBAL and clustered";
 
-/// Makes the key the specification describes, with id 0 and in state `state`. The name must be free in `table`.
+/// Builds the index that `spec` describes, with id 0 and in `state`. Its name must not be in use in `table`.
 pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> Result<IndexInfo> {
     if spec.primary {
         if table.pk_is_handle || table.indexes.iter().any(|i| i.primary) {
@@ -72,7 +72,8 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
     })
 }
 
-/// Where an index is over all partitions, handles are row ids, and entries have them in their keys, partitions tell them apart.
+/// Returns the global index attributes. Version 1, which adds the partition id to entry keys, is needed if a
+/// global index's keys contain row ids, because row ids can repeat across partitions.
 pub(super) fn over_partitions(
     table: &TableInfo,
     given: bool,
@@ -87,7 +88,7 @@ pub(super) fn over_partitions(
     }
 }
 
-/// Which rows have entries: all, when it is empty.
+/// Validates and returns the condition of a partial index, or an empty string if the index covers all rows.
 fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<String> {
     let Some(condition) = &spec.condition else {
         return Ok(String::new());
@@ -104,7 +105,7 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
     Ok(condition.clone())
 }
 
-/// A note for each index of `table` that `is_new`, and that has the same entries as an earlier one.
+/// Returns a warning for each index that satisfies `is_new` and duplicates an earlier index of `table`.
 pub(crate) fn duplicate_indexes(
     schema: &Name,
     table: &TableInfo,
@@ -130,7 +131,7 @@ pub(crate) fn duplicate_indexes(
         .collect()
 }
 
-/// The given name, or one made from the first column's.
+/// Validates and returns the index's explicit name, or generates a name from its first column.
 pub(super) fn index_name(table: &TableInfo, spec: &IndexSpec) -> Result<Name> {
     if spec.primary {
         return Ok(Name::new(PRIMARY));
@@ -163,7 +164,7 @@ pub(super) fn index_name(table: &TableInfo, spec: &IndexSpec) -> Result<Name> {
     if free(base) {
         return Ok(first.clone());
     }
-    // Of MAX_KEYS + 2 names one is free.
+    // A table has at most `MAX_KEYS` indexes, so one of these `MAX_KEYS + 2` names is free.
     let name = (2..MAX_KEYS + 4)
         .map(|n| format!("{base}_{n}"))
         .find(|name| free(name));
@@ -221,7 +222,7 @@ fn index_columns(table: &TableInfo, parts: &[IndexPart], primary: bool) -> Resul
     Ok(columns)
 }
 
-/// The prefix length to keep: -1 for the whole column.
+/// Validates an index part's prefix length and returns the length to store, which is -1 for the whole column.
 fn part_length(column: &ColumnInfo, length: Option<u32>) -> Result<i32> {
     let ft = &column.field_type;
     let name = || column.name.original.clone();
@@ -243,7 +244,7 @@ fn part_length(column: &ColumnInfo, length: Option<u32>) -> Result<i32> {
     }
     let length = i32::try_from(length).map_err(|_| DdlError::WrongPrefixKey)?;
     if ft.is_blob() {
-        // TINYBLOB and TINYTEXT hold 255 bytes; a prefix may not be longer than what the type holds.
+        // TINYBLOB and TINYTEXT hold 255 bytes, and a prefix may not exceed the type's maximum length.
         let holds = if ft.tp == TypeCode::TinyBlob {
             255
         } else {
@@ -262,7 +263,7 @@ fn part_length(column: &ColumnInfo, length: Option<u32>) -> Result<i32> {
     }
 }
 
-/// The most bytes a key part of this type takes, by MySQL's reckoning.
+/// Returns the maximum size of an index part of this type in bytes, as MySQL calculates it.
 fn key_bytes(ft: &FieldType, length: i32) -> usize {
     if ft.is_string() {
         let chars = if length >= 0 { length } else { ft.flen.max(0) } as usize;
@@ -275,7 +276,7 @@ fn key_bytes(ft: &FieldType, length: i32) -> usize {
         TypeCode::Long | TypeCode::Float | TypeCode::Timestamp => 4,
         TypeCode::Bit => (ft.flen.max(1) as usize).div_ceil(8),
         TypeCode::NewDecimal => {
-            // Nine digits take four bytes, on each side of the point.
+            // DECIMAL stores nine digits in four bytes, separately on each side of the decimal point.
             let frac = ft.decimal.max(0) as usize;
             let int = (ft.flen.max(0) as usize).saturating_sub(frac);
             let side = |digits: usize| digits / 9 * 4 + [0, 1, 1, 2, 2, 3, 3, 4, 4][digits % 9];
@@ -286,7 +287,7 @@ fn key_bytes(ft: &FieldType, length: i32) -> usize {
     }
 }
 
-/// Parts of the primary key are NOT NULL whether that was said or not.
+/// Marks the columns of the primary key NOT NULL, even if they were not declared so.
 pub(super) fn forbid_nulls(table: &mut TableInfo, primary: &IndexSpec) {
     for part in &primary.columns {
         let mut columns = table.columns.iter_mut();
@@ -296,14 +297,16 @@ pub(super) fn forbid_nulls(table: &mut TableInfo, primary: &IndexSpec) {
     }
 }
 
-/// PRI, UNI and MUL as SHOW COLUMNS has them follow from the public keys alone: computed anew after every change.
+/// Recomputes the PRI, UNI and MUL column flags that SHOW COLUMNS displays. They depend only on the public
+/// indexes and must be recomputed after every change.
 pub fn recompute_key_flags(table: &mut TableInfo) {
     const KEY_FLAGS: [u32; 3] = [
         FieldFlags::PRI_KEY,
         FieldFlags::UNIQUE_KEY,
         FieldFlags::MULTIPLE_KEY,
     ];
-    // An integer primary key that is the handle has no index of its own: its flag is the only trace of it.
+    // An integer primary key that serves as the row handle has no index, so the column flag is its only
+    // record.
     let handle = table.handle_column().map(|c| c.id);
     for column in &mut table.columns {
         for flag in KEY_FLAGS {
@@ -327,7 +330,7 @@ pub fn recompute_key_flags(table: &mut TableInfo) {
             column.field_type.flags.set(flag, true);
         }
     }
-    // Whatever a definition says or leaves out, parts of the primary key are NOT NULL.
+    // Primary key columns are always NOT NULL, regardless of the column definition.
     for column in &mut table.columns {
         let flags = &mut column.field_type.flags;
         if flags.has(FieldFlags::PRI_KEY) {
@@ -338,7 +341,7 @@ pub fn recompute_key_flags(table: &mut TableInfo) {
     }
 }
 
-/// Does an existing key still fit its columns' types?
+/// Checks that an existing index is still valid for its columns' types, including the key length limit.
 pub(super) fn check_parts(table: &TableInfo, index: &IndexInfo) -> Result<()> {
     let mut total_bytes = 0;
     for part in &index.columns {

@@ -1,7 +1,9 @@
-//! Decides which dropped indexes and columns are retained for an undo: see `KeptIndex` and `KeptColumn`.
+//! Decides which dropped indexes and columns are retained for an undo; see `KeptIndex` and `KeptColumn`.
 //!
-//! Nobody reads the indexes, so they are to be in nobody's way: what changes columns, or where rows lie, has them go before it begins. That
-//! takes no steps. Nodes that know of one write to it, others do not, and its keys are deleted once the job is over.
+//! Queries never read a retained index, so it must not obstruct other schema changes. A change to the table's
+//! columns or row keys discards all retained indexes before it starts. Discarding needs no intermediate
+//! schema states: nodes that still know the index keep writing to it, other nodes do not, and its keys are
+//! deleted after the job has finished.
 
 use ilmenite_catalog::{IndexInfo, KeptColumn, KeptIndex, TableInfo};
 use ilmenite_table::default_value_at;
@@ -13,10 +15,11 @@ use super::subjob::SubJob;
 use crate::ids::JobId;
 use crate::statement::{AlterAction, Reversible};
 
-/// Each costs writers what it cost before. Of more than these the oldest goes.
+/// The maximum number of retained indexes per table. Each slows down writes as much as before its drop, so
+/// the oldest is discarded beyond this limit.
 const MAX_KEPT: usize = 4;
 
-/// Is the change nothing to indexes that are only kept?
+/// Returns whether an action leaves retained indexes valid.
 fn bears_kept(action: &AlterAction) -> bool {
     match action {
         AlterAction::AddIndex(spec) => !spec.primary,
@@ -49,7 +52,8 @@ fn bears_kept(action: &AlterAction) -> bool {
     }
 }
 
-/// Before the actions begin: those that they would meet go, and those whose time is over.
+/// Discards retained objects before the actions start: all retained indexes if an action would invalidate
+/// them, and any indexes and columns whose retention has expired.
 pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
     if !actions.iter().all(bears_kept) {
         table.kept_indexes.clear();
@@ -68,7 +72,8 @@ pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
     }
 }
 
-/// Of what the actions drop, and writers only write to any more, this is all that happens to it before `until_ms`.
+/// Moves the indexes that the subjobs drop to the table's retained indexes, where possible. A retained index
+/// stays in write-only state until `until_ms` instead of continuing through the drop states.
 pub(crate) fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
     for subjob in subjobs {
         let AlterAction::DropIndex { .. } = subjob.action else {
@@ -88,7 +93,8 @@ pub(crate) fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: J
     table.kept_indexes.drain(..beyond);
 }
 
-/// Retains the values of the columns that a job drops. `zone` is the session's, and `now_ms` the time of the drop.
+/// Retains the values of the columns that a job drops. `zone` is the session's time zone, and `now_ms` is the
+/// time of the drop.
 pub(crate) fn keep_columns(
     table: &mut TableInfo,
     changes: &[Reversible],
@@ -115,7 +121,8 @@ pub(crate) fn keep_columns(
     }
 }
 
-/// A unique one would go on to forbid duplicates, and one over expressions has columns of its own. Those are built anew to come back.
+/// Returns whether a dropped index can be retained. A unique index would keep rejecting duplicates, and an
+/// expression index has hidden columns. These indexes, and global indexes, are rebuilt by an undo instead.
 fn can_be_kept(table: &TableInfo, index: &IndexInfo) -> bool {
     let is_hidden = |offset: usize| table.columns[offset].generated.hidden;
     !index.unique && !index.is_global() && !index.columns.iter().any(|part| is_hidden(part.offset))

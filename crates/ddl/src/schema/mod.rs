@@ -1,5 +1,8 @@
-//! Schema changes as pure functions on `TableInfo`: what a statement's names mean, whether it is allowed, and what the
-//! table looks like in each state. No I/O: the worker reads, calls, and writes.
+//! Implements schema changes as pure functions on `TableInfo`.
+//!
+//! These functions resolve the names in a statement, check whether the change is allowed, and compute the
+//! table definition for each schema state. They perform no I/O: the DDL worker reads the definition, calls
+//! them, and writes the result.
 
 mod alter;
 mod build;
@@ -74,8 +77,9 @@ pub fn check_table_name(name: &str) -> Result<()> {
     check_name(name, |name| DdlError::WrongTableName { name })
 }
 
-/// Has every row to be looked at before the change can become visible? It has where a rule is in force for writers that rows are
-/// not known to keep yet, and where they lack a column whose values follow from others. The task `validate` does.
+/// Returns whether every row must be scanned before the change can become visible. That is the case if
+/// writers already enforce a constraint that existing rows have not been validated against, or if existing
+/// rows lack a column that is computed from other columns. The `validate` task performs the scan.
 pub fn goes_through_rows(table: &TableInfo) -> bool {
     let is_new = |check: &CheckInfo| check.enforced && check.state != SchemaState::Public;
     let is_lacking = |column: &ColumnInfo| ilmenite_table::is_looked_at(table, column);
@@ -89,8 +93,9 @@ pub fn goes_through_rows(table: &TableInfo) -> bool {
             .any(|key| key.state != SchemaState::Public)
 }
 
-/// Changes the order or number of columns, and keeps offsets, in columns and in index parts, pointing at the same
-/// columns: by id, since two columns may bear one name while one is dropped and the other added.
+/// Applies `change`, which may reorder, add or remove columns, and then updates the offsets in columns and
+/// index parts so that they refer to the same columns. Columns are matched by id, because two columns can
+/// have the same name while one is being dropped and the other added.
 pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut TableInfo)) -> Result<()> {
     let before: Vec<ColumnId> = table.columns.iter().map(|c| c.id).collect();
     change(table);

@@ -1,7 +1,7 @@
 //! Orders the clauses of an ALTER TABLE so that applying them one by one gives MySQL's result.
 //!
-//! In MySQL, DROP, CHANGE, MODIFY and RENAME name the columns of the old table. AFTER, keys, constraints and expressions
-//! name the columns of the new table. Only the new table has to be valid.
+//! In MySQL, DROP, CHANGE, MODIFY and RENAME refer to the columns of the old table. AFTER, keys, constraints
+//! and expressions refer to the columns of the new table. Only the new table has to be valid.
 
 use ilmenite_catalog::{IndexInfo, Name, TableInfo};
 
@@ -15,7 +15,7 @@ enum Phase {
     DropKeys,
     DropColumns,
     Change,
-    /// Gives columns and indexes that had a temporary name their final one.
+    /// Renames columns and indexes from their temporary names to their final names.
     FinishRenames,
     /// Adds and moves columns.
     Place,
@@ -75,7 +75,8 @@ pub(super) fn in_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterA
     phased.into_iter().map(|(_, action)| action).collect()
 }
 
-/// Returns whether the action renames an index rather than a column, the old name and the new name.
+/// If the action is a rename, returns whether it renames an index (rather than a column), the old name and
+/// the new name.
 fn renaming(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
     match action {
         AlterAction::RenameColumn { from, to } => Some((false, from, to)),
@@ -107,7 +108,8 @@ fn rename_temporarily(action: &mut AlterAction, at: usize, later: &[AlterAction]
     })
 }
 
-/// In MySQL, the indexes of a dropped column pass to a new column of the same name. Returns the actions that rebuild them.
+/// Returns the actions that rebuild the indexes of a column that is dropped and added again under the same
+/// name. In MySQL, the new column inherits the dropped column's indexes.
 fn indexes_of_replaced_columns(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
     let is_replaced = |column: &Name| {
         let drops =
@@ -127,7 +129,8 @@ fn indexes_of_replaced_columns(table: &TableInfo, actions: &[AlterAction]) -> Ve
             _ => false,
         })
     };
-    // An integer primary key is not in the list of indexes.
+    // An integer clustered primary key is not in the list of indexes, so convert it to an ordinary index
+    // first.
     let mut table = table.clone();
     make_key_plain(&mut table, 0);
     let mut rebuilds = Vec::new();

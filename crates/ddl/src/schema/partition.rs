@@ -1,4 +1,5 @@
-//! Tables in partitions: which columns divide them, and what may not become of those.
+//! Computes the table definitions that result from partitioning changes, and restricts changes to
+//! partitioning columns.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use super::index::{GLOBAL_AND_CLUSTERED, over_partitions};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, PartitionChange};
 
-/// `KEY ()` means the columns of the primary key, or else of the first key that no two rows share.
+/// Resolves an empty column list in `PARTITION BY KEY ()` to the primary key's columns, or else to those of
+/// the first unique index whose columns are all NOT NULL.
 pub(super) fn name_key_columns(table: &mut TableInfo) -> Result<()> {
     let Some(partition) = &table.partition else {
         return Ok(());
@@ -39,7 +41,8 @@ pub(super) fn name_key_columns(table: &mut TableInfo) -> Result<()> {
     Ok(())
 }
 
-/// Refuses what would take away the columns that decide where rows are, or move rows.
+/// Rejects an action that would drop or rename a partitioning column, or change its type so that rows could
+/// move to other partitions.
 pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()> {
     let Some(partitioner) = Partitioner::of(table)? else {
         return Ok(());
@@ -85,7 +88,8 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
     }
 }
 
-/// Refuses a change after which a column that decides where rows are is computed otherwise: one of `differing`.
+/// Rejects a change if a partitioning column is in `differing`, the set of columns whose values may evaluate
+/// differently afterwards.
 pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -> Result<()> {
     let partitioner = Partitioner::of(table)?;
     let deciding = partitioner.iter().flat_map(|of| of.columns());
@@ -98,7 +102,8 @@ pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -
     }
 }
 
-/// Partitions that are new have the id 0. Returns the ids of those that are gone with their rows.
+/// Applies a partition change that copies no rows (ADD, DROP or TRUNCATE). New partitions get id 0. Returns
+/// the ids of the partitions that are removed together with their rows.
 pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Result<Vec<TableId>> {
     let name = table.name.clone();
     let partition = table.partition.as_mut().ok_or_else(Error::not_partitioned)?;
@@ -156,8 +161,8 @@ pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange)
     Ok(gone)
 }
 
-/// The table as it will be, once its rows are copied. Partitions that are new have the id 0. `indexes`: those that are to be over all
-/// partitions, and those that are not.
+/// Returns the table definition after a repartitioning that copies rows. New partitions have id 0. `indexes`
+/// lists index names with whether each should become global or local.
 pub(crate) fn divide(
     table: &TableInfo,
     change: &PartitionChange,
@@ -219,7 +224,8 @@ pub(crate) fn divide(
     Ok(new)
 }
 
-/// What is over all partitions, now or then, is a new index: under the table's own id lie the keys of both.
+/// Applies the requested global or local scope to each index. An index that is global before or after the
+/// change gets a new id, because the old and the new entries are both stored under the table's own id.
 fn change_indexes(new: &mut TableInfo, given: &[(Name, bool)]) -> Result<()> {
     if let Some((name, _)) = given.iter().find(|(name, _)| new.index(&name.original).is_none()) {
         return Err(Error::key_does_not_exist(name, &new.name).into());
@@ -247,14 +253,15 @@ fn change_indexes(new: &mut TableInfo, given: &[(Name, bool)]) -> Result<()> {
     Ok(())
 }
 
-/// All rows are copied.
+/// Marks every partition as new, so that all rows are copied.
 fn all_new(mut partition: Box<PartitionInfo>) -> Box<PartitionInfo> {
     partition.definitions.iter_mut().for_each(|one| one.id = 0);
     partition.exchanged = false;
     partition
 }
 
-/// These partitions give way to others, which take their rows.
+/// Applies REORGANIZE PARTITION: replaces the partitions in `names` with those in `into`, which receive their
+/// rows.
 fn reorganize(
     table: &TableInfo,
     mut partition: Box<PartitionInfo>,
@@ -285,7 +292,7 @@ fn reorganize(
         return Err(Error::reorganized_not_consecutive().into());
     }
     if !by_values {
-        // Their rows stay where they are.
+        // HASH and KEY partitions keep their ids, because no rows move.
         for (one, new) in partition.definitions[first..=last].iter_mut().zip(into) {
             *one = PartitionDefinition {
                 id: one.id,
@@ -303,7 +310,7 @@ fn reorganize(
         }
     }
     drop(partition.definitions.splice(first..=last, into.iter().cloned()));
-    // Rows of the partition for all others may belong to one that is new.
+    // Rows in a DEFAULT partition may belong in one of the new partitions, so all rows must be copied.
     Ok(
         match partition
             .definitions
@@ -316,7 +323,8 @@ fn reorganize(
     )
 }
 
-/// Two ranges may only follow each other so.
+/// Returns whether the upper bound of range partition `one` is below that of `other`. It tests this by
+/// validating a table with the two partitions in that order.
 fn ends_before(table: &TableInfo, one: &PartitionDefinition, other: &PartitionDefinition) -> bool {
     let mut two = table.clone();
     if let Some(partition) = &mut two.partition {

@@ -1,4 +1,4 @@
-//! The step of an ALTER TABLE in which it becomes visible.
+//! Implements the publish step of an ALTER TABLE, in which the whole change becomes visible.
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
@@ -12,11 +12,12 @@ use super::{recompute_key_flags, reorder_columns};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, ForeignKeySpec};
 
-/// The one step in which the change becomes visible. What is dropped goes to write-only, behind everything of the same
-/// name that stays. Does not touch the table's schema or name (`RenameTable`) nor its allocator (`AutoIncrement`).
+/// Makes the change visible in a single step. Dropped objects become write-only and move to the end of their
+/// lists, after any remaining object with the same name. Does not change the table's database or name
+/// (`RenameTable`) or its id allocator (`AutoIncrement`).
 pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     let is_unreadable = |column: &ColumnInfo| ilmenite_table::missing_value(column).is_err();
-    // What was an error before this change stays one.
+    // A column whose origin default was already unreadable before this change keeps reporting that error.
     let damaged: Vec<ColumnId> = table
         .columns
         .iter()
@@ -29,7 +30,8 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     end_retype(table);
     end_renames(table);
     for column in &mut table.columns {
-        // All rows were found to fit the new type: so none of them reads as what does not.
+        // All rows were validated against the new type, so no row uses an origin default that does not fit
+        // the type.
         if is_unreadable(column) && !damaged.contains(&column.id) {
             column.origin_default = None;
             default_if_required(column);
@@ -67,7 +69,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
             place_column(table, column_id, position.as_ref())?;
         }
         AlterAction::DropColumn { name, .. } => {
-            // What is said of it alone goes with it.
+            // CHECK constraints that refer only to this column are dropped with it.
             let of_it = |check: &CheckInfo| matches!(&check.columns[..], [only] if only.lower == name.lower);
             table.checks.list.retain(|check| !of_it(check));
             drop_column(table, column_id)?;
@@ -143,7 +145,7 @@ fn convert_texts(table: &mut TableInfo, collation: Collation) -> Result<()> {
     retype_hidden_columns(table, &texts)
 }
 
-/// The key is in the table already if the job has validated it.
+/// Publishes a foreign key. The key is already in the table if the job validated it, and is added otherwise.
 fn add_foreign_key(table: &mut TableInfo, id: i64, spec: &ForeignKeySpec) {
     let keys = &mut table.foreign_keys.own;
     match keys.iter_mut().find(|key| key.id == id) {
@@ -181,7 +183,7 @@ fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
     Ok(())
 }
 
-/// One that was dropped, and kept.
+/// Makes a dropped but retained index public again.
 fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
     let at = table.kept_indexes.iter().position(|kept| kept.index.id == id);
     let at = at.ok_or_else(|| DdlError::bug(format!("kept index {id} is gone")))?;
@@ -194,7 +196,8 @@ fn drop_column(table: &mut TableInfo, id: ColumnId) -> Result<()> {
     let column = column_mut(table, id)?;
     column.state = SchemaState::WriteOnly;
     if column.field_type.is_not_null() && column.default.is_none() && !column.is_generated() {
-        // Rows written from now on carry something in its place, for nodes that still read it.
+        // New rows must store a value in this column, because nodes on the previous schema version still read
+        // it.
         column.origin_default = column
             .origin_default
             .take()
@@ -219,20 +222,21 @@ fn modify_column(
     let old_type = std::mem::replace(&mut column.field_type, new.field_type.clone());
     let (collation, offset) = (old_type.collation, column.offset);
     if collation.name() == new.field_type.collation.name() {
-        // With the weights that its keys are made of.
+        // Keep the existing version of the collation, because index keys were built with its sort weights.
         column.field_type.collation = collation;
     }
     column.default = new.default.clone();
     column.default_is_expr = new.default_is_expr;
     column.comment = new.comment.clone();
     column.generated = new.generated.clone();
-    // A prefix that covers the whole column becomes the whole column, and stays so when the column grows.
+    // A prefix that covers the whole column is stored as a full-column index part, and stays one if the
+    // column is widened.
     let parts = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
     for part in parts.filter(|part| part.offset == offset) {
         part.length = length_in(length_in(part.length, &old_type), &new.field_type);
     }
     retype_hidden_columns(table, std::slice::from_ref(&new.name.lower))?;
-    // The column that is the handle is known by this flag alone.
+    // Restore the primary key flag, because it is the only marker of an integer handle column.
     let is_handle = table.pk_is_handle && table.handle_column().is_none();
     column_mut(table, id)?
         .field_type
@@ -244,7 +248,8 @@ fn modify_column(
     }
 }
 
-/// A TEXT's room is in bytes: where characters get longer it becomes the next larger type, and holds as many as before.
+/// Widens a TEXT type to the next larger one if the new character set has longer characters. TEXT limits are
+/// in bytes, so this keeps the column able to hold as many characters as before.
 fn make_room(ty: &mut FieldType, collation: Collation) {
     if collation.charset().max_len > ty.charset().max_len {
         (ty.tp, ty.flen) = match ty.tp {

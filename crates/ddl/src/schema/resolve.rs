@@ -1,4 +1,4 @@
-//! What one action of an ALTER TABLE is about, by name, and whether the table allows it.
+//! Resolves the names in one ALTER TABLE action to ids, and checks that the action is valid for the table.
 
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_error::Error;
@@ -10,7 +10,7 @@ use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, IndexSpec};
 
 pub(super) enum Refusal {
-    /// `IF [NOT] EXISTS`: a note.
+    /// The action is skipped because of `IF [NOT] EXISTS`, and the error is reported as a note.
     Skip(DdlError),
     Fail(DdlError),
 }
@@ -29,13 +29,13 @@ fn refuse<T>(lenient: bool, error: DdlError) -> Result<T, Refusal> {
     })
 }
 
-/// The ids of what an action names.
+/// The ids of the objects that an action refers to.
 #[derive(Default)]
 pub(super) struct Found {
     pub index_id: Option<IndexId>,
     pub column_id: Option<ColumnId>,
     pub foreign_key_id: Option<i64>,
-    /// Single-column indexes that go with a dropped column.
+    /// The single-column indexes that are dropped together with a dropped column.
     pub index_ids: Vec<IndexId>,
 }
 
@@ -55,7 +55,7 @@ impl Found {
     }
 }
 
-/// Finds what the action is about, and refuses it when the table does not allow it.
+/// Resolves the objects that an action refers to, and rejects the action if it is not valid for the table.
 pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, Refusal> {
     match action {
         AlterAction::AddIndex(spec) => add_index(table, spec),
@@ -101,7 +101,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
             let column = find_public(table, column, &table.name.original)?;
             Ok(Found::column(column.id))
         }
-        // What it refers to is looked at with the table referred to.
+        // The referenced columns are checked later, together with the parent table.
         AlterAction::AddForeignKey(_) => Ok(Found::default()),
         AlterAction::DropForeignKey { name } => {
             let mut keys = table.foreign_keys.own.iter();
@@ -257,7 +257,8 @@ fn check_position(table: &TableInfo, column: &Name, position: Option<&ColumnPosi
     }
 }
 
-/// Of an index of several columns the others stay: it is built anew.
+/// Returns the single-column indexes that are dropped with `column`. A multi-column index is instead rebuilt
+/// on its remaining columns.
 fn indexes_of_dropped(table: &TableInfo, column: &ColumnInfo) -> Vec<IndexId> {
     let is_alone = |index: &&IndexInfo| matches!(&index.columns[..], [only] if only.offset == column.offset);
     let gone = table.indexes.iter().filter(is_alone);

@@ -1,11 +1,15 @@
-//! What it takes for columns to have other types.
+//! Plans column type changes.
 //!
-//! Of a type that has its values stored just as they are, nothing; or, where it has room for fewer of them, a look at every row
-//! ([`ilmenite_table::NewTypes`]). Else, or where an index over the column has other keys then, a *copy* is made: a column nobody
-//! sees, computed from the other, which rows get in addition. What reads the column, be it another column, a condition or an index,
-//! gets a copy as well, which reads the copy: names in what is new are those of what is new ([`ilmenite_table::TableExpr`]). At the
-//! publish, which has the table for itself, the copies' values and entries become those of what they are copies of; so nobody ever
-//! goes by both.
+//! If the new type stores values in the same way, the change needs no work, or only a validation of every row
+//! if the new type is narrower ([`ilmenite_table::NewTypes`]).
+//!
+//! Otherwise, or if the keys of an index on the column would change, the job adds a *shadow column* (called a
+//! copy in the code): an invisible column that is computed from the original and stored in every row. Each
+//! generated column, CHECK constraint or index that depends on the column also gets a shadow copy. These
+//! copies read the shadow column, because names in new objects resolve to new columns
+//! ([`ilmenite_table::TableExpr`]). The publish step holds an exclusive lock on the table while the copies'
+//! values and entries replace those of the originals, so the old and new definitions are never in use at the
+//! same time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,16 +30,17 @@ use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::statement::{AlterAction, IndexSpec};
 
-/// Compares the columns of the table as it is with those it is to have, whichever actions make them so, and puts what the change
-/// takes into `before`. Returns the making of copies, as more actions of the same statement.
-/// `zone`: that of the session, in which TIMESTAMPs are other times.
+/// Compares the table's current columns with its final columns, regardless of which actions cause the
+/// differences, and adds the required shadow columns, indexes and validations to `before`. Returns the
+/// subjobs that build the shadow objects, as additional actions of the statement. `zone` is the session's
+/// time zone, which is used for conversions between TIMESTAMP and other types.
 pub(super) fn begin_retype(
     before: &mut TableInfo,
     after: &TableInfo,
     job: JobId,
     zone: &str,
 ) -> Result<Vec<SubJob>> {
-    // Characters may be longer now.
+    // Check the key lengths again, because a new character set may use more bytes per character.
     after
         .indexes
         .iter()
@@ -66,7 +71,8 @@ pub(super) fn begin_retype(
         }
     }
     copy_checks(before, after, &differing);
-    // Indexes go first: while they are settled, their columns are still apart.
+    // Indexes come first, because they must be published while the shadow columns are still separate from the
+    // originals.
     let mut all = copy_indexes(before, after, &copied, &differing, job)?;
     all.append(&mut copies);
     Ok(all)
@@ -79,7 +85,7 @@ fn stand_in(action: AlterAction, about: Found, of: i64) -> SubJob {
     }
 }
 
-/// The change is made, or given up.
+/// Clears the temporary state of type changes after the change is published or rolled back.
 pub(super) fn end_retype(table: &mut TableInfo) {
     for column in &mut table.columns {
         column.changing_type = None;
@@ -90,12 +96,13 @@ pub(super) fn end_retype(table: &mut TableInfo) {
         .iter()
         .filter(|check| check.state == SchemaState::Public);
     let names: Vec<String> = names.map(|check| check.name.lower.clone()).collect();
-    // Of copies the other one stays.
+    // Remove the shadow copies of CHECK constraints and keep the public originals.
     let is_copy = |check: &CheckInfo| check.state != SchemaState::Public && names.contains(&check.name.lower);
     table.checks.list.retain(|check| !is_copy(check));
 }
 
-/// Conditions on columns that differ hold for the columns as they are to be, too, from now on.
+/// Adds a write-only copy of each enforced CHECK constraint that reads a changed column, so that the
+/// constraint is also enforced on the new values.
 fn copy_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<String>) {
     let Checks { list, max_id } = &mut before.checks;
     let concerned = |check: &&CheckInfo| {
@@ -114,7 +121,9 @@ fn copy_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<S
     }
 }
 
-/// Of the column at `offset`, which is to be `new`. It bears its name, so that messages do: names find what comes first.
+/// Adds the shadow column for the column at `offset`, whose final definition is `new`. The shadow column has
+/// the real column name so that error messages show it. Lookups by name still find the original, which comes
+/// first.
 fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) -> Result<ColumnInfo> {
     let of = &table.columns[offset];
     let mut field_type = new.field_type.clone();
@@ -148,7 +157,8 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
         origin_default: None,
         comment: String::new(),
         generated: Generated {
-            // A hidden one goes with the last index over it, and this one may have none.
+            // Not marked hidden, because hidden columns are removed when no index uses them, and a shadow
+            // column may have no index.
             hidden: false,
             ..generated
         },
@@ -161,18 +171,20 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
     Ok(copy)
 }
 
-/// The column's value for a column of the type, as an expression.
+/// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
 fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> {
     let name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
     let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
     let moved = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
-    // The date of zeros is the same in all zones.
+    // CONVERT_TZ returns NULL for the zero date, which is the same in every time zone, so fall back to the
+    // original value.
     let or_as_it_is = |value: String| format!("COALESCE({value}, {name})");
-    // Expressions of tables have TIMESTAMPs in UTC.
+    // Expressions in table definitions see TIMESTAMP values in UTC.
     match (is_instant(&column.field_type), is_instant(ty)) {
         (true, false) => Ok(or_as_it_is(moved(&name, "+00:00", zone))),
         (false, true) if column.field_type.is_time() => {
-            // CONVERT_TZ leaves what is before the first TIMESTAMP as it is, which east of Greenwich may look like one.
+            // CONVERT_TZ leaves times before the minimum TIMESTAMP unchanged. In zones east of UTC, such a
+            // time could then pass for a valid TIMESTAMP, so it is shifted explicitly.
             let first = "'1970-01-01 00:00:01'";
             let (first_here, in_utc) = (moved(first, "+00:00", zone), moved(&name, zone, "+00:00"));
             let early = format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_here}, {first}), {name})");
@@ -188,8 +200,9 @@ fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> 
     }
 }
 
-/// Indexes that have other entries afterwards: for a column they are over or one that they lose, or since rows' keys are about to
-/// be made of no column. `copied`: where columns stand, and where their copies do.
+/// Adds a shadow index for each index whose entries change: because one of its columns is converted or
+/// dropped, or because the clustered primary key is removed. `copied` maps the offset of each converted
+/// column to the offset of its shadow column.
 fn copy_indexes(
     before: &mut TableInfo,
     after: &TableInfo,
@@ -200,16 +213,17 @@ fn copy_indexes(
     let leaves_key = leaves_clustered_key(before, after);
     let all_anew = leaves_key && before.is_common_handle;
     let mut copies = Vec::new();
-    // Those that the same statement drops are not among them.
+    // Indexes that the same statement drops are not in `after`, so they are not copied.
     for kept in &after.indexes {
         if before.kept_index(kept.id).is_some() {
-            // It comes back as it was.
+            // A retained index is restored unchanged.
             continue;
         }
         let known = before.indexes.iter().position(|index| index.id == kept.id);
         let mut index = known.map_or(kept, |at| &before.indexes[at]).clone();
         let is_new = index.state != SchemaState::Public;
-        // With NULLs, entries of a unique index have row ids in their keys, and those may be equal in two partitions.
+        // Unique index entries that contain NULL have the row id in their key, and row ids can repeat across
+        // partitions.
         let global = over_partitions(after, kept.is_global(), kept.unique, &kept.columns);
         if known.is_some() && !is_new && !all_anew {
             let is_copied = index.columns.iter().any(|part| copied.contains_key(&part.offset));
@@ -221,11 +235,11 @@ fn copy_indexes(
         }
         index.columns = parts_in(before, after, kept, copied)?;
         index.global.version = index.global.version.max(global.version);
-        // While the clustered key is there, no other is the primary one.
+        // No other index can be the primary key while the clustered key still exists.
         index.primary &= !leaves_key;
         index.value_version = if all_anew { 2 } else { 1 };
         if let Some(at) = known.filter(|_| is_new) {
-            // Its copy would be the only one.
+            // An index that this statement adds needs no shadow copy and is redefined in place.
             before.indexes[at] = index;
             continue;
         }
@@ -256,7 +270,8 @@ fn copy_indexes(
         let action = AlterAction::AddIndex(spec);
         copies.push(match known {
             Some(_) => stand_in(action, about, kept.id),
-            // The clustered key had no entries.
+            // This index replaces the clustered key, which had no entries, so it is built as an ordinary new
+            // index.
             None => SubJob::new(action, about, None),
         });
         before.indexes.push(index);
@@ -264,7 +279,7 @@ fn copy_indexes(
     Ok(copies)
 }
 
-/// The parts of an index that `after` has, over the columns of `before` or their copies.
+/// Maps the parts of an index in `after` to the columns of `before`, using shadow columns where they exist.
 fn parts_in(
     before: &TableInfo,
     after: &TableInfo,
@@ -285,7 +300,8 @@ fn parts_in(
     Ok(parts)
 }
 
-/// Of part of an index: a prefix as long as the column is all of it.
+/// Returns the prefix length of an index part for a column of type `ty`, or -1 if the prefix covers the whole
+/// column.
 pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
     match ty.is_string() && (ty.is_blob() || length < ty.flen) {
         true => length,
@@ -293,7 +309,8 @@ pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
     }
 }
 
-/// What the copy stood in for has its entries, or its values, from here on. Nobody else uses the table.
+/// Swaps a shadow column or index into place, so that the original with id `of` uses the shadow's values or
+/// entries from now on. The job must hold an exclusive lock on the table.
 pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Result<()> {
     let gone = || DdlError::bug(format!("a copy of {of}, or what it is a copy of, is gone"));
     if let Some(id) = subjob.added_index() {

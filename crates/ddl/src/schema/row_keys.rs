@@ -1,5 +1,8 @@
-//! ADD COLUMN … AUTO_INCREMENT PRIMARY KEY. A table without a clustered key stores its rows by generated row ids, which
-//! become the column's values without any write. If the row ids cannot serve, the worker renumbers the rows first.
+//! Implements ADD COLUMN … AUTO_INCREMENT PRIMARY KEY.
+//!
+//! A table without a clustered key stores its rows under generated row ids, and these ids become the column's
+//! values without rewriting any row. If the existing row ids are unsuitable, the worker renumbers the rows
+//! first.
 
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
@@ -9,7 +12,8 @@ use super::subjob::SubJob;
 use super::uncluster::uncluster;
 use crate::error::{DdlError, Result};
 
-/// Finds the column that rows' numbers are to be the values of. Until then `table` has neither it nor its key.
+/// Returns the id of the new AUTO_INCREMENT column whose values will be the row ids, if there is one. The
+/// column and its primary key are removed from `table` until the change is published.
 pub(super) fn begin_numbering(
     table: &mut TableInfo,
     after: &mut TableInfo,
@@ -54,7 +58,8 @@ pub(super) fn begin_numbering(
     Ok(Some(id))
 }
 
-/// Rows lie by this column, which is known by its flag alone: that of a primary key that goes in the same moment is no more.
+/// Makes this column the table's integer handle. Only the primary key flag identifies the handle column, so
+/// the flag is cleared on all other columns, including a primary key that the same statement drops.
 pub(super) fn cluster_by(table: &mut TableInfo, id: ColumnId) {
     for column in &mut table.columns {
         column.field_type.flags.set(FieldFlags::PRI_KEY, column.id == id);
@@ -62,7 +67,8 @@ pub(super) fn cluster_by(table: &mut TableInfo, id: ColumnId) {
     table.pk_is_handle = true;
 }
 
-/// Of a table without rows: none has a key that was once made of columns, and has to be kept.
+/// Resets the row key format of an empty table. Without rows, there are no row keys from a former clustered
+/// primary key to preserve.
 pub fn forget_row_keys(table: &mut TableInfo) {
     table.keyed_row_ids = false;
     if table.has_common_row_ids() {
@@ -70,7 +76,8 @@ pub fn forget_row_keys(table: &mut TableInfo) {
     }
 }
 
-/// What rows' keys say becomes what the change makes of it. `leaves_key`: that of a primary key ends. Nobody else uses the table.
+/// Applies the job's change to the meaning of row keys. `leaves_key` is true if the current clustered primary
+/// key is removed. The job must hold an exclusive lock on the table.
 pub(crate) fn change_row_keys(table: &mut TableInfo, leaves_key: bool, subjobs: &[SubJob]) {
     if leaves_key {
         uncluster(table);

@@ -1,4 +1,4 @@
-//! A sequence from what is said of it.
+//! Builds a sequence definition from the options of CREATE SEQUENCE or ALTER SEQUENCE.
 
 use ilmenite_catalog::SequenceInfo;
 use ilmenite_error::Error;
@@ -8,7 +8,9 @@ use crate::statement::{SequenceOptions, TableName};
 
 const CACHE: i64 = 1000;
 
-/// As it is to be, but for where it goes on from: `first` is its start, and there is no counter yet. `old`: as it is.
+/// Returns the sequence defined by `options`, with unspecified options taken from `old`, the existing
+/// definition. The current position is not carried over: `first` is the start value, and no counter is
+/// assigned yet.
 pub(crate) fn define_sequence(
     name: &TableName,
     old: Option<&SequenceInfo>,

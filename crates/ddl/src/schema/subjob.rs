@@ -1,4 +1,4 @@
-//! One action of an ALTER TABLE, once it is known what it is about.
+//! Defines `SubJob`, one action of an ALTER TABLE after name resolution.
 
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId};
 use ilmenite_types::FieldFlags;
@@ -20,16 +20,17 @@ pub struct SubJob {
     /// The foreign key added or dropped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub foreign_key_id: Option<i64>,
-    /// Single-column indexes that go with a dropped column.
+    /// The single-column indexes that are dropped together with a dropped column.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub index_ids: Vec<IndexId>,
-    /// No action of the statement's, but a copy of this column or index that the statement takes.
+    /// Set if this subjob is not a clause of the statement but builds a shadow copy that the statement needs.
+    /// It holds the id of the original column or index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stands_in_for: Option<i64>,
-    /// The index that it drops is kept for an undo.
+    /// Whether the dropped index is retained so that the drop can be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps: bool,
-    /// IF EXISTS or IF NOT EXISTS made it do nothing.
+    /// The note to report if the action is skipped because of IF EXISTS or IF NOT EXISTS.
     #[serde(default)]
     pub skipped: Option<JobWarning>,
 }
@@ -48,7 +49,7 @@ impl SubJob {
         }
     }
 
-    /// The indexes this action takes away for good.
+    /// Returns the indexes that this action drops permanently, which excludes a retained index.
     pub fn dropped_indexes(&self) -> impl Iterator<Item = IndexId> + '_ {
         let own = match self.action {
             AlterAction::DropIndex { .. } | AlterAction::DropPrimaryKey if !self.keeps => self.index_id,
@@ -57,7 +58,7 @@ impl SubJob {
         own.into_iter().chain(self.index_ids.iter().copied())
     }
 
-    /// The index this action builds.
+    /// Returns the index that this action builds, if any.
     pub fn added_index(&self) -> Option<IndexId> {
         matches!(self.action, AlterAction::AddIndex(_))
             .then_some(self.index_id)
@@ -70,7 +71,8 @@ impl SubJob {
             .flatten()
     }
 
-    /// The column whose values are to be what rows lie by.
+    /// Returns the AUTO_INCREMENT column that this action adds, if any. The table's row ids become that
+    /// column's values.
     pub fn numbered_column(&self) -> Option<ColumnId> {
         self.new_numbered_column().and(self.column_id)
     }

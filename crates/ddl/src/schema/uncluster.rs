@@ -1,9 +1,11 @@
-//! A clustered primary key that goes, or whose columns are to have values with other keys.
+//! Removes a clustered primary key, either because it is dropped or because a type change alters the key
+//! encoding of its columns.
 //!
-//! Rows lie in its order, and none of them moves: each keeps the key it has, which is a row id from then on and says nothing. So
-//! rows get in themselves what only their keys had, by copies as `retype` makes them; the primary key, if there still is one,
-//! becomes an index like any other; and where keys are made of columns, all indexes are built anew, since their entries have
-//! something of these columns, too. The switch is made with the table for itself.
+//! No row moves. Each row keeps its existing key, which becomes an opaque row id. Values that were stored
+//! only in the key are written into the rows, using the shadow columns of `retype`. The primary key, if the
+//! table still has one, becomes an ordinary index. If the key was a common handle, all indexes are rebuilt,
+//! because their entries also contain data from the key's columns. The final switch happens under an
+//! exclusive lock on the table.
 
 use ilmenite_catalog::{ColumnInfo, IndexColumn, IndexId, IndexInfo, Name, SchemaState, TableInfo};
 
@@ -14,14 +16,15 @@ use super::subjob::SubJob;
 use crate::error::Result;
 use crate::statement::AlterAction;
 
-/// Are rows' keys made of the primary key before, and not of the same one after it?
+/// Returns whether rows are clustered by a primary key before the change and are no longer clustered by that
+/// key afterwards.
 pub fn leaves_clustered_key(before: &TableInfo, after: &TableInfo) -> bool {
     let key = |table: &TableInfo| table.handle_column().map(|column| column.id);
     before.has_clustered_key()
         && (before.is_common_handle != after.is_common_handle || key(before) != key(after))
 }
 
-/// Does it take the rows' order from them?
+/// Returns whether the action drops the clustered primary key or one of its columns.
 pub(super) fn ends_clustered_key(table: &TableInfo, action: &AlterAction) -> bool {
     match action {
         AlterAction::DropPrimaryKey => table.has_clustered_key(),
@@ -42,14 +45,14 @@ fn is_in_clustered_key(table: &TableInfo, column: &ColumnInfo) -> bool {
         || clustered.any(|index| index.columns.iter().any(|part| part.offset == column.offset))
 }
 
-/// Have rows other keys, once their columns are as they are to be?
+/// Returns whether the new column definitions would change the encoding of the clustered key.
 pub(super) fn changes_clustered_key(before: &TableInfo, after: &TableInfo) -> Result<bool> {
     let changes = compare(before, after)?.changes;
     let mut copied = changes.iter().filter(|change| change.copies);
     Ok(copied.any(|change| is_in_clustered_key(before, &change.old)))
 }
 
-/// The table as it is to be, with its clustered key as an index like any other, which gets this id.
+/// Turns the clustered primary key of the table definition `after` into an ordinary index with the given id.
 pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
     after.max_idx_id = id;
     if let Some(column) = after.handle_column() {
@@ -87,7 +90,8 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
     recompute_key_flags(after);
 }
 
-/// What was to become an index and is dropped by the same statement was never there.
+/// Removes references to indexes that do not exist in `table` from the subjobs. A clustered key that the
+/// statement drops exists as an ordinary index only in the preview.
 pub(super) fn forget_unmade(table: &TableInfo, subjobs: &mut [SubJob]) {
     let is_there = |id: &IndexId| table.index_by_id(*id).is_some();
     for subjob in subjobs {
@@ -96,7 +100,7 @@ pub(super) fn forget_unmade(table: &TableInfo, subjobs: &mut [SubJob]) {
     }
 }
 
-/// Rows' keys are no column's from here on. Nobody else uses the table.
+/// Turns the clustered key's row keys into opaque row ids. The job must hold an exclusive lock on the table.
 pub(super) fn uncluster(table: &mut TableInfo) {
     if table.is_common_handle {
         table.indexes.retain(|index| !index.primary);

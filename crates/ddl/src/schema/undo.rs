@@ -1,5 +1,7 @@
-//! What takes a change back. It is noted when the change is made, by ids, with what the change made of them: so an undo finds them
-//! under whatever name, and refuses where somebody has changed them again.
+//! Records and applies the information needed to undo an ALTER TABLE.
+//!
+//! Each change is recorded when it is made, with the ids of the affected objects and their resulting values.
+//! An undo can therefore find the objects after a rename, and is rejected if they have been changed again.
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_types::{DateFlags, Datum, FieldFlags};
@@ -22,7 +24,7 @@ impl ColumnDefault {
     }
 }
 
-/// All that an ALTER TABLE did; `None` where part of it cannot be undone.
+/// Returns the reversible changes that an ALTER TABLE made, or `None` if any part of it cannot be undone.
 pub(crate) fn reversible(
     before: &TableInfo,
     after: &TableInfo,
@@ -36,7 +38,7 @@ pub(crate) fn reversible(
             .iter()
             .any(|part| dropped.contains(&before.columns[part.offset].id))
     };
-    // An index that loses one of its columns is rebuilt. `dropped_columns` accounts for that.
+    // An index that loses one of its columns is rebuilt. `dropped_columns` records that change.
     let loses_column = |subjob: &SubJob| {
         let rebuilt = subjob.stands_in_for.filter(|_| subjob.added_index().is_some());
         rebuilt
@@ -134,7 +136,7 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
     Some(changes)
 }
 
-/// As a statement would ask for it.
+/// Returns the specification with which a statement would create this index.
 pub(super) fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
     let parts = index.columns.iter().map(|part| {
         let column = table.columns.get(part.offset)?;
@@ -161,7 +163,8 @@ pub(super) fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec>
     })
 }
 
-/// The index as a statement would ask for it now; or why none can.
+/// Returns the index specification with the current names of its columns, or the reason why the index cannot
+/// be recreated.
 fn by_present_names(
     spec: &IndexSpec,
     table: &TableInfo,
@@ -181,8 +184,9 @@ fn by_present_names(
 }
 
 impl DdlStatement {
-    /// Returns an undo that restores a column without the unique indexes and CHECK constraints, and their names.
-    /// Rows inserted since the drop all have the default and may violate them, which must not make the column unrecoverable.
+    /// Returns a variant of an undo statement that restores a column without its unique indexes and CHECK
+    /// constraints, together with the names of the omitted objects. Rows inserted since the drop all have the
+    /// default value and may violate these constraints, which must not make the column unrecoverable.
     pub fn without_restored_constraints(&self) -> Option<(DdlStatement, Vec<Name>)> {
         let DdlStatement::AlterTable { table, actions } = self else {
             return None;
@@ -208,7 +212,8 @@ impl DdlStatement {
 }
 
 impl Reversible {
-    /// Checks that this change has not been altered since its job. `all` lists the job's changes.
+    /// Returns whether this change can still be undone, which requires that its objects have not changed
+    /// since the job. `all` lists all of the job's changes.
     pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[Reversible]) -> bool {
         let undo = Undo {
             job,
@@ -220,7 +225,8 @@ impl Reversible {
 }
 
 impl Undo {
-    /// The action that does it to the table as it is now. `all` are all changes that are undone together.
+    /// Returns the ALTER TABLE action that performs this undo on the current table. `all` lists all changes
+    /// that are undone together.
     pub(super) fn action(&self, table: &TableInfo, all: &[Reversible]) -> Result<AlterAction> {
         let restored = all.iter().filter_map(|change| match change {
             Reversible::DropColumn { column, .. } => Some(&**column),
@@ -313,7 +319,8 @@ impl Undo {
     }
 }
 
-/// Returns the action that puts a dropped column back behind the nearest of its former predecessors that still exists.
+/// Returns the action that restores a dropped column after the nearest of its former predecessors that still
+/// exists.
 fn restore_column(
     table: &TableInfo,
     column: &ColumnInfo,

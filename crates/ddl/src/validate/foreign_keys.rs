@@ -1,6 +1,7 @@
-//! New foreign keys: is there a row for each that is referred to?
+//! Validates new foreign keys by checking that every referenced parent row exists.
 //!
-//! Both tables keep to the foreign key since before the snapshot: so what is referred to at the snapshot stays.
+//! Both tables have enforced the foreign key since before the snapshot, so a parent row that is referenced at
+//! the snapshot cannot disappear afterwards.
 
 use async_trait::async_trait;
 use ilmenite_store::{StoreRef, Timestamp};
@@ -17,7 +18,7 @@ pub(super) struct ForeignKeysCheck {
     store: StoreRef,
     snapshot: Timestamp,
     table: ilmenite_catalog::TableInfo,
-    /// Where the table is.
+    /// The name of the database that contains the table, for error messages.
     schema: String,
 }
 

@@ -1,4 +1,4 @@
-//! The task `validate`: one step, a range of the table's rows each subtask.
+//! Implements the `validate` task, which has a single step with one subtask per range of the table's rows.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) const VALIDATE_KIND: &str = "validate";
 
 pub(crate) struct ValidateKind(pub Arc<Backfill>);
 
-/// What a subtask has looked at.
+/// The output of a validate subtask: the number of rows that it scanned.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ValidateOutput {
     pub rows: u64,
@@ -69,7 +69,7 @@ impl TaskKind for ValidateKind {
         Ok(value(&ValidateOutput { rows: progress.rows })?)
     }
 
-    /// It leaves nothing.
+    /// Only drops the cached job settings, because this task writes no objects.
     async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
         let meta: BuildMeta = parse(&task.meta)?;
         self.0.forget_settings(meta.job_id);

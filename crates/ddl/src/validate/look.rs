@@ -1,4 +1,4 @@
-//! A look at the rows of a range, while somebody reads them.
+//! Validates and, if necessary, rewrites the rows of one key range while the caller scans them.
 
 use ilmenite_codec::key::{record_key, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
@@ -18,12 +18,12 @@ pub(crate) struct Look<'a> {
     range: KeyRange,
     rules: Vec<Box<dyn RowCheck>>,
     rewriting: Option<(Rewriting, Ingesting<'a>)>,
-    /// Rows seen.
+    /// The number of rows validated so far.
     rows: u64,
 }
 
 impl<'a> Look<'a> {
-    /// `None`: there is nothing that rows have to be looked at for.
+    /// Starts validating a range. Returns `None` if the rows need neither validation nor rewriting.
     pub(crate) async fn begin(
         engine: &'a Backfill,
         context: &'a SubtaskContext,
@@ -49,7 +49,8 @@ impl<'a> Look<'a> {
         }))
     }
 
-    /// Looks at the next rows of the range. Afterwards they are as they are stored from now on.
+    /// Validates and rewrites the next batch of the range. On return, `batch` holds the rows in their
+    /// rewritten form.
     pub(crate) async fn at(&mut self, batch: &mut KvBatch) -> Result<(), TaskError> {
         let rows = Rows::new(std::mem::take(batch));
         if self.first_violation(&rows, 1).await?.is_some() {
@@ -64,7 +65,7 @@ impl<'a> Look<'a> {
         Ok(())
     }
 
-    /// All rows have been looked at.
+    /// Completes the ingest of the rewritten rows. Call this after the last batch.
     pub(crate) async fn finish(self) -> Result<(), TaskError> {
         match self.rewriting {
             Some((_, ingesting)) => ingesting.finish().await.map(drop),
@@ -72,7 +73,7 @@ impl<'a> Look<'a> {
         }
     }
 
-    /// Of all rules, that of the first row.
+    /// Runs all checks on the batch and returns the violation in the earliest row.
     async fn first_violation(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError> {
         let mut found: Option<Violation> = None;
         let rules = self.rules.iter_mut().map(|rule| &mut **rule as &mut dyn RowCheck);
@@ -88,9 +89,10 @@ impl<'a> Look<'a> {
         Ok(found)
     }
 
-    /// The error of the violation in `rows`, the next ones.
+    /// Builds the job failure for a violation that was found in `rows`, the current batch.
     async fn failure(&mut self, rows: &Rows) -> Result<BuildFailure, TaskError> {
-        // Messages number the rows of the table, not of the range: so the rule is asked again.
+        // Error messages number rows within the table, not the range, so the checks are repeated with the
+        // correct row number.
         let first = 1 + self.rows_before().await? + self.rows;
         let violation = self.first_violation(rows, first).await?;
         let Some(Violation {
@@ -114,7 +116,7 @@ impl<'a> Look<'a> {
         })
     }
 
-    /// Rows of the table before the range.
+    /// Counts the rows of the table or partition that precede the range.
     async fn rows_before(&mut self) -> Result<u64, TaskError> {
         let (start, _) = record_range(self.meta.rows_id());
         let before = KeyRange::new(start, self.range.start.clone());

@@ -1,22 +1,24 @@
-//! Looking at every row of a table: does it keep a rule that is new?
+//! Validates every existing row of a table against new constraints.
 //!
-//! First the rule holds for whatever is written, on every node. Then the task `validate` takes the rows as they are at a
-//! snapshot after that, range by range on all nodes, and shows each to the rules. What is written later keeps them anyway: so
-//! when the task ends well every row does, and the rule may be relied upon from the next version on. The first row that breaks
-//! one ends the job with the error that MySQL gives; the row's values are kept for `information_schema.ddl_conflicts`.
+//! First, every node enforces the constraint on new writes. The `validate` task then scans the rows at a
+//! later snapshot, range by range on all nodes, and checks each row. Later writes satisfy the constraint
+//! anyway, so if the task succeeds, every row satisfies it, and it can be relied on from the next schema
+//! version. The first violating row fails the job with MySQL's error, and the row's values are recorded for
+//! `information_schema.ddl_conflicts`.
 //!
-//! Where rows lack a column that is stored and follows from others (a copy in another type, or a new one that is generated), the same
-//! look writes them again: see `rewrite`.
+//! If rows lack a stored column that is computed from others (the shadow column of a type change, or a new
+//! generated column), the same scan rewrites them; see `rewrite`.
 //!
-//! Where the job builds indexes, too, rows are read for them anyway: so that is when they are looked at ([`Look`]), and what was
-//! just written again is indexed without being read once more.
+//! If the job also builds indexes, validation happens during the backfill's scan ([`Look`]), so that
+//! rewritten rows are indexed without being read again.
 //!
-//! Another kind of rule needs three things:
+//! To add another kind of constraint:
 //!
-//! 1. a state in the table's definition in which writers keep to it, made by `schema::begin_alter` and taken back by
-//!    `schema::rollback_alter`; `schema::goes_through_rows` sees it there, which is what makes the job come by here;
-//! 2. a [`RowCheck`], made by `checks_of` from the same state;
-//! 3. its publishing in `schema::publish_alter`.
+//! 1. Add a state to the table definition in which writers enforce the constraint. Set the state in
+//!    `schema::begin_alter`, clear it in `schema::rollback_alter`, and detect it in
+//!    `schema::goes_through_rows`, which makes the job run this validation.
+//! 2. Implement a [`RowCheck`], and create it from the same state in `checks_of`.
+//! 3. Publish the constraint in `schema::publish_alter`.
 
 mod foreign_keys;
 mod index_parts;
@@ -41,14 +43,17 @@ use crate::backfill::Backfill;
 use crate::backfill::meta::BuildMeta;
 use crate::error::{DdlError, Result};
 
-/// What rows are held against. Made anew for each range of the table.
+/// A constraint that existing rows are validated against. A new instance is created for each range of the
+/// table.
 #[async_trait]
 pub(crate) trait RowCheck: Send {
-    /// The first row that breaks the rule. `first` is the number of the batch's first row in the table, from 1, for messages.
+    /// Returns the first row of the batch that violates the constraint, if any. `first` is the 1-based number
+    /// of the batch's first row in the table, for error messages.
     async fn check(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError>;
 }
 
-/// All that is to be checked of the rows of a table, by the state of its rules.
+/// Returns the checks that the table's rows must pass, based on the schema states of its columns and
+/// constraints.
 fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
     if !meta.only_foreign_keys {
@@ -74,14 +79,14 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
     Ok(checks)
 }
 
-/// A row that breaks a rule.
+/// A row that violates a constraint.
 pub(crate) struct Violation {
-    /// Which of the batch.
+    /// The position of the row in its batch.
     pub at: usize,
     pub error: DdlError,
-    /// The rule, or what it is about.
+    /// The name of the violated constraint or of the affected column.
     pub rule: String,
-    /// The values that break it, as text.
+    /// The violating values, formatted as text.
     pub values: String,
 }
 
@@ -102,10 +107,11 @@ impl Violation {
     }
 }
 
-/// Rows as they are stored. Values cut out of them share their memory.
+/// A batch of rows in storage format. Slices of the rows share the batch's buffer instead of copying it.
 pub(crate) struct Rows {
     data: Bytes,
-    /// Start of the key, start and end of the row.
+    /// For each row, the offsets in `data` of the start of its key, the start of its value and the end of its
+    /// value.
     entries: Vec<(u32, u32, u32)>,
 }
 

@@ -1,4 +1,4 @@
-//! CHECK constraints that are new, or in force again: does every row keep them?
+//! Validates existing rows against CHECK constraints that are new or newly enforced.
 
 use async_trait::async_trait;
 use ilmenite_error::Error;

@@ -1,4 +1,4 @@
-//! Columns that are to have another type: does every row fit it?
+//! Validates that the values in existing rows fit the new types of modified columns.
 
 use async_trait::async_trait;
 use ilmenite_table::NewTypes;

@@ -1,8 +1,9 @@
-//! Rows written again, with the columns that they lack.
+//! Rewrites existing rows to add the stored columns that they lack.
 //!
-//! They are ingested *at the snapshot they were read at*. Whatever was written since lies above, and has those columns already;
-//! the same rows ingested again change nothing; and garbage collection is held at the snapshot, so that no row comes back that was
-//! deleted since. The task `finish` then verifies the new values at a fresh snapshot.
+//! Rewritten rows are ingested *at the timestamp of the snapshot from which they were read*. Any later write
+//! has a newer MVCC version and already contains the new columns. Ingesting the same rows again changes
+//! nothing. Garbage collection is held at the snapshot, so a row that was deleted since cannot reappear. The
+//! `finish` task then verifies the new values at a fresh snapshot.
 
 use async_trait::async_trait;
 use ilmenite_store::KvBatch;
@@ -15,13 +16,13 @@ use crate::error::Result;
 
 pub(super) struct Rewriting {
     extension: Extension,
-    /// Of the rows seen last, those that change.
+    /// The rewritten form of the rows in the last batch that changed.
     pub written: KvBatch,
     longer: Vec<u8>,
 }
 
 impl Rewriting {
-    /// `None`: rows have all there is.
+    /// Returns `None` if the rows need no new columns.
     pub(super) fn new(meta: &BuildMeta) -> Result<Option<Self>> {
         let extension = Extension::of_new_columns(&meta.table)?;
         Ok(
@@ -33,7 +34,7 @@ impl Rewriting {
         )
     }
 
-    /// Puts what was written in the place of those rows, of all that were seen last.
+    /// Replaces the changed rows in `rows`, the last checked batch, with their rewritten form.
     pub(super) fn put_into(&mut self, rows: &mut KvBatch) {
         if self.written.len() == rows.len() {
             std::mem::swap(&mut self.written, rows);

@@ -1,4 +1,5 @@
-//! One node over an embedded store: what a server starts, without SQL and sockets.
+//! Test helpers that run one node on an embedded store, with the same components as a server but without SQL
+//! or networking.
 #![allow(dead_code)]
 
 use std::path::Path;
@@ -41,7 +42,7 @@ pub(crate) struct Options {
     pub open_storage: Option<OpenStorage>,
     pub pause_hold: Duration,
     pub retry: RetryPolicy,
-    /// See `EmbeddedOptions`.
+    /// The free disk space to keep in reserve, in bytes; see `EmbeddedOptions`.
     pub reserve_disk_bytes: u64,
 }
 
@@ -77,7 +78,8 @@ impl Node {
             reserve_disk_bytes: options.reserve_disk_bytes,
             ..Default::default()
         };
-        // Tasks of the node before let go of the store a moment after it was stopped.
+        // Retry, because the previous node's background tasks release the store shortly after that node has
+        // stopped.
         let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
         let embedded = loop {
             match EmbeddedStore::open(directory.join("data"), engine.clone()) {
@@ -112,7 +114,7 @@ impl Node {
         }
     }
 
-    /// As a process ends: nothing is finished, nothing is handed over.
+    /// Stops the node as a process exit would, without finishing its jobs or handing them over.
     pub(crate) async fn stop(self) {
         self.ddl.shutdown(Duration::from_secs(10)).await;
         self.tasks.shutdown(Duration::from_secs(10)).await;
@@ -180,7 +182,7 @@ impl Node {
         self.run(alter(table, actions)).await
     }
 
-    /// Inserts rows in one transaction, with the table as it now is.
+    /// Inserts rows using the table's current definition, in transactions of up to 500 rows.
     pub(crate) async fn insert(&self, table: &str, rows: &[Vec<Datum>]) {
         for chunk in rows.chunks(500) {
             let outcomes = self
@@ -191,7 +193,8 @@ impl Node {
         }
     }
 
-    /// One transaction, as DML makes it: pinned, locked, maintained, committed within the lease.
+    /// Runs `ops` in one transaction as DML does: pins the schema, locks the rows, maintains the indexes, and
+    /// commits within the schema lease.
     pub(crate) async fn write(&self, table: &str, ops: Vec<Op>) -> Result<Vec<RowOutcome>> {
         let mut pins = self.catalog.pins(1, "root");
         let mut txn = Transaction::begin(&self.store, TxnMode::Pessimistic).await?;
@@ -213,7 +216,7 @@ impl Node {
             if let Pinned::As(table) = pins.pin(&view, id, true) {
                 break table;
             }
-            // A job has it for itself, for a moment.
+            // A job briefly holds an exclusive lock on the table.
             tokio::time::sleep(Duration::from_millis(1)).await;
         };
         let writer = TableWriter::new(info.clone())?;
@@ -236,7 +239,7 @@ impl Node {
             }
             match op {
                 Op::Insert(mut datums) => {
-                    // Of columns that are computed.
+                    // Add placeholders for generated columns.
                     datums.resize(info.public_columns().count(), Datum::Null);
                     let handle = handle_of(&info, &datums);
                     writer.complete(None, &mut datums)?;
@@ -246,7 +249,7 @@ impl Node {
                 Op::Delete(handle) => rows.push((Some(handle), None)),
                 Op::Update(handle, mut datums) => {
                     let new = handle_of(&info, &datums);
-                    // Values of hidden columns stay as they are.
+                    // Non-public and hidden columns keep their existing values.
                     match self.read_row(txn, &info, &handle, options).await? {
                         Some(old) => datums.extend_from_slice(&old[datums.len()..]),
                         None => {
@@ -302,7 +305,7 @@ impl Node {
         Ok(Some(values))
     }
 
-    /// All rows, by handle.
+    /// Returns all rows of a table, in handle order.
     pub(crate) async fn rows(&self, name: &str) -> Vec<(Handle, Vec<Datum>)> {
         let table = self.table(name);
         let columns: Vec<_> = table.public_columns().map(|c| row_column(c).unwrap()).collect();
@@ -341,13 +344,13 @@ impl Node {
         self.check_now(&self.table(name)).await.unwrap();
     }
 
-    /// ADMIN CHECK TABLE.
+    /// Runs the equivalent of ADMIN CHECK TABLE.
     pub(crate) async fn check_now(&self, table: &TableInfo) -> Result<()> {
         let ts = self.store.timestamp().await?;
         Ok(check_table_at(&self.store, table, ts, &CancellationToken::new()).await?)
     }
 
-    /// ADMIN CHECKSUM TABLE.
+    /// Runs the equivalent of ADMIN CHECKSUM TABLE.
     pub(crate) async fn checksum_now(&self, table: &TableInfo) -> TableChecksum {
         let ts = self.store.timestamp().await.unwrap();
         checksum_table_at(&self.store, table, ts, &CancellationToken::new())
@@ -355,8 +358,9 @@ impl Node {
             .unwrap()
     }
 
-    /// Nothing of any job is left: no live row, task, question, hold, note, range to delete, object, lock, transaction
-    /// or ingest.
+    /// Waits until all jobs have been cleaned up, and panics after a timeout. No active job, task, schema
+    /// sync request, GC hold, index note, pending range deletion, stored object, lock, transaction or ingest
+    /// may remain.
     pub(crate) async fn assert_nothing_left(&self, directory: &Path) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(15);
         loop {
@@ -405,7 +409,7 @@ impl Node {
     }
 }
 
-/// One row's change; values of public columns.
+/// A change to one row. The values are those of the public columns.
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
     Insert(Vec<Datum>),
@@ -413,7 +417,7 @@ pub(crate) enum Op {
     Update(Handle, Vec<Datum>),
 }
 
-/// The executor's part in it.
+/// Rejects NULL in NOT NULL columns, which the SQL executor does in a real server.
 fn refuse_nulls(table: &TableInfo, datums: &[Datum]) -> Result<()> {
     let mut columns = table.public_columns().zip(datums);
     match columns.find(|(column, datum)| column.field_type.is_not_null() && **datum == Datum::Null) {
@@ -504,7 +508,8 @@ pub(crate) fn create(table: &str, columns: Vec<ColumnInfo>, indexes: Vec<IndexSp
     }
 }
 
-/// Columns, `column(n)`, or `=expression`.
+/// Builds a non-unique index specification. Each part is a column name, `column(n)` for a prefix, or
+/// `=expression`.
 pub(crate) fn key(name: &str, columns: &[&str]) -> IndexSpec {
     IndexSpec {
         name: (!name.is_empty()).then(|| Name::new(name)),
@@ -570,7 +575,7 @@ pub(crate) fn drop_index(name: &str) -> AlterAction {
     }
 }
 
-/// MODIFY
+/// Builds a MODIFY COLUMN action that keeps the column's name and position.
 pub(crate) fn modify(column: ColumnInfo) -> AlterAction {
     AlterAction::ModifyColumn {
         name: column.name.clone(),
@@ -579,7 +584,7 @@ pub(crate) fn modify(column: ColumnInfo) -> AlterAction {
     }
 }
 
-/// `id INT PRIMARY KEY, a INT, b VARCHAR(20)`
+/// Builds the definition of a table with the columns `id INT PRIMARY KEY, a INT, b VARCHAR(20)`.
 pub(crate) fn plain(table: &str) -> CreateTable {
     create(
         table,

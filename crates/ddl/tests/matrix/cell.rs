@@ -1,4 +1,4 @@
-//! The axes of the matrix, and its cells with their names.
+//! Defines the axes of the failpoint matrix, and generates and names its cells (test cases).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,8 +9,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-/// Before and after every write of state: jobs, tasks, schema versions, whatever is committed to the store (leases, holds
-/// and rows of tables among it), ingests, and the dropping of ranges.
+/// The failpoints before and after every state write: jobs, tasks, schema versions, all store commits
+/// (including leases, GC holds and table rows), ingests and range deletions.
 pub(crate) const STATE_WRITES: [&str; 14] = [
     "ddl::submit::before",
     "ddl::step::before",
@@ -28,7 +28,8 @@ pub(crate) const STATE_WRITES: [&str; 14] = [
     "embedded::delete_range::after",
 ];
 
-/// Those, and before and after every request to an object store.
+/// Returns all failpoints of the matrix: the state writes, and those before and after every object storage
+/// request.
 pub(crate) fn points() -> Vec<&'static str> {
     let requests = Op::ALL
         .into_iter()
@@ -36,7 +37,7 @@ pub(crate) fn points() -> Vec<&'static str> {
     STATE_WRITES.into_iter().chain(requests).collect()
 }
 
-/// An axis: its values, and what they are called in a cell's name.
+/// Defines one axis of the matrix as an enum, with the name that each value has in a cell's name.
 macro_rules! axis {
     ($(#[$doc:meta])* $name:ident { $($(#[$of:meta])* $value:ident = $text:literal,)* }) => {
         $(#[$doc])*
@@ -63,76 +64,80 @@ macro_rules! axis {
 }
 
 axis! {
-    /// What happens at the point.
+    /// The disturbance injected at the failpoint.
     Action {
-        /// An error that passes, twice.
+        /// A transient error, returned twice.
         Error = "error",
-        /// An error that does not pass before everybody has given up.
+        /// An error that persists until all retries are exhausted.
         ErrorForGood = "for-good",
-        /// The process ends there and then; another one goes on.
+        /// The process aborts at the failpoint, and another process continues the job.
         Kill = "kill",
-        /// ADMIN PAUSE, and ADMIN RESUME once it is paused.
+        /// ADMIN PAUSE, followed by ADMIN RESUME once the job is paused.
         Pause = "pause",
-        /// ADMIN CANCEL.
+        /// ADMIN CANCEL is issued for the job.
         Cancel = "cancel",
-        /// It takes long, three times: others overtake it.
+        /// Three consecutive hits are delayed, so that concurrent work overtakes them.
         Delay = "delay",
     }
 }
 
 axis! {
-    /// The table.
+    /// The size of the test table.
     Size {
         Empty = "empty",
-        /// Its index fits in memory, and is ingested at once.
+        /// The index fits in memory and is ingested directly.
         Small = "small",
-        /// Its index goes through runs on an object store, which are merged.
+        /// The index is sorted into runs in object storage, which are then merged.
         Large = "large",
     }
 }
 
 axis! {
-    /// What the job does: it builds an index, changes columns or keys, or takes a table away or back.
+    /// The kind of schema change: building an index, changing columns or keys, or dropping or restoring a
+    /// table.
     Kind {
         Plain = "plain",
         Unique = "unique",
-        /// Unique over values of which two are equal: 1062.
+        /// Adds a unique index on a column with a duplicate value, which fails with error 1062.
         Duplicate = "duplicate",
-        /// Unique, and cancelled while it is built, whatever else happens.
+        /// Adds a unique index and cancels the job during the build, in addition to the cell's own
+        /// disturbance.
         Cancelled = "cancelled",
-        /// All rows are looked at, and fit.
+        /// Narrows a column's type. All rows are validated, and all fit.
         Narrowed = "narrowed",
-        /// All rows are written again, and so is an index.
+        /// Changes a column's type, which rewrites all rows, and builds an index on the column.
         Rewritten = "rewritten",
-        /// A stored column comes that is computed from others, and a condition on it.
+        /// Adds a stored generated column and a CHECK constraint on it.
         Computed = "computed",
-        /// Rows keep their keys, which are no column's any more; the primary key becomes an index.
+        /// Replaces the clustered primary key with a non-clustered one. Rows keep their existing keys as row
+        /// ids.
         Unclustered = "unclustered",
-        /// Rows have to refer to one that is there, and each does to itself.
+        /// Adds a self-referencing foreign key, which every row satisfies by referencing itself.
         Referring = "referring",
-        /// An index that was dropped, and kept, is one of the table's again.
+        /// Restores an index that was dropped but retained.
         Restored = "restored",
-        /// A unique index is built, waits, and is published by ADMIN COMPLETE.
+        /// Builds a unique index with postponed publication, and publishes it with ADMIN COMPLETE.
         Postponed = "postponed",
-        /// DROP TABLE, of another table, which can come back.
+        /// Runs a recoverable DROP TABLE on a second table.
         Dropped = "dropped",
-        /// TRUNCATE TABLE, likewise.
+        /// Runs a recoverable TRUNCATE TABLE on a second table.
         Emptied = "emptied",
-        /// RECOVER TABLE, of one that was dropped.
+        /// Runs RECOVER TABLE on a dropped table.
         Recovered = "recovered",
-        /// FLASHBACK TABLE … TO, of one that was emptied.
+        /// Runs FLASHBACK TABLE … TO on a truncated table.
         Refilled = "refilled",
-        /// FLASHBACK DATABASE, of one with two tables.
+        /// Runs FLASHBACK DATABASE on a dropped database with two tables.
         FlashedBack = "flashed-back",
-        /// ADMIN UNDO DDL JOBS, of a RENAME TABLE.
+        /// Undoes a RENAME TABLE with ADMIN UNDO DDL JOBS.
         NamedBack = "named-back",
-        /// ADMIN UNDO DDL JOBS, of an ADD INDEX.
+        /// Undoes an ADD INDEX with ADMIN UNDO DDL JOBS.
         Withdrawn = "withdrawn",
     }
 }
 
 impl Kind {
-    /// Is it about the table `r` as a whole, and not about `t`?
+    /// Returns whether the job drops, truncates or restores the second table `r`, rather than altering the
+    /// main table `t`.
     pub(crate) fn is_of_whole_table(self) -> bool {
         matches!(self, Kind::Dropped | Kind::Emptied) || self.brings_table_back()
     }
@@ -155,10 +160,10 @@ impl Scenario {
     pub(crate) fn all() -> Vec<Scenario> {
         let sizes = Size::ALL.iter();
         let both = sizes.flat_map(|&size| Kind::ALL.iter().map(move |&kind| Scenario { size, kind }));
-        // Over no rows there is no duplicate, and no time to cancel anything.
+        // An empty table has no duplicates, and its build is too short to be cancelled.
         let possible =
             |s: &Scenario| s.size != Size::Empty || !matches!(s.kind, Kind::Duplicate | Kind::Cancelled);
-        // These look at no rows: one size tells all.
+        // These jobs scan no rows, so one table size is enough.
         let differs = |s: &Scenario| {
             s.size == Size::Small || !(s.kind.is_of_whole_table() || s.kind == Kind::Withdrawn)
         };
@@ -166,14 +171,14 @@ impl Scenario {
     }
 }
 
-/// How often each point is passed in an undisturbed run of a scenario.
+/// The number of times that each failpoint is hit in an undisturbed run of a scenario.
 pub(crate) type Counts = BTreeMap<&'static str, u64>;
 
-/// Something happens at one passage of one point in one scenario.
+/// One test case of the matrix: an action injected at a specific hit of one failpoint in one scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub point: &'static str,
-    /// From 1.
+    /// The 1-based number of the failpoint hit at which the action is injected.
     pub passage: u64,
     pub action: Action,
     pub scenario: Scenario,
@@ -209,7 +214,8 @@ impl FromStr for Cell {
     }
 }
 
-/// All cells: of each point the first passage, the last, and `between` of those between, by lot.
+/// Generates the cells for every scenario, failpoint and action. Each combination uses the failpoint's first
+/// hit, its last hit, and `between` randomly chosen hits.
 pub(crate) fn cells(counts: &[(Scenario, Counts)], between: usize, rng: &mut StdRng) -> Vec<Cell> {
     let mut cells = Vec::new();
     for (scenario, counts) in counts {
@@ -231,7 +237,7 @@ pub(crate) fn cells(counts: &[(Scenario, Counts)], between: usize, rng: &mut Std
     cells
 }
 
-/// By lot one cell of each action in each scenario.
+/// Randomly chooses one cell for each action in each scenario.
 pub(crate) fn sample(mut cells: Vec<Cell>, rng: &mut StdRng) -> Vec<Cell> {
     cells.shuffle(rng);
     let mut chosen: Vec<Cell> = Vec::new();

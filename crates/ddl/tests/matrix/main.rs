@@ -1,11 +1,14 @@
-//! The failpoint matrix. Before and after every write of state and every request to an object store, something happens:
-//! an error, the end of the process, ADMIN PAUSE, ADMIN CANCEL, a delay; while an index is added to an empty table, a small
-//! one and a large one, with DML going on. Whatever it is, the job ends, in an index equal to its table or with nothing
-//! left of it, and in time.
+//! The failpoint matrix, which disturbs DDL jobs at every failpoint.
 //!
-//! The cells are generated: an undisturbed run of each scenario counts how often each point is passed. `cargo test` runs one
-//! cell of each action in each scenario, drawn by lot; `ILMENITE_TEST_SEED` repeats the draw, and
-//! `ILMENITE_TEST_CELLS='task::write::after#3/kill/small/unique …'` runs the cells it names.
+//! Before or after each state write and each object storage request, a test injects an error, a process
+//! crash, ADMIN PAUSE, ADMIN CANCEL or a delay. Meanwhile the job changes an empty, small or large table
+//! under concurrent DML. In every case the job must end in time, with either a consistent result or a
+//! complete cleanup.
+//!
+//! The test cases (*cells*) are generated from an undisturbed run of each scenario, which counts how often
+//! each failpoint is hit. `cargo test` runs one randomly chosen cell for each action in each scenario.
+//! `ILMENITE_TEST_SEED` reproduces the choice, and
+//! `ILMENITE_TEST_CELLS='task::write::after#3/kill/small/unique …'` runs the named cells.
 
 mod cell;
 #[path = "../common/mod.rs"]
@@ -24,23 +27,24 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use world::World;
 
-/// Cells that found something: run every time.
+/// The regression cells, which have exposed a bug and are run every time.
 const FOUND: [&str; 1] = [
-    // A step given up had stopped the job's task for the reason "the job was cancelled", and that is what the job ended with.
+    // A permanently failing step cancels the job's task. The job must report the step's error, not "the job
+    // was cancelled".
     "ddl::step::after#2/for-good/small/plain",
 ];
 
-/// Points that are not of the matrix.
+/// The failpoints that the matrix deliberately omits.
 const ELSEWHERE: [&str; 4] = [
-    // It cannot fail, only take long: `task` has its test.
+    // This failpoint can only delay, not fail. The `task` crate tests it.
     "task::decide::before",
-    // Of one node among several: leases and owners are the simulation's.
+    // These failpoints matter only with several nodes. The simulation tests leases and owner election.
     "catalog::renew::before",
     "catalog::campaign::before",
     "catalog::load::before",
 ];
 
-/// Failpoints are the process's.
+/// Serializes the tests, because failpoints are global to the process.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 fn seed() -> u64 {
@@ -52,7 +56,8 @@ fn seed() -> u64 {
     seed
 }
 
-/// Against F74, F150, F151, F448 of docs/faults.md.
+/// Guards against retries that resume from the wrong position, workers that keep writing after a cancel, and
+/// a cancel succeeding together with the job that it cancels.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
 async fn a_sample_of_the_matrix() {
     let _turn = TURN.lock().await;
@@ -109,13 +114,14 @@ async fn whole_matrix(size: Size) {
     matrix.run(cells(&counts, 1, &mut rng)).await;
 }
 
-/// Of `run::kill`.
+/// The entry point of the child process that `run::kill` starts. It does nothing in a normal test run.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_process_that_is_to_die() {
     run::die().await;
 }
 
-/// No failpoint of the crates below is forgotten.
+/// Every failpoint in this crate and in the crates that it builds on must be in the matrix or be explicitly
+/// omitted.
 #[test]
 fn the_matrix_has_every_point() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -124,7 +130,7 @@ fn the_matrix_has_every_point() {
         let mut of_crate = Vec::new();
         failpoints_below(&crates.join(name).join("src"), &mut of_crate);
         for point in &of_crate {
-            // The one form: where, by crate and place, and on which side of it.
+            // A failpoint name must have the form `crate::location::before` or `crate::location::after`.
             let parts: Vec<&str> = point.split("::").collect();
             let formed = matches!(parts[..], [of, _, "before" | "after"] if of == name);
             assert!(formed, "{point} is not {name}::PLACE::before or ::after");
@@ -141,7 +147,8 @@ fn the_matrix_has_every_point() {
     }
 }
 
-/// The names in `fail_point!("…"` and `failpoint("…"`.
+/// Collects the failpoint names from the `fail_point!("…"` and `failpoint("…"` calls in the source files
+/// under `dir`.
 fn failpoints_below(dir: &Path, found: &mut Vec<String>) {
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -159,14 +166,15 @@ fn failpoints_below(dir: &Path, found: &mut Vec<String>) {
     }
 }
 
-/// The worlds there are, one of each size.
+/// The matrix runner, which keeps one test fixture per table size.
 #[derive(Default)]
 struct Matrix {
     worlds: Vec<World>,
 }
 
 impl Matrix {
-    /// The world of this size, its node the only one that runs: others would pass the points, too.
+    /// Returns the fixture for this table size. All other fixtures' nodes are stopped first, because they
+    /// would hit the same failpoints.
     async fn world(&mut self, size: Size) -> &mut World {
         for other in self.worlds.iter_mut().filter(|w| w.size != size) {
             other.close().await;
@@ -218,7 +226,7 @@ impl Matrix {
                     let text = panic_text(&*panic);
                     println!("{cell}: FAILED after {:?}: {text}", cell_began.elapsed());
                     failed.push(format!("{cell}: {text}"));
-                    // Whatever it left is not the next one's.
+                    // Discard the fixture so that leftovers from the failed cell cannot affect the next one.
                     let at = self.worlds.iter().position(|w| w.size == size);
                     let world = self.worlds.remove(at.expect("the cell's"));
                     abandon(world).await;
@@ -245,7 +253,7 @@ impl Matrix {
     }
 }
 
-/// Its node may hang: it has some time to stop.
+/// Stops the node of a failed cell, with a timeout because the node may hang.
 async fn abandon(mut world: World) {
     let closing = AssertUnwindSafe(world.close()).catch_unwind();
     if tokio::time::timeout(Duration::from_secs(30), closing)

@@ -1,5 +1,5 @@
-//! One cell: something happens at a passage of a point; the job ends all the same, in an index equal to its table or with
-//! nothing left of it.
+//! Runs one cell of the failpoint matrix: injects its action at a failpoint, and checks that the job still
+//! ends with either a consistent result or a complete cleanup.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -17,36 +17,39 @@ use crate::cell::{Action, Cell, Kind};
 use crate::common::Node;
 use crate::world::{World, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
 
-/// An error that passes comes so often.
+/// The number of times that a transient error is injected.
 const PASSING: u64 = 2;
-/// One for good comes more often than anybody tries within `FOR_GOOD`.
+/// The number of times that a persistent error is injected. It exceeds the number of retries possible within
+/// `FOR_GOOD`.
 const LASTING: u64 = 10_000;
 const FOR_GOOD: Duration = Duration::from_millis(1500);
 const DELAYS: u64 = 3;
-/// How long the point waits for the command that is given there. Some points are passed with the way to the store
-/// barred: then the command comes right behind.
+/// How long a failpoint blocks while its ADMIN command is issued. Some failpoints are hit while access to the
+/// store is blocked, and the command then takes effect right after the failpoint.
 const COMMAND_AT_POINT: Duration = Duration::from_millis(50);
-/// Writes must stop within this.
+/// The time within which a job must stop writing after a pause or cancel.
 const STOPS: Duration = Duration::from_secs(5);
-/// The environment of a process that is to die.
+/// The environment variables that pass the cell and the data directory to the child process, which aborts at
+/// the failpoint.
 const CHILD: &str = "ILMENITE_MATRIX_CHILD";
 const CHILD_DIRECTORY: &str = "ILMENITE_MATRIX_DIRECTORY";
 
-/// What became of a cell.
+/// The outcome of one cell.
 #[derive(Debug)]
 pub(crate) struct Report {
-    /// The passage was reached, and it happened.
+    /// Whether the chosen failpoint hit was reached and the action was injected.
     pub happened: bool,
     pub ended: &'static str,
-    /// From ADMIN PAUSE to paused, from ADMIN CANCEL to the job's end.
+    /// The time from ADMIN PAUSE until the job was paused, or from ADMIN CANCEL until the job ended.
     pub stopped_after: Option<Duration>,
 }
 
-/// How the job ended, as its client sees it.
+/// The outcome of the job, as seen by its client.
 struct Ended {
     result: Result<JobOutcome>,
     happened: bool,
-    /// ADMIN CANCEL was given, and taken. None: in another process, and it is not known.
+    /// Whether an ADMIN CANCEL was issued and accepted. `None` if this is unknown because the command ran in
+    /// another process.
     cancelled: Option<bool>,
     stopped_after: Option<Duration>,
 }
@@ -58,13 +61,15 @@ pub(crate) async fn run(world: &mut World, cell: &Cell) -> Report {
         _ => disturbed(world, cell).await,
     };
     if cell.action == Action::ErrorForGood && ended.happened && is_of_clean_up(cell.point) {
-        // Given up in the end: the scrubber of the next node removes what is left, and the sweeper.
+        // Cleanup eventually gives up. Restart the node, so that its scrubber and the sweeper remove the
+        // remaining objects.
         world.close().await;
         world.open().await;
         world.hurry_sweeps().await;
     }
     let node = world.node();
-    // The version that a job cancelled in its first state goes back by is not waited for.
+    // Reload the schema, because a job cancelled in its first state does not wait for nodes to load its
+    // rollback version.
     node.catalog.refresh().await.unwrap();
     node.check("t").await;
     check(world, cell, &ended);
@@ -82,7 +87,8 @@ pub(crate) async fn run(world: &mut World, cell: &Cell) -> Report {
     }
 }
 
-/// The result fits what was done, and the index fits the result.
+/// Checks that the job's result is plausible for the injected action, and that the table's state matches the
+/// result.
 fn check(world: &World, cell: &Cell, ended: &Ended) {
     let result = &ended.result;
     assert_eq!(world.is_altered(), result.is_ok(), "{result:?}");
@@ -112,14 +118,14 @@ fn check(world: &World, cell: &Cell, ended: &Ended) {
     }
 }
 
-/// Nothing but the build itself makes these requests: it cannot go through when they fail. (The others are made or tried
-/// again after it, too.)
+/// Returns whether a persistent failure at this failpoint must fail the job. Only the build itself ingests
+/// and issues PUT and GET requests. Other requests are also issued or retried after the build.
 fn is_fatal(point: &str) -> bool {
     let of_builds = [StorageOp::Put, StorageOp::Get];
     point.starts_with("embedded::ingest") || is_one_of(point, &of_builds)
 }
 
-/// What deletes a task's objects asks for this.
+/// Returns whether the failpoint belongs to a request that deleting a task's objects uses (LIST or DELETE).
 fn is_of_clean_up(point: &str) -> bool {
     is_one_of(point, &[StorageOp::List, StorageOp::Delete])
 }
@@ -129,10 +135,10 @@ fn is_one_of(point: &str, ops: &[StorageOp]) -> bool {
         .any(|op| [op.failpoint_before(), op.failpoint_after()].contains(&point))
 }
 
-/// A point that does something when it is passed.
+/// An armed failpoint, which returns errors or runs a callback when it is hit.
 struct Trap {
     point: &'static str,
-    /// Errors it was told to return.
+    /// The number of errors that the failpoint is configured to return, or 0 if it runs a callback.
     returns: u64,
     passed: Arc<AtomicU64>,
     at: u64,
@@ -150,7 +156,7 @@ impl Trap {
         }
     }
 
-    /// Calls `hit` with the number of the passage, from 1.
+    /// Arms the failpoint to call `hit` on every hit, with the 1-based number of the hit.
     fn calling(cell: &Cell, hit: impl Fn(u64) + Send + Sync + 'static) -> Trap {
         let passed = Arc::new(AtomicU64::new(0));
         let counted = passed.clone();
@@ -164,12 +170,12 @@ impl Trap {
         }
     }
 
-    /// Whether it called `hit` at its passage.
+    /// Returns whether the callback has run for the cell's chosen hit.
     fn is_called(&self) -> bool {
         self.returns == 0 && self.passed.load(Ordering::SeqCst) >= self.at
     }
 
-    /// Whether it did something.
+    /// Removes the failpoint and returns whether it was triggered.
     fn disarm(self) -> bool {
         let left = (0..self.at - 1 + self.returns)
             .filter(|_| returns_error(self.point))
@@ -199,7 +205,7 @@ async fn disturbed(world: &World, cell: &Cell) -> Ended {
         let id = match node.ddl.submit(asked).await {
             Ok(id) => id,
             Err(error) => {
-                // Refused: no job, now or later.
+                // A rejected submission must not have created a job.
                 assert_eq!(world.newest_job().await, world.last_job, "{error}");
                 return (Err(error), false);
             }
@@ -224,7 +230,8 @@ async fn disturbed(world: &World, cell: &Cell) -> Ended {
                     .map(|c| ended.saturating_duration_since(c.given));
             }
         }
-        // Some points are passed when the job is over.
+        // Keep the failpoint armed during cleanup, because some failpoints are hit only after the job has
+        // ended.
         match cell.action {
             Action::ErrorForGood => tokio::time::sleep_until(lifted).await,
             _ => node.assert_nothing_left(world.dir.path()).await,
@@ -245,14 +252,15 @@ async fn disturbed(world: &World, cell: &Cell) -> Ended {
     }
 }
 
-/// What became of a command that was given at the point.
+/// The outcome of an ADMIN command that was issued at the failpoint.
 struct Commanded {
     given: Instant,
     taken: bool,
     paused_after: Option<Duration>,
 }
 
-/// Sets the trap of the cell, and who gives the command once it is sprung and the job's id is known.
+/// Arms the cell's failpoint, and spawns a task that issues the ADMIN command once the failpoint has
+/// triggered and the job id is known.
 fn arm(
     node: &Node,
     cell: &Cell,
@@ -293,7 +301,7 @@ fn arm(
             _ => ddl.cancel(&[id]).await,
         };
         let _ = command_given.send(());
-        // Refused: too late for it, or not possible here.
+        // The command may be rejected because it came too late or the job's state does not allow it.
         let taken = results.iter().all(|(_, result)| result.is_ok());
         let paused_after = match cell.action {
             Action::Pause if taken => paused(&ddl, id, given, cell.scenario.kind).await,
@@ -308,14 +316,15 @@ fn arm(
     (Some(trap), command)
 }
 
-/// Waits until the job is paused, and resumes it. None: it ended instead.
+/// Waits until the job is paused, resumes it, and returns how long pausing took. Returns `None` if the job
+/// ended instead.
 async fn paused(ddl: &Ddl, id: JobId, given: Instant, kind: Kind) -> Option<Duration> {
     let stopped = loop {
         let job = ddl.job_details(id).await.unwrap().unwrap();
         if job.state == JobState::Paused {
             break given.elapsed();
         }
-        // It was failing already, or is cancelled, too.
+        // The job was already failing, or has also been cancelled.
         if job.state.is_finished() {
             return None;
         }
@@ -339,7 +348,7 @@ async fn paused(ddl: &Ddl, id: JobId, given: Instant, kind: Kind) -> Option<Dura
     Some(stopped)
 }
 
-/// In a process of its own, which ends at the point; then this one goes on from there.
+/// Runs the job in a child process that aborts at the failpoint, and then recovers the job in this process.
 async fn kill(world: &mut World, cell: &Cell) -> Ended {
     world.close().await;
     let mut command = Command::new(std::env::current_exe().unwrap());
@@ -365,7 +374,7 @@ async fn kill(world: &mut World, cell: &Cell) -> Ended {
     let result = if id > world.last_job {
         outcome(world.node(), id, cell.scenario.kind).await
     } else {
-        // It was not submitted when the process died. Whoever asked for it asks again.
+        // The process crashed before the job was submitted, so submit it again as a client would.
         undisturbed(world.node(), world.dir.path(), cell.scenario).await
     };
     Ended {
@@ -376,7 +385,7 @@ async fn kill(world: &mut World, cell: &Cell) -> Ended {
     }
 }
 
-/// What `kill` starts; nothing in any other process.
+/// The body of the child process that `kill` starts. Does nothing in any other process.
 pub(crate) async fn die() {
     let Ok(name) = std::env::var(CHILD) else {
         return;
@@ -395,7 +404,7 @@ async fn run_until_killed(directory: &Path, cell: &Cell) {
         }
     });
     drop(undisturbed(&node, directory, cell.scenario).await);
-    // Not passed so often this time.
+    // The failpoint was hit fewer times in this run, so the process did not abort.
     trap.disarm();
     node.stop().await;
 }

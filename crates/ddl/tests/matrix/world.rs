@@ -1,4 +1,5 @@
-//! A table of one size on a node of its own, and what is done to it in every cell.
+//! The fixture of the failpoint matrix: a node with a table of a given size, and the schema changes and DML
+//! that each cell runs on it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,30 +20,33 @@ use tokio::task::JoinHandle;
 use crate::cell::{Counts, Kind, Scenario, Size, points};
 use crate::common::*;
 
-/// Rows that DML changes; those before stay as they are.
+/// The ids of the rows that concurrent DML changes. Rows with lower ids are never modified.
 const CHANGED: std::ops::Range<i64> = 10..60;
 
-/// Of the column `b`.
+/// The declared length of the column `b`.
 const WIDTH: i32 = 700;
 
-/// Rows that tell where a finished task may yet leave objects.
+/// The key prefix of the sweep records, which list the locations where a finished task may still leave
+/// objects.
 const SWEEPS: &[u8] = b"i/ddl/sweep/";
 
-/// Rows of tables that can come back.
+/// The key prefix of the records of dropped tables that can be recovered.
 const DROPPED: &[u8] = b"i/ddl/dropped/";
 
-/// Of the table `r`.
+/// The number of rows in the table `r`.
 const KEPT_ROWS: usize = 20;
 
 pub(crate) struct World {
     pub dir: TempDir,
     pub size: Size,
     node: Option<Node>,
-    /// The last job there was before the cell.
+    /// The id of the last job before the current cell.
     pub last_job: JobId,
-    /// The table `r`, where the cell is about it, and what is done to it.
+    /// The id of the table `r` and the operation on it, if the current cell drops, truncates or restores that
+    /// table.
     whole: Option<(TableId, Kind)>,
-    /// The cell's job is to take an index from `t`, where others add something.
+    /// Whether the current cell's job removes an index from `t`. The jobs of other cells add something to
+    /// `t`.
     withdraws: bool,
 }
 
@@ -68,7 +72,7 @@ impl World {
         self.node.as_ref().expect("the node runs")
     }
 
-    /// Lets go of the directory.
+    /// Stops the node, which releases the data directory.
     pub(crate) async fn close(&mut self) {
         if let Some(node) = self.node.take() {
             node.stop().await;
@@ -85,7 +89,7 @@ impl World {
         newest_job(self.node()).await
     }
 
-    /// What has to be there before the cell's job.
+    /// Creates the tables and runs the jobs that the cell's job depends on.
     pub(crate) async fn prepare(&mut self, kind: Kind) {
         let node = self.node.as_ref().expect("the node runs");
         if kind == Kind::Restored {
@@ -112,7 +116,8 @@ impl World {
         self.last_job = self.newest_job().await;
     }
 
-    /// However the job has ended, `r` is either there or can come back, once and with all that it had. Then it goes for good.
+    /// Checks that, however the job ended, the table `r` either exists or can be recovered exactly once with
+    /// all of its rows. Then drops the table permanently.
     async fn clear_whole(&self, id: TableId, kind: Kind) {
         let node = self.node();
         let is_there = self.is_there(id, kind);
@@ -140,7 +145,7 @@ impl World {
                 .unwrap();
             node.run(drop_database()).await.unwrap();
         }
-        // What was put down for deletion by mistake is deleted by now.
+        // Wait for pending range deletions, so that data wrongly scheduled for deletion is detected below.
         node.assert_nothing_left(self.dir.path()).await;
         assert_eq!((node.table("r").id, node.rows("r").await.len()), (id, KEPT_ROWS));
         node.check("r").await;
@@ -153,7 +158,7 @@ impl World {
         view.table(schema, "r").is_some_and(|table| table.id == id)
     }
 
-    /// How often each point is passed when nothing happens there, until nothing is left of the job.
+    /// Runs a scenario undisturbed, including its cleanup, and counts how often each failpoint is hit.
     pub(crate) async fn count(&mut self, kind: Kind) -> Counts {
         self.prepare(kind).await;
         let counters: Vec<_> = points()
@@ -181,7 +186,7 @@ impl World {
         }
         match (kind, &ran) {
             (Kind::Duplicate, Err(error)) if error.code() == 1062 => {}
-            // Ok: it was too late.
+            // `Ok` means that the cancel came too late.
             (Kind::Cancelled, Ok(_) | Err(DdlError::JobCancelled)) => {}
             (Kind::Duplicate, Ok(_)) | (_, Err(_)) => panic!("{kind:?}: {ran:?}"),
             _ => {}
@@ -193,7 +198,7 @@ impl World {
             .collect()
     }
 
-    /// As it was before a cell.
+    /// Restores the fixture to its state before the cell.
     pub(crate) async fn clear(&mut self) {
         if let Some((id, kind)) = self.whole.take() {
             self.clear_whole(id, kind).await;
@@ -231,7 +236,8 @@ impl World {
         if !actions.is_empty() {
             node.alter("t", actions).await.unwrap();
         }
-        // Where a task's objects were is looked at for a day: not here, where that would count as a passage.
+        // Delete the sweep records. The sweeper would otherwise check a task's object locations for a day,
+        // and its requests would count as failpoint hits.
         let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)
             .await
             .unwrap();
@@ -243,7 +249,7 @@ impl World {
         self.last_job = self.newest_job().await;
     }
 
-    /// Has the sweeper look now where objects may turn up late, instead of some seconds later.
+    /// Makes the sweeper check for leftover objects immediately instead of several seconds later.
     pub(crate) async fn hurry_sweeps(&self) {
         let node = self.node();
         let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)
@@ -257,7 +263,7 @@ impl World {
         txn.commit(CommitOptions::default()).await.unwrap();
     }
 
-    /// Has a job gone through?
+    /// Returns whether the cell's schema change has taken effect.
     pub(crate) fn is_altered(&self) -> bool {
         if let Some((id, kind)) = self.whole {
             return self.is_there(id, kind) == kind.brings_table_back();
@@ -271,7 +277,7 @@ impl World {
     }
 }
 
-/// `id INT PRIMARY KEY, a INT, b VARCHAR`
+/// Creates and fills the table `t` with the columns `id INT PRIMARY KEY, a INT, b VARCHAR`.
 async fn fill(node: &Node, size: Size) {
     let columns = vec![int("id"), int("a"), varchar("b", WIDTH)];
     node.create(create("t", columns, vec![primary(&["id"])])).await;
@@ -282,11 +288,12 @@ async fn fill(node: &Node, size: Size) {
     };
     let mut rng = StdRng::seed_from_u64(1);
     let mut text = |id: i64| -> String {
-        // What is random does not compress, and an object has several parts.
+        // Random text does not compress well, so each object is large enough for a multipart upload.
         let letters = (0..len).map(|_| rng.random_range(b'!'..b'~') as char);
         format!("{id}{}", letters.collect::<String>())
     };
-    // Far from each other: in runs of their own, if there are several.
+    // The two rows with the duplicate value are far apart, so that they land in different runs if there are
+    // several.
     let twice = text(3);
     let mut rows = Vec::new();
     for id in 0..count {
@@ -339,7 +346,7 @@ async fn newest_job(node: &Node) -> JobId {
     jobs.iter().map(|job| job.job_id).max().unwrap_or(0)
 }
 
-/// What takes `r` to where the cell's job brings it back from.
+/// Returns the statements that drop, truncate or rename the table `r`, so that the cell's job can restore it.
 fn way_there(kind: Kind) -> Vec<DdlStatement> {
     let aside = rename(name("r"), name("s"));
     match kind {
@@ -365,7 +372,8 @@ fn way_there(kind: Kind) -> Vec<DdlStatement> {
     }
 }
 
-/// `prepared`: the last job before the cell's.
+/// Returns the statement that restores the table or undoes the prepared change. `prepared` is the id of the
+/// last job before the cell's job.
 async fn way_back(node: &Node, kind: Kind, prepared: JobId) -> DdlStatement {
     let recover = |table: &str, to: Option<TableName>| DdlStatement::RecoverTable {
         table: Some(name(table)),
@@ -384,7 +392,8 @@ async fn way_back(node: &Node, kind: Kind, prepared: JobId) -> DdlStatement {
     }
 }
 
-/// The cell's statement. A unique index has a key that no two rows share, by their ids.
+/// Builds the job request for a scenario. Unique indexes that are expected to succeed include the `id`
+/// column, so they have no duplicates.
 pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -> JobRequest {
     let of_whole = |statement| JobRequest {
         query: String::new(),
@@ -422,7 +431,7 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         postpones: scenario.kind == Kind::Postponed,
         ..Default::default()
     };
-    // Otherwise in the node's own directory.
+    // The other scenarios use the node's local scratch directory.
     if scenario.size == Size::Large || scenario.kind == Kind::Unique {
         let bucket = directory.join("bucket");
         std::fs::create_dir_all(&bucket).unwrap();
@@ -436,7 +445,7 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
     }
 }
 
-/// `FOREIGN KEY (id) REFERENCES t (id)`
+/// Builds `FOREIGN KEY (id) REFERENCES t (id)`.
 fn referring() -> ForeignKeySpec {
     ForeignKeySpec {
         name: None,
@@ -451,7 +460,7 @@ fn referring() -> ForeignKeySpec {
     }
 }
 
-/// `ADD s INT AS (a + 1) STORED, ADD CONSTRAINT c CHECK (s > 0)`
+/// Builds the actions for `ADD s INT AS (a + 1) STORED, ADD CONSTRAINT c CHECK (s > 0)`.
 fn computed() -> Vec<AlterAction> {
     let mut column = int("s");
     column.generated.expression = "a + 1".into();
@@ -474,7 +483,7 @@ fn computed() -> Vec<AlterAction> {
     vec![column, AlterAction::AddCheck(check)]
 }
 
-/// The whole of a cell in which nothing happens.
+/// Runs a scenario's job and its cleanup under concurrent DML, without injecting any action.
 pub(crate) async fn undisturbed(
     node: &Node,
     directory: &Path,
@@ -498,7 +507,8 @@ pub(crate) async fn undisturbed(
     }
 }
 
-/// Waits for the job. One that is postponed gets ADMIN COMPLETE once its client is let go, until that is taken or there is no need.
+/// Waits for the job's result. For a postponed job, issues ADMIN COMPLETE after the client's wait returns,
+/// and repeats this until the job has finished.
 pub(crate) async fn outcome(
     node: &Node,
     id: JobId,
@@ -521,10 +531,11 @@ pub(crate) async fn outcome(
     node.wait(id).await
 }
 
-/// ADMIN CANCEL in the middle of reading the table, if it is that kind. Tells whether it was taken.
+/// For the `Cancelled` scenario, issues ADMIN CANCEL while the table is being scanned. The returned task
+/// yields whether the cancel was accepted.
 pub(crate) fn cancel_if_asked(node: &Node, id: JobId, scenario: Scenario) -> JoinHandle<bool> {
     let ddl = node.ddl.clone();
-    // Some objects are there by then, and some are being written.
+    // After this delay, some objects have been written and others are being uploaded.
     let middle = Duration::from_millis(if scenario.size == Size::Large { 120 } else { 0 });
     tokio::spawn(async move {
         if scenario.kind != Kind::Cancelled {
@@ -541,7 +552,8 @@ pub(crate) fn cancel_if_asked(node: &Node, id: JobId, scenario: Scenario) -> Joi
     })
 }
 
-/// DML on a few rows, for as long as it is polled: what it fails with is the cell's doing.
+/// Runs DML on a few rows for as long as the future is polled. Errors are ignored, because the cell's
+/// injected faults cause them.
 pub(crate) async fn write_meanwhile(node: &Node, size: Size) -> std::convert::Infallible {
     if size == Size::Empty {
         return std::future::pending().await;

@@ -1,4 +1,5 @@
-//! Whole rows with all their entries, for a table that is filled anew.
+//! Copies whole rows, with all their index entries, into the destination table of an import or
+//! repartitioning.
 
 use ilmenite_base::background;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
@@ -15,14 +16,16 @@ use crate::error::DdlError;
 pub(super) struct Copying<'a> {
     copier: Copier,
     pub in_order: Option<InOrder<'a>>,
-    /// The rows stay where they are: only their keys are of interest.
+    /// Whether the rows already exist in the destination table, so that only their unique keys are needed,
+    /// for conflict detection.
     pub rows_stay: bool,
-    /// Of the subtask, and how many rows it has taken.
+    /// The subtask's ordinal and the number of rows processed so far. Together they give a row's position in
+    /// the input.
     ordinal: u32,
     taken: u64,
-    /// Of one row.
+    /// A buffer for the key-value pairs generated from one row.
     pairs: KvBatch,
-    /// Of a batch, as they will be.
+    /// A buffer for one batch of rows, encoded for the destination table.
     rows: KvBatch,
     key: Vec<u8>,
 }
@@ -41,7 +44,8 @@ impl Copying<'_> {
         }
     }
 
-    /// Takes rows under their records' keys. `sorters`: one for all; or one for unique keys and one for rows as they are read.
+    /// Processes a batch of rows, keyed by record key. `sorters` is either a single sorter for all pairs or,
+    /// during conflict resolution, one sorter for unique keys and one for rows in input order.
     pub(super) async fn take(&mut self, rows: &KvBatch, sorters: &mut [RunSorter]) -> Result<(), TaskError> {
         match sorters {
             [sorter] => self.copy(rows, sorter).await,
@@ -50,7 +54,7 @@ impl Copying<'_> {
         }
     }
 
-    /// Into `pairs`.
+    /// Generates the destination key-value pairs of one row into `pairs`.
     fn make(&mut self, key: &[u8], row: &[u8]) -> crate::Result<()> {
         let (from, handle) = (
             decode_table_id(key).unwrap_or_default(),

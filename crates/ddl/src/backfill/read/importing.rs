@@ -1,4 +1,5 @@
-//! Where an import has its rows from: the table, files, or what an earlier step has kept of these.
+//! Reads the rows of an import from their source: the existing table, the import files, or the runs saved by
+//! the read-keys step.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,7 +16,8 @@ use crate::import::{ImportInto, Remarks, TakeRows};
 use crate::validate::Look;
 
 impl ReadPass<'_> {
-    /// `output` counts the rows that the table did not have before. `budget_bytes`: for reading.
+    /// Reads and sorts the subtask's rows. `output.rows` counts only rows that are new to the table.
+    /// `budget_bytes` is the memory available for reading.
     pub(super) async fn read_for_import(
         &mut self,
         import: &ImportInto,
@@ -56,7 +58,8 @@ impl ReadPass<'_> {
         Ok(())
     }
 
-    /// About so many bytes are to come.
+    /// Starts direct ingestion of ordered rows if it is allowed and worthwhile for an input of approximately
+    /// `bytes` bytes.
     async fn expect(&mut self, bytes: u64) -> Result<(), TaskError> {
         if let Some(copying) = &mut self.copying {
             copying.in_order = InOrder::begin(self.of.engine, self.of.context, self.of.meta, bytes).await?;
@@ -85,7 +88,7 @@ impl ReadPass<'_> {
         let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
         self.expect(all_bytes).await?;
         let maker = engine.row_maker()?;
-        // No row of the table comes before these.
+        // Start at the beginning of the table's record range, so that no row key sorts before the start.
         let start = Bytes::from(record_range(meta.table.id).0);
         let mut importing = Importing {
             look: Look::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,
@@ -109,15 +112,16 @@ impl ReadPass<'_> {
     }
 }
 
-/// Sorts the rows of files as they are made.
+/// A sink that validates and sorts rows as they are parsed from import files.
 struct Importing<'p, 'a> {
     pass: &'p mut ReadPass<'a>,
     look: Option<Look<'a>>,
     progress: &'p mut Progress,
-    /// Of all parts, and where among them the one lies that is read now.
+    /// The total size of the subtask's file parts, and the byte range of the current part within that total.
     all_bytes: u64,
     bytes: std::ops::Range<u64>,
-    /// Why the last rows were not taken, whole.
+    /// The original error that rejected the last batch. It is saved here because `take` can only return a
+    /// `DdlError`.
     failure: Option<TaskError>,
 }
 

@@ -1,11 +1,12 @@
-//! What has been pushed to this node, by task and range.
+//! Buffers the shuffled index entries that were pushed to this node, with one inbox per task and key range.
 //!
 //! ```text
 //! message := parcel, label (JSON), its length (u32, little-endian)
 //! ```
 //!
-//! Inboxes hold memory of the budget from one subtask to another, and so could wait for a slot whose subtask waits for them. They never
-//! wait for memory themselves, and are given up as soon as nothing else is in the way of one who does.
+//! Inboxes hold budgeted memory between subtasks. This could deadlock: an inbox waits for a free slot while
+//! the subtask in that slot waits for the inbox's memory. Inboxes therefore never wait for memory, and they
+//! are discarded as soon as they alone block a request for memory.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,19 +19,20 @@ use tokio::sync::Notify;
 
 use crate::backfill::meta::INGEST_STEP;
 
-/// Between two looks at whether what is kept is still of use, or in the way; and the most that the store is waited for.
+/// The interval between checks for inboxes that are obsolete or that block a request for memory. It is also
+/// the timeout for listing tasks in the store.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Says of a parcel where it belongs.
+/// The metadata sent with a shuffle batch, which identifies the batch's destination and sender.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Label {
     pub node_id: String,
     pub task_id: TaskId,
     pub range: usize,
-    /// Of the subtask that sends it.
+    /// The ordinal and attempt number of the sending subtask.
     pub ordinal: u32,
     pub attempt: u32,
-    /// So many that attempt has sent to the range before.
+    /// The sequence number: how many batches this attempt has already sent to the range.
     pub number: usize,
 }
 
@@ -52,14 +54,14 @@ impl Label {
     }
 }
 
-/// What the latest attempt at a subtask has sent to a range.
+/// The batches that the latest attempt of one subtask has sent to a range.
 #[derive(Default)]
 struct Sent {
     attempt: u32,
     parcels: Vec<(Parcel, MemoryGrant)>,
 }
 
-/// All entries of a range, with their memory.
+/// The sorted entries of a range, with the memory reserved for them.
 pub(super) struct Sorted {
     pub entries: SortedEntries,
     pub duplicates: Duplicates,
@@ -72,11 +74,11 @@ pub(super) enum Taken {
 }
 
 enum Inbox {
-    /// By the senders' ordinals.
+    /// The inbox accepts batches, which are grouped by the ordinal of the sending subtask.
     Open(BTreeMap<u32, Sent>),
-    /// Left by an attempt that did not come to its end.
+    /// The entries are already sorted. An ingest attempt that failed left them for the next attempt.
     Sorted(Box<Sorted>),
-    /// Taken, or lost: it takes nothing any more.
+    /// The entries were consumed or discarded, and the inbox rejects further batches.
     Closed,
 }
 
@@ -112,7 +114,8 @@ impl Inboxes {
         self.all.lock().values().map(Inbox::held_bytes).sum()
     }
 
-    /// Of another node, to the one with `node_id`. `Err`: why it is not kept.
+    /// Buffers a message from another node. `node_id` is this node's id. An error gives the reason why the
+    /// message was rejected.
     pub(crate) fn receive(&self, node_id: &str, message: Vec<u8>) -> Result<(), String> {
         let (label, parcel) = Label::take_off(message).ok_or("it is damaged")?;
         if label.node_id != node_id {
@@ -138,7 +141,8 @@ impl Inboxes {
         if label.attempt > sent.attempt {
             (sent.attempt, sent.parcels) = (label.attempt, Vec::new());
         }
-        // So no entry is there twice, and who has as many as were pushed has all.
+        // Accept batches only in sequence. No entry can then be buffered twice, so an inbox is complete if
+        // its entry count equals the number pushed.
         if (label.attempt, label.number) != (sent.attempt, sent.parcels.len()) {
             return Err("it is not the next one".into());
         }
@@ -146,7 +150,8 @@ impl Inboxes {
         Ok(())
     }
 
-    /// `None`: it does not have so many.
+    /// Takes a range's entries and closes its inbox. Returns `None` if the inbox does not hold exactly
+    /// `entries` entries.
     pub(super) fn take(&self, task_id: TaskId, range: usize, entries: u64) -> Option<Taken> {
         let inbox = self.all.lock().insert((task_id, range), Inbox::Closed);
         self.filled.notify_one();
@@ -161,20 +166,22 @@ impl Inboxes {
         }
     }
 
-    /// For the next attempt.
+    /// Returns sorted entries to their inbox so that the next ingest attempt can use them.
     pub(super) fn put_back(&self, task_id: TaskId, range: usize, sorted: Box<Sorted>) {
         self.all.lock().insert((task_id, range), Inbox::Sorted(sorted));
         self.filled.notify_one();
     }
 
-    /// Looks after them, for ever.
+    /// Runs the maintenance loop, which drops the inboxes of tasks that no longer need them and frees memory
+    /// for waiting subtasks. Never returns.
     pub(crate) async fn keep(&self, tasks: &Tasks) {
         loop {
             if self.all.lock().is_empty() {
                 self.filled.notified().await;
             }
             tokio::time::sleep(LOOK).await;
-            // Of these the rows are there, or were.
+            // Collect the ids before listing tasks. These tasks were already stored, so any of them missing
+            // from the list has been deleted.
             let known: Vec<TaskId> = self.all.lock().keys().map(|(id, _)| *id).collect();
             let listed = tokio::time::timeout(LOOK, tasks.list()).await;
             let listed = listed.ok().and_then(Result::ok);
@@ -192,7 +199,8 @@ impl Inboxes {
         }
     }
 
-    /// To who waits for memory: those of paused tasks at once, others when nothing else is held.
+    /// Discards inboxes while a subtask is waiting for memory. Inboxes of paused tasks are discarded
+    /// immediately, and other inboxes only if inboxes hold all of the reserved memory.
     fn give_way(&self, paused: &[TaskId]) {
         let mut all = self.all.lock();
         loop {
@@ -220,7 +228,7 @@ mod tests {
 
     use super::*;
 
-    /// With one entry, which takes 101 bytes.
+    /// Builds a message with one entry, which uses 101 bytes of the memory budget.
     fn message(range: usize, attempt: u32, number: usize) -> Vec<u8> {
         let mut parcel = Parcel::default();
         parcel.push(b"key", &[0; 69]);

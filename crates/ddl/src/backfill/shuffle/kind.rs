@@ -1,5 +1,5 @@
-//! The task `shuffle-and-backfill`: the steps of `backfill`, of which merge-sort never has anything to do, and the same three once more
-//! for the ranges that were lost.
+//! Implements the `shuffle-and-backfill` task. It has the three steps of `backfill`, of which merge-sort is
+//! always empty, followed by the same three steps for rebuilding lost ranges.
 
 use async_trait::async_trait;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
@@ -25,15 +25,15 @@ const STEPS: [&str; 6] = {
 };
 pub(crate) const READ_LOST_STEP: usize = INGEST_STEP + 1;
 
-/// With the kind that builds through runs.
+/// The shuffle task kind. It wraps the run-based task kind, to which it delegates the steps that both share.
 pub(crate) struct ShuffleKind(pub BackfillKind);
 
-/// Of a subtask of write&ingest.
+/// The input of a write&ingest subtask of a shuffle.
 #[derive(Serialize, Deserialize)]
 struct RangeMeta {
     range: usize,
     node_id: String,
-    /// As many were pushed.
+    /// The number of entries that were pushed to the range.
     entries: u64,
 }
 
@@ -96,7 +96,7 @@ impl TaskKind for ShuffleKind {
 }
 
 impl ShuffleKind {
-    /// Of a task of this kind.
+    /// Returns whether a shuffle task has reached the steps that may write sorted runs to object storage.
     pub(crate) fn has_runs(task: &Task) -> bool {
         task.step >= Some(READ_LOST_STEP)
     }
@@ -121,7 +121,8 @@ fn plan_ranges(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// The table in the same parts as before.
+/// Plans a second scan for the lost ranges, with the same table ranges as read-index. Plans no subtasks if
+/// nothing was lost.
 fn plan_lost(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let ingests: Vec<IngestOutput> = outputs(input.earlier.get(INGEST_STEP))?;
     let lost: Vec<usize> = ingests.iter().filter_map(|ingest| ingest.lost).collect();
@@ -136,7 +137,8 @@ fn plan_lost(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// Takes no memory but that of the inbox, beside a few batches: it is how that memory comes free.
+/// Sorts and ingests one shuffle range from its inbox. This reserves no further memory and uses only a few
+/// batches beyond the inbox. It must not wait for memory, because this step releases the inbox's memory.
 async fn ingest_range(
     engine: &Backfill,
     context: &SubtaskContext,

@@ -1,4 +1,5 @@
-//! Whether a build is shuffled, and which node gets which keys: a pure function of a sample and of the nodes.
+//! Decides whether a build can use an in-memory shuffle, and assigns key ranges to nodes. The layout is a
+//! pure function of a sample and of the nodes' resources.
 
 use bytes::Bytes;
 use ilmenite_catalog::IndexId;
@@ -7,26 +8,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::backfill::sizing::{SCAN_BYTES, outbox_bytes};
 
-/// Of what a range takes while it is sorted, which nothing interrupts: a few seconds' work.
+/// The maximum memory of one range, in bytes. Sorting a range cannot be interrupted, and this size takes a
+/// few seconds.
 const MAX_RANGE_BYTES: u64 = 512 << 20;
-/// Each reader has a parcel for each, and counts them in its output.
+/// The maximum number of ranges. Each reader buffers one batch per range and stores one entry count per range
+/// in its output.
 const MAX_RANGES: usize = 1024;
-/// Of what is left of a node's budget beside its readers, one part in so many is planned for its inboxes. The others are for other builds,
-/// and for what the sample did not show.
+/// Inboxes are planned to use at most `1 / BUDGET_PARTS` of the budget that a node has left after its
+/// readers. The rest is headroom for other builds and for sampling error.
 const BUDGET_PARTS: u64 = 2;
 
-/// A node that could sort ranges.
+/// A node that is available to sort shuffle ranges.
 #[derive(Debug, Clone)]
 pub(crate) struct Sorter {
     pub owner: Owner,
-    /// Subtasks at once.
+    /// The number of subtasks that the node runs concurrently.
     pub threads: u32,
     pub budget_bytes: u64,
-    /// Of that, what its inboxes have already.
+    /// The part of `budget_bytes` that the node's inboxes already hold.
     pub held_bytes: u64,
 }
 
-/// What is expected of an index. Keys are without its prefix, as they are sorted.
+/// The estimated size of an index and a sample of its keys. The keys have no index prefix, as during sorting.
 pub(crate) struct SampledIndex<'a> {
     pub id: IndexId,
     pub entries: u64,
@@ -43,28 +46,30 @@ pub(crate) struct Owner {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ShuffledRange {
     pub index_id: IndexId,
-    /// Empty for the first of an index. It ends where the next begins.
+    /// The range's first key, which is empty for the first range of an index. A range ends where the next
+    /// range starts.
     pub start: Bytes,
-    /// Which of the owners.
+    /// The position of the range's owner in `Layout::owners`.
     pub owner: usize,
 }
 
-/// Ranges go by their places in it.
+/// The assignment of key ranges to nodes for a shuffle. A range is identified by its position in `ranges`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Layout {
     pub owners: Vec<Owner>,
-    /// By index, and then by key.
+    /// The ranges, grouped by index and sorted by key within each index.
     pub ranges: Vec<ShuffledRange>,
 }
 
 impl Layout {
-    /// For a table that is read in so many parts. `Err`: why it is sorted through runs.
+    /// Computes the layout for a table that is read by `parts` subtasks. An error gives the reason why the
+    /// build must use sorted runs instead.
     pub(crate) fn new(
         indexes: Vec<SampledIndex<'_>>,
         sorters: &[Sorter],
         parts: u64,
     ) -> Result<Layout, String> {
-        // One thread of each node after the other: few ranges are spread, too.
+        // Interleave the nodes' threads, so that even a small number of ranges is spread over the nodes.
         let rounds = 0..sorters.iter().map(|sorter| sorter.threads).max().unwrap_or(0);
         let of_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
         let threads: Vec<usize> = rounds.flat_map(of_round).collect();
@@ -112,7 +117,7 @@ impl Layout {
         &self.owners[self.ranges[range].owner]
     }
 
-    /// The places of an index's ranges.
+    /// Returns the positions of an index's ranges in `ranges`.
     pub(crate) fn of_index(&self, id: IndexId) -> std::ops::Range<usize> {
         let first = self
             .ranges
@@ -125,14 +130,14 @@ impl Layout {
         first..first + of_it.count()
     }
 
-    /// Which of these, of one index, has the key.
+    /// Returns the position of the range that contains `key`, among the ranges of one index.
     #[inline]
     pub(crate) fn find(&self, of_index: &std::ops::Range<usize>, key: &[u8]) -> usize {
         let others = &self.ranges[of_index.start + 1..of_index.end];
         of_index.start + others.partition_point(|range| range.start[..] <= *key)
     }
 
-    /// For people.
+    /// Returns a human-readable summary of the layout.
     pub(crate) fn describe(&self) -> String {
         let owns = |at: &usize| self.ranges.iter().any(|range| range.owner == *at);
         match ((0..self.owners.len()).filter(owns).count(), self.ranges.len()) {

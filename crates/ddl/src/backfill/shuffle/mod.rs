@@ -1,13 +1,16 @@
-//! Building indexes that fit in the nodes' memory: no runs, no merging, no object storage.
+//! Builds indexes that fit in the nodes' combined memory by shuffling entries between nodes, without sorted
+//! runs, merging or object storage.
 //!
-//! A sample of the rows cuts each index into ranges, and each range has an owner (`layout`). In read-index entries are pushed to the
-//! owners of their ranges as they are made (`outbox`), who keep them (`inbox`). In write&ingest each owner sorts and ingests its ranges
-//! (`kind`).
+//! A sample of the rows is used to split each index into key ranges, and each range is assigned to an owner
+//! node (`layout`). During read-index, entries are pushed to the owners of their ranges as they are generated
+//! (`outbox`), and the owners buffer them (`inbox`). During write&ingest, each owner sorts and ingests its
+//! ranges (`kind`).
 //!
-//! Nothing rests on an inbox. What was pushed to each range is counted in the store, and a range whose inbox does not have as much is
-//! *lost*: its owner died or could not be reached, the sample was wrong, or others needed the memory. That is no error. The task
-//! has three more steps, which have nothing to do otherwise: they read the table once more, at the same snapshot, and build the lost
-//! ranges through runs.
+//! Correctness does not depend on the in-memory buffers. The number of entries pushed to each range is
+//! recorded in the store, and a range whose inbox has fewer entries is *lost*. That happens if the owner
+//! crashed or was unreachable, if the sample was unrepresentative, or if other work needed the memory. A lost
+//! range is not an error. The task has three more steps, normally empty, that scan the table again at the
+//! same snapshot and build the lost ranges through sorted runs.
 
 mod inbox;
 mod kind;
@@ -21,10 +24,11 @@ pub(crate) use kind::{LOST_STEPS, READ_LOST_STEP, ShuffleKind};
 pub(crate) use layout::{Layout, Owner, SampledIndex, Sorter};
 pub(super) use outbox::Outbox;
 
-/// How entries reach another node.
+/// The transport that delivers shuffled index entries to another node.
 #[async_trait]
 pub trait ShuffleTransport: Send + Sync + 'static {
-    /// Has the node at `status_address` call `Ddl::receive(message)`, and gives its answer. Errors are for the log. The message has
-    /// values of rows: nobody else must read or change it.
+    /// Makes the node at `status_address` call `Ddl::receive(message)` and returns the result. Errors are
+    /// only logged. The message contains row data, so the transport must protect it against eavesdropping and
+    /// tampering.
     async fn push(&self, status_address: &str, message: Vec<u8>) -> Result<(), String>;
 }

@@ -1,4 +1,5 @@
-//! What a subtask of read-index pushes: a parcel for each range, sent when it is full.
+//! Sends the entries of a read-index subtask to the nodes of a shuffle. The outbox fills one batch per key
+//! range and sends each batch when it is full.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use crate::backfill::Backfill;
 use crate::backfill::meta::cancelled;
 use crate::backfill::sizing::{PARCEL_SPARE_BYTES, PARCELS_IN_FLIGHT, parcel_bytes};
 
-/// A node that takes longer for a parcel gets no more.
+/// The timeout for sending one batch. After a timeout, the subtask sends nothing more to that node.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Of one range.
+/// The current batch and the send state of one key range.
 #[derive(Default)]
 struct Filling {
     parcel: Parcel,
@@ -32,7 +33,7 @@ pub(crate) struct Outbox<'a> {
     engine: &'a Backfill,
     context: &'a SubtaskContext,
     layout: &'a Layout,
-    /// Of each index its ranges, and all its entries.
+    /// For each index, the positions of its ranges and the digest of all its entries.
     indexes: Vec<(Range<usize>, EntryDigest)>,
     ranges: Vec<Filling>,
     parcel_bytes: usize,
@@ -66,7 +67,9 @@ impl<'a> Outbox<'a> {
         }
     }
 
-    /// An entry of the index at `at` among the ids. `Some`: it is not taken yet, and goes to `send_and_push` with that range.
+    /// Adds an entry of the index at position `at` in the outbox's index ids. Returns `Some(range)` if the
+    /// entry was counted but not buffered, in which case the caller must pass it to `send_and_push` with that
+    /// range.
     #[inline]
     pub(crate) fn push(&mut self, at: usize, key: &[u8], value: &[u8]) -> Option<usize> {
         let (of_index, digest) = &mut self.indexes[at];
@@ -94,7 +97,8 @@ impl<'a> Outbox<'a> {
         Ok(())
     }
 
-    /// Sends the rest. Of each index all entries, and of each range their number, whether they have arrived or not.
+    /// Sends the remaining batches. Returns the digest of each index and the entry count of each range,
+    /// including entries that were not delivered.
     pub(crate) async fn finish(mut self) -> Result<(Vec<EntryDigest>, Vec<u64>), TaskError> {
         for range in 0..self.ranges.len() {
             self.send(range).await?;
@@ -110,7 +114,7 @@ impl<'a> Outbox<'a> {
     }
 
     async fn send(&mut self, range: usize) -> Result<(), TaskError> {
-        // Those of one range arrive in their order.
+        // Allow only one batch per range in flight, so that a range's batches arrive in order.
         while self.ranges[range].is_in_flight || self.in_flight.len() >= PARCELS_IN_FLIGHT {
             self.wait_for_one().await?;
         }
