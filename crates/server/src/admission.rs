@@ -1,5 +1,5 @@
-//! Who may come in. Clients that have not proved who they are and those that have are counted apart: the former may be
-//! anyone, and cannot keep the latter out.
+//! Connection limits. Unauthenticated and authenticated connections are counted separately, so that a flood
+//! of unauthenticated connections cannot lock out legitimate clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,10 +9,12 @@ use ilmenite_base::descriptors;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// So many handshakes at once. One takes milliseconds: when there are more, the oldest are not going to end. All clients of
-/// a large application that come back at once must have room.
+/// The maximum number of concurrent handshakes. A handshake takes milliseconds, so beyond this number the
+/// oldest ones are assumed to be stalled. The limit must be high enough for all clients of a large
+/// application to reconnect simultaneously.
 const HALF_OPEN_MAX: usize = 4096;
-/// Kept for an administrator when all others are taken: see `Session::max_connections`.
+/// The number of extra connections reserved for an administrator when `max_connections` is reached. See
+/// `Session::max_connections`.
 const KEPT_FOR_ADMINISTRATOR: usize = 1;
 
 pub(crate) struct Admission {
@@ -29,28 +31,29 @@ impl Default for Admission {
     }
 }
 
-/// Connections that anyone may have opened. However many come, they leave descriptors for everything else, and the youngest has a place.
+/// A bounded set of unauthenticated connections. The bound leaves file descriptors for the rest of the
+/// server. A new connection is always admitted, by evicting the oldest one if necessary.
 pub(crate) struct Strangers {
     max: usize,
     places: Arc<Mutex<Places>>,
 }
 
-/// By the order in which they were taken.
+/// The occupied connection slots, in order of admission.
 #[derive(Default)]
 struct Places {
     begun: u64,
     by_begin: BTreeMap<u64, CancellationToken>,
 }
 
-/// Of one of the [`Strangers`].
+/// One connection's slot in [`Strangers`], released on drop.
 pub(crate) struct Place {
     places: Arc<Mutex<Places>>,
     begin: u64,
-    /// Fires when a younger one took it.
+    /// Cancelled when this connection is evicted in favour of a newer one.
     pub displaced: CancellationToken,
 }
 
-/// A connection of a known client.
+/// A guard that counts one authenticated connection until it is dropped.
 pub(crate) struct Open<'a>(&'a Admission);
 
 impl Strangers {
@@ -61,7 +64,7 @@ impl Strangers {
         }
     }
 
-    /// Where there are too many, the oldest makes room.
+    /// Allocates a slot for a new connection, and evicts the oldest connection if the set is full.
     pub(crate) fn admit(&self) -> Place {
         let displaced = CancellationToken::new();
         let mut places = self.places.lock();
@@ -82,12 +85,12 @@ impl Strangers {
 }
 
 impl Admission {
-    /// Whether not even an administrator could come in.
+    /// Returns whether all connection slots are in use, including the slot reserved for an administrator.
     pub(crate) fn is_full(&self, max_connections: usize) -> bool {
         self.open.load(Ordering::Relaxed) >= max_connections + KEPT_FOR_ADMINISTRATOR
     }
 
-    /// The client is known. `None`: there are `limit` already.
+    /// Counts a newly authenticated connection. Returns `None` if `limit` connections are already open.
     pub(crate) fn enter(&self, limit: usize) -> Option<Open<'_>> {
         let admitted = self
             .open

@@ -1,9 +1,10 @@
-//! Who a certificate is for, and from whom: the two names in it, written as OpenSSL and MySQL write them
+//! Extracts the subject and issuer of an X.509 certificate, formatted as in OpenSSL and MySQL
 //! (`/C=SE/O=Example/CN=client`).
 //!
-//! Source of the format: RFC 5280, section 4.1. Whether the certificate is to be believed was checked before.
+//! The certificate format is defined in RFC 5280, section 4.1. This module does not verify certificates,
+//! because the TLS handshake has already done so.
 
-/// Attributes of names, by the bytes of their object identifiers.
+/// The short names of distinguished name attributes, keyed by their DER-encoded object identifiers.
 const ATTRIBUTES: &[(&[u8], &str)] = &[
     (&[0x55, 4, 3], "CN"),
     (&[0x55, 4, 4], "SN"),
@@ -23,10 +24,10 @@ const ATTRIBUTES: &[(&[u8], &str)] = &[
 
 const INTEGER: u8 = 0x02;
 const BMP_STRING: u8 = 0x1e;
-/// `[0]`, explicit: the version, where it is not the first.
+/// The explicit `[0]` tag of the certificate's version field, which version 1 certificates omit.
 const VERSION: u8 = 0xa0;
 
-/// Subject and issuer of a certificate in DER; `None` when it is none.
+/// Returns the subject and issuer of a DER-encoded certificate, or `None` if the certificate is malformed.
 pub(crate) fn names(certificate: &[u8]) -> Option<(String, String)> {
     let (_, certificate, _) = element(certificate)?;
     let (_, mut fields, _) = element(certificate)?;
@@ -45,7 +46,7 @@ pub(crate) fn names(certificate: &[u8]) -> Option<(String, String)> {
     Some((name(subject)?, name(issuer)?))
 }
 
-/// Tag, content, and what follows.
+/// Parses one DER element and returns its tag, its content and the remaining input.
 fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&tag, rest) = der.split_first()?;
     let (&first, mut rest) = rest.split_first()?;
@@ -64,7 +65,7 @@ fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, rest.get(..length)?, &rest[length..]))
 }
 
-/// Sets of pairs, each an identifier and a text.
+/// Formats a distinguished name, which is encoded as a sequence of sets of (object identifier, string) pairs.
 fn name(mut sets: &[u8]) -> Option<String> {
     let mut name = String::new();
     while !sets.is_empty() {
@@ -93,7 +94,7 @@ fn name(mut sets: &[u8]) -> Option<String> {
     Some(name)
 }
 
-/// An object identifier as numbers.
+/// Formats an object identifier in dotted decimal notation.
 fn dotted(identifier: &[u8]) -> String {
     let mut numbers = Vec::new();
     let mut number = 0u64;

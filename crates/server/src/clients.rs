@@ -1,5 +1,5 @@
-//! Clients that leave while their statement runs: one task looks at the sockets of all of them. The statements themselves
-//! cannot, as long as they compute.
+//! Detects clients that disconnect while their statement is running. One task polls the sockets of all busy
+//! clients, because a CPU-bound statement cannot watch its own socket.
 
 use std::collections::HashMap;
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use ilmenite_session::Engine;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// How often it is looked whether clients are still there.
+/// The interval between checks for disconnected clients.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -20,13 +20,13 @@ pub(crate) struct Clients {
 }
 
 pub(crate) struct Client {
-    /// The connection's socket again. It does not block.
+    /// A non-blocking duplicate of the connection's socket.
     socket: TcpStream,
-    /// A statement runs.
+    /// Whether the client has a statement running.
     busy: AtomicBool,
 }
 
-/// A statement runs as long as this lives.
+/// A guard that marks a client as running a statement until it is dropped.
 pub(crate) struct Busy<'a>(&'a Client);
 
 impl Client {
@@ -38,7 +38,7 @@ impl Client {
     fn has_gone(&self) -> bool {
         match self.socket.peek(&mut [0]) {
             Ok(n) => n == 0,
-            // "Nothing there yet" is the answer of a client that waits.
+            // `WouldBlock` means that the client is still connected and waiting for its result.
             Err(e) => e.kind() != std::io::ErrorKind::WouldBlock,
         }
     }
@@ -60,7 +60,7 @@ impl Clients {
         client
     }
 
-    /// Ends the statements of clients that have gone, until the server stops.
+    /// Interrupts the statements of disconnected clients. Runs until the server stops.
     pub(crate) async fn watch(self: Arc<Self>, engine: Arc<Engine>, stop: CancellationToken) {
         while stop
             .run_until_cancelled(tokio::time::sleep(LOOK_EVERY))

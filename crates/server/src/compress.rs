@@ -1,7 +1,8 @@
-//! The compressed protocol: between packets and stream, what is written is cut into pieces, each compressed by itself.
+//! MySQL's compressed protocol, a layer between the packets and the byte stream. Outgoing bytes are split
+//! into frames, and each frame is compressed independently.
 //!
-//! A piece has a header of 7 bytes: 3 of its length, 1 of a sequence number of its own, 3 of the length when it is unpacked, 0
-//! where it was not worth compressing. Source of the format: MySQL internals, "Compression".
+//! A frame has a 7-byte header: the payload length (3 bytes), the frame's own sequence number (1 byte) and
+//! the uncompressed length (3 bytes; 0 if the payload is not compressed). See MySQL internals, "Compression".
 
 use std::io;
 
@@ -12,9 +13,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::stream::take_read;
 
 const HEADER_BYTES: usize = 7;
-/// What fits into the 3 bytes of a length.
+/// The largest payload that the 3-byte length field can describe.
 const PIECE_BYTES_MAX: usize = (1 << 24) - 1;
-/// Pieces shorter than this do not get smaller: what MySQL takes for it.
+/// The minimum payload size that is worth compressing. MySQL uses the same threshold.
 const WORTHWHILE_BYTES: usize = 50;
 const ZLIB_LEVEL: u32 = 6;
 const ZSTD_LEVEL_DEFAULT: i32 = 3;
@@ -28,9 +29,9 @@ enum Method {
 pub(crate) struct Compression {
     method: Method,
     sequence: u8,
-    /// Read from the stream and not unpacked yet.
+    /// Bytes that have been read from the stream but not yet decompressed.
     packed: BytesMut,
-    /// The packet that is being sent, and how much of it has been.
+    /// The frame that is being sent. `sent` counts the bytes of the frame that have been written.
     scratch: Vec<u8>,
     sent: usize,
 }
@@ -41,7 +42,8 @@ impl Compression {
         Compression::by(Method::Zlib(Box::new(compress)))
     }
 
-    /// `level`: as the client asks, of 1 to 22.
+    /// Creates a zstd codec. `level` is the compression level requested by the client, from 1 to 22, or 0 for
+    /// the default.
     pub(crate) fn zstd(level: u8) -> io::Result<Compression> {
         let level = match i32::from(level) {
             0 => ZSTD_LEVEL_DEFAULT,
@@ -64,12 +66,13 @@ impl Compression {
         self.sequence = 0;
     }
 
-    /// The number due.
+    /// Returns the sequence number of the next frame.
     pub(crate) fn sequence(&self) -> u8 {
         self.sequence
     }
 
-    /// Reads one piece and appends what is in it to `out`; `false` at the end of the stream.
+    /// Reads one frame and appends its decompressed payload to `out`. Returns `false` at the end of the
+    /// stream.
     pub(crate) async fn read(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -82,7 +85,7 @@ impl Compression {
         if self.packed[3] != self.sequence {
             return Err(io::Error::other("a compressed packet out of order"));
         }
-        // Nothing is taken before all of it is there: who stops waiting can begin anew.
+        // Nothing is consumed until the whole frame has arrived, which makes this method cancel-safe.
         self.fill(stream, HEADER_BYTES + length).await?;
         self.sequence = self.sequence.wrapping_add(1);
         self.packed.advance(4);
@@ -95,7 +98,8 @@ impl Compression {
         Ok(true)
     }
 
-    /// Has at least `n` bytes afterwards; `false` when the stream ended before there was one.
+    /// Reads until at least `n` bytes are buffered. Returns `false` if the stream ends while the buffer is
+    /// empty.
     async fn fill(&mut self, stream: &mut (impl AsyncRead + Unpin), n: usize) -> io::Result<bool> {
         self.packed.reserve(n.saturating_sub(self.packed.len()));
         while self.packed.len() < n {
@@ -109,7 +113,8 @@ impl Compression {
         Ok(true)
     }
 
-    /// Appends the `length` bytes that `piece` unpacks to, neither more nor fewer.
+    /// Decompresses `piece` and appends the result to `out`. Fails unless the result is exactly `length`
+    /// bytes long.
     fn unpack(&mut self, piece: &[u8], length: usize, out: &mut BytesMut) -> io::Result<()> {
         let damaged = || io::Error::other("a compressed packet that is damaged");
         let at = out.len();
@@ -135,10 +140,11 @@ impl Compression {
         Ok(())
     }
 
-    /// Makes a packet of the beginning of `bytes`, to be sent: how much of them is in it. What was made before has to be sent.
+    /// Builds the next frame from a prefix of `bytes` and returns the length of that prefix. The previous
+    /// frame must have been sent completely.
     pub(crate) fn pack_next(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = &bytes[..bytes.len().min(PIECE_BYTES_MAX)];
-        // Header and body in one buffer, for one write.
+        // The header and the payload share one buffer, so that a single write sends both.
         self.scratch.clear();
         self.scratch.resize(HEADER_BYTES, 0);
         let packed = piece.len() >= WORTHWHILE_BYTES && self.pack(piece)?;
@@ -156,7 +162,7 @@ impl Compression {
         Ok(piece.len())
     }
 
-    /// Sends what was packed and is not sent yet.
+    /// Writes the unsent remainder of the current frame.
     pub(crate) async fn send(&mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         while self.sent < self.scratch.len() {
             match stream.write(&self.scratch[self.sent..]).await? {
@@ -167,7 +173,8 @@ impl Compression {
         Ok(())
     }
 
-    /// Appends `piece` to the scratch, compressed; `false` when that makes it no shorter.
+    /// Compresses `piece` and appends it to the scratch buffer. Returns `false` if compression does not make
+    /// the data shorter.
     fn pack(&mut self, piece: &[u8]) -> io::Result<bool> {
         match &mut self.method {
             Method::Zlib(zlib) => {

@@ -1,6 +1,7 @@
-//! One client's connection: commands in, results out, until it quits, breaks or is killed.
+//! The command loop of one client connection. It reads commands and writes results until the client quits or
+//! the connection breaks or is killed.
 //!
-//! Whatever goes wrong here ends this connection and nothing else.
+//! A failure in this module ends only the affected connection.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use crate::reply::{put_end, put_eof, put_error, put_ok};
 use crate::sink::Sink;
 use crate::values::{ParamType, put_column, read_param};
 
-/// Commands, by their numbers on the wire.
+/// The command codes of the MySQL protocol.
 mod command {
     pub(super) const QUIT: u8 = 0x01;
     pub(super) const INIT_DB: u8 = 0x02;
@@ -47,34 +48,34 @@ mod command {
     pub(super) const RESET_CONNECTION: u8 = 0x1f;
 }
 
-/// What the protocol itself remembers of a prepared statement.
+/// The protocol-level state of a prepared statement.
 #[derive(Default)]
 struct Prepared {
     params: usize,
-    /// As bound last: a client binds once and executes many times.
+    /// The most recently bound parameter types. Clients send the types once and then execute many times.
     types: Vec<ParamType>,
     long_data: AHashMap<u16, LongData>,
-    /// Why the next execution fails: sending long data has no answer of its own.
+    /// An error to report on the next execution, because `COM_STMT_SEND_LONG_DATA` has no response.
     long_data_error: Option<Error>,
-    /// The rows of its last execution that are still to be fetched.
+    /// The rows of the last execution that the client has not fetched yet.
     cursor: Option<Box<Spool>>,
 }
 
 impl Prepared {
-    /// What the parameter held is forgotten with the execution it was for.
+    /// Discards the long data and any related error. Long data applies to a single execution.
     fn reset(&mut self) {
         self.long_data = AHashMap::new();
         self.long_data_error = None;
     }
 
-    /// The parameters gathered so far are of no use, and this is why.
+    /// Discards the long data received so far, and makes the next execution fail with `error`.
     fn fail(&mut self, error: impl Into<Error>) {
         self.reset();
         self.long_data_error = Some(error.into());
     }
 }
 
-/// A parameter that is sent piece by piece.
+/// A parameter value that is sent in chunks with `COM_STMT_SEND_LONG_DATA`.
 struct LongData {
     bytes: Vec<u8>,
     held: Held,
@@ -84,29 +85,29 @@ pub(crate) struct Connection {
     pub io: PacketIo,
     pub session: Session,
     pub capabilities: CapabilityFlags,
-    /// By which it is noticed that the client left during a statement.
+    /// The handle through which a disconnect during a statement is detected.
     pub client: Arc<Client>,
-    /// The server is stopping: end after the statement that runs.
+    /// Cancelled when the server shuts down. The connection then closes after its current statement.
     pub stopping: CancellationToken,
     prepared: AHashMap<u32, Prepared>,
     cursor_files: SpoolFiles,
 }
 
-/// Whether the loop goes on.
+/// The command loop's next action after a command.
 enum Next {
     Continue,
     Close,
     ChangeUser(Bytes),
 }
 
-/// Why the loop ended.
+/// The reason why the command loop ended.
 pub(crate) enum Ended {
-    /// A last word to the client may still have to be sent.
+    /// The connection must be closed. A final error packet may still be buffered for the client.
     Closed,
     ChangeUser(Bytes),
 }
 
-/// The server is stopping, or the connection was killed.
+/// Returns a future that completes when the server shuts down or the connection is killed.
 fn told_to_end(stopping: &CancellationToken, session: &Session) -> impl Future<Output = ()> + use<> {
     let (stopping, killed) = (stopping.clone(), session.killed());
     async move {
@@ -136,9 +137,10 @@ impl Connection {
         }
     }
 
-    /// Serves commands until the connection ends or wants another user.
+    /// Serves commands until the connection ends or the client sends `COM_CHANGE_USER`.
     pub(crate) async fn serve(&mut self) -> Ended {
-        // Both outlive a command: to set them up anew for each would cost more than a short one does.
+        // The shutdown future and the idle timer are reused across commands, because creating them costs more
+        // than a short command does.
         let mut told_to_end = std::pin::pin!(told_to_end(&self.stopping, &self.session));
         let mut idle = Idle::new(self.session.wait_timeout());
         loop {
@@ -193,7 +195,8 @@ impl Connection {
                     return Ended::Closed;
                 }
             };
-            // Whatever this one was, the next may be short.
+            // Return to the scheduling lane for short statements, because the next command may be short even
+            // if this one was long.
             lanes::change_to(Lane::Short);
             if !self.answer().await {
                 return Ended::Closed;
@@ -206,8 +209,8 @@ impl Connection {
         }
     }
 
-    /// Sends what is to be sent. Whether the connection goes on: one that was killed neither waits for a client that does not read,
-    /// nor gets to the commands that have come meanwhile.
+    /// Flushes the buffered response and returns whether the connection should continue. A killed connection
+    /// does not wait for a client that is not reading, and does not run commands that are already queued.
     async fn answer(&mut self) -> bool {
         let killed = self.session.killed();
         tokio::select! {
@@ -283,7 +286,7 @@ impl Connection {
             command::STMT_PREPARE => Box::pin(self.prepare(payload)).await,
             command::STMT_EXECUTE => self.execute(payload).await?,
             command::STMT_FETCH => Box::pin(self.fetch(payload)).await?,
-            // These two have no answer, not even to say what is wrong.
+            // `COM_STMT_SEND_LONG_DATA` and `COM_STMT_CLOSE` have no response, not even on error.
             command::STMT_SEND_LONG_DATA => self.long_data(payload),
             command::STMT_CLOSE => {
                 if let Ok(id) = Reader::new(payload).uint(4) {
@@ -307,12 +310,12 @@ impl Connection {
         Ok(Next::Continue)
     }
 
-    /// What the client wrote, in its character set.
+    /// Decodes `bytes` from the client's character set.
     fn text(&self, bytes: &[u8]) -> String {
         String::from_utf8_lossy(&self.session.client_charset().decode(bytes)).into_owned()
     }
 
-    /// Runs the statements of `text`; the client's going away stops them.
+    /// Runs the SQL statements in `sent`. They are interrupted if the client disconnects.
     async fn run_text(&mut self, mut sent: &[u8]) -> std::io::Result<()> {
         let multi = self
             .capabilities
@@ -329,7 +332,8 @@ impl Connection {
                 self.conclude(result.map(drop));
                 return Ok(());
             };
-            // In no character set of clients is a semicolon part of another character.
+            // Map the offset in the decoded text back to the original bytes by counting semicolons. This is
+            // safe because no client character set uses the semicolon byte inside a multi-byte character.
             let semicolons = text[..rest_at].iter().filter(|byte| **byte == b';').count();
             sent = sent
                 .splitn(semicolons + 1, |byte| *byte == b';')
@@ -398,7 +402,7 @@ impl Connection {
             self.session.execute_prepared(id, &params, &mut sink).await
         };
         sink.end(|| told_to_end(&self.stopping, &self.session)).await?;
-        // What has failed, or has no result set, leaves none open.
+        // A statement that failed or returned no result set leaves no open cursor.
         if let Some(cursor) = cursor.filter(|cursor| cursor.is_finished())
             && let Some(prepared) = self.prepared.get_mut(&id)
         {
@@ -448,7 +452,8 @@ impl Connection {
         Ok(())
     }
 
-    /// The statement, whether it is to have a cursor, and its parameters.
+    /// Parses `COM_STMT_EXECUTE` and returns the statement ID, whether a cursor was requested, and the
+    /// parameter values.
     fn read_execute(&mut self, r: &mut Reader) -> Result<(u32, bool, Vec<Datum>), Error> {
         let malformed = |_: Malformed| Error::malformed_packet();
         let id = r.uint(4).map_err(malformed)? as u32;
@@ -487,7 +492,8 @@ impl Connection {
             } else {
                 read_param(r, prepared.types[i]).map_err(malformed)?
             };
-            // No column holds these, and they would be equal to every number.
+            // Reject NaN and infinity: no column can store them, and they would compare equal to every
+            // number.
             if matches!(datum, Datum::Double(n) if !n.is_finite())
                 || matches!(datum, Datum::Float(n) if !n.is_finite())
             {
@@ -534,12 +540,13 @@ impl Connection {
         }
     }
 
-    /// A command came for which there was no memory.
+    /// Handles a command that was discarded because there was not enough memory to read it. `begin` holds the
+    /// command's first bytes.
     fn passed_over(&mut self, mut begin: Bytes, why: Exhausted) {
         if begin.first() != Some(&command::STMT_SEND_LONG_DATA) {
             return self.put_err(&why.into());
         }
-        // This one has no answer: the statement it is for fails when it is executed.
+        // `COM_STMT_SEND_LONG_DATA` has no response, so the error is reported when the statement is executed.
         begin.advance(1);
         if let Ok(id) = Reader::new(begin).uint(4)
             && let Some(prepared) = self.prepared.get_mut(&(id as u32))

@@ -1,5 +1,6 @@
-//! Cursors: the result of a prepared statement is kept whole, and the client fetches it part by part. It holds neither a snapshot
-//! nor a table, so anything may happen between two fetches.
+//! Server-side cursors. The result of a prepared statement is fully materialized, and the client fetches it
+//! in batches. A cursor holds no snapshot and no metadata lock, so it is unaffected by changes between
+//! fetches.
 
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::Error;
@@ -7,20 +8,21 @@ use ilmenite_executor::Spool;
 
 use crate::packet::PacketIo;
 
-/// Of the flags of COM_STMT_EXECUTE; MySQL looks at no other kind of cursor, either.
+/// The `CURSOR_TYPE_READ_ONLY` flag of `COM_STMT_EXECUTE`. As in MySQL, other cursor types are ignored.
 pub(crate) const READ_ONLY: u8 = 1;
-/// After so many rows others that wait for the thread have their turn.
+/// The number of rows after which a fetch yields to other tasks on its thread.
 const TURN_ROWS: u64 = 4096;
 
-/// How a fetch ended.
+/// The outcome of a cursor fetch.
 pub(crate) enum Fetched {
-    /// As in MySQL also where the last of them was the cursor's last: the next fetch finds that out.
+    /// All requested rows were sent. As in MySQL, this is the outcome even if they were the cursor's last
+    /// rows; the next fetch detects the end.
     AllWanted,
     Fewer,
     Failed(Error),
 }
 
-/// Sends the next rows, `wanted` at most. An error is the connection's.
+/// Sends up to `wanted` rows from the cursor. An `Err` means that the connection is broken.
 pub(crate) async fn send_rows(io: &mut PacketIo, rows: &mut Spool, wanted: u64) -> std::io::Result<Fetched> {
     for count in 1..=wanted {
         let row = match rows.pop() {
@@ -28,7 +30,7 @@ pub(crate) async fn send_rows(io: &mut PacketIo, rows: &mut Spool, wanted: u64) 
             Ok(None) => return Ok(Fetched::Fewer),
             Err(e) => return Ok(Fetched::Failed(e)),
         };
-        // Counted until it is on its way.
+        // A large row is charged to the connection's memory quota until it has been written.
         let held = (row.len() >= LARGE_VALUE_BYTES).then(|| io.memory.hold(row.len() as u64));
         let _held = match held.transpose() {
             Ok(held) => held,

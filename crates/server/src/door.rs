@@ -1,4 +1,5 @@
-//! The status port's connections: HTTP in clear or over TLS, whichever a client begins with.
+//! The status port's listener. It accepts both plain HTTP and HTTPS, and tells them apart by the client's
+//! first byte.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,16 +26,18 @@ use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
 
 const CONNECTIONS_MAX: usize = 2048;
-/// So long a connection may take to say anything.
+/// The time limit for a new connection to send its first byte and to complete any TLS handshake.
 const SILENT: Duration = Duration::from_secs(5);
-/// One that was sent nothing for so long is of no use: its request has no end, it has none, or it does not read.
+/// A connection is closed if no response bytes could be written to it for this long. That happens if the
+/// client sends no request, never finishes its request, or does not read.
 const UNANSWERED: Duration = Duration::from_secs(120);
-/// How TLS begins. No HTTP request does.
+/// The first byte of a TLS handshake. No HTTP request starts with this byte.
 const TLS_HANDSHAKE: u8 = 22;
 
 type Opened = Option<(Admitted, Peer)>;
 
-/// A connection that breaks when it has lost its place, or is of no use.
+/// A status port connection. Its I/O fails after it is evicted by newer connections or after the `UNANSWERED`
+/// timeout.
 pub(crate) struct Admitted {
     stream: Stream,
     _place: Place,
@@ -74,7 +77,7 @@ impl AsyncWrite for Admitted {
     }
 }
 
-/// Who a request comes from, as axum hands it on.
+/// The peer of a request, in the form that axum's `ConnectInfo` requires.
 #[derive(Clone)]
 pub(crate) struct Client(Peer);
 
@@ -84,7 +87,7 @@ impl Connected<IncomingStream<'_, Door>> for Client {
     }
 }
 
-/// The same, as the console looks for it.
+/// Copies the peer into the request's extensions, where the console reads it.
 pub(crate) async fn with_peer(
     ConnectInfo(Client(peer)): ConnectInfo<Client>,
     mut request: Request,
@@ -145,7 +148,7 @@ impl Listener for Door {
     async fn accept(&mut self) -> (Admitted, Peer) {
         loop {
             tokio::select! {
-                // Who is displaced goes before more come.
+                // Poll pending connections first, so that evicted ones are closed before more are accepted.
                 biased;
                 Some(opened) = self.opening.next() => {
                     if let Some(opened) = opened {

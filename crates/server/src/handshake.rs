@@ -1,7 +1,8 @@
-//! From an accepted socket to an authenticated user: greeting, TLS, authentication.
+//! The connection phase of the MySQL protocol: greeting, TLS upgrade and authentication.
 //!
-//! Source of the formats: MySQL internals, "Connection Phase". Two authentication methods: `mysql_native_password` and
-//! `caching_sha2_password`, the latter with its fast way, and the full one through TLS or RSA.
+//! Two authentication plugins are supported: `mysql_native_password` and `caching_sha2_password`. The latter
+//! has fast authentication, and full authentication over TLS or with RSA. See MySQL internals, "Connection
+//! Phase".
 
 use std::sync::Arc;
 
@@ -17,10 +18,10 @@ use crate::packet::{Malformed, PacketIo, ReadError, Reader};
 pub(crate) const NATIVE: &str = "mysql_native_password";
 pub(crate) const CACHING_SHA2: &str = "caching_sha2_password";
 pub(crate) const NONCE_BYTES: usize = 20;
-/// utf8mb4_bin.
+/// The collation ID of `utf8mb4_bin`.
 const GREETING_COLLATION: u8 = 46;
 
-/// What this server can do.
+/// Returns the capability flags that the server advertises.
 pub(crate) fn capabilities(tls: bool) -> CapabilityFlags {
     let mut flags = CapabilityFlags::CLIENT_LONG_PASSWORD
         | CapabilityFlags::CLIENT_FOUND_ROWS
@@ -48,7 +49,7 @@ pub(crate) fn capabilities(tls: bool) -> CapabilityFlags {
     flags
 }
 
-/// What the client said of itself.
+/// The client's handshake response.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientHello {
     pub capabilities: CapabilityFlags,
@@ -58,15 +59,15 @@ pub(crate) struct ClientHello {
     pub plugin: String,
     pub auth_response: Bytes,
     pub attributes: Vec<(String, String)>,
-    /// With `CLIENT_ZSTD_COMPRESSION_ALGORITHM`.
+    /// The requested zstd level. Only meaningful with `CLIENT_ZSTD_COMPRESSION_ALGORITHM`.
     pub zstd_level: u8,
 }
 
 impl ClientHello {
-    /// How the connection is compressed once the client is known, where it asks for it.
+    /// Returns the compression to use after authentication, if the client requested any.
     pub(crate) fn compression(&self) -> std::io::Result<Option<Compression>> {
         let wants = |flag| self.capabilities.contains(flag);
-        // Of a client that can do both, MySQL takes the older one.
+        // As in MySQL, zlib is chosen if the client supports both zlib and zstd.
         Ok(if wants(CapabilityFlags::CLIENT_COMPRESS) {
             Some(Compression::zlib())
         } else if wants(CapabilityFlags::CLIENT_ZSTD_COMPRESSION_ALGORITHM) {
@@ -107,7 +108,8 @@ impl From<Malformed> for HandshakeError {
     }
 }
 
-/// 20 random bytes, none of them zero or '$' (clients take them for a C string).
+/// Returns 20 random bytes for the authentication challenge. None of them is zero or `$`, because clients
+/// treat the nonce as a C string.
 pub(crate) fn nonce() -> [u8; NONCE_BYTES] {
     let mut nonce: [u8; NONCE_BYTES] = rng::bytes();
     for byte in &mut nonce {
@@ -139,7 +141,8 @@ pub(crate) fn put_greeting(out: &mut Vec<u8>, version: &str, id: u64, nonce: &[u
     out.push(0);
 }
 
-/// Sends the greeting, changes to TLS when the client asks, and returns the client's answer.
+/// Sends the greeting, upgrades to TLS if the client requests it, and returns the client's handshake
+/// response.
 pub(crate) async fn greet(
     mut io: PacketIo,
     version: &str,
@@ -176,7 +179,7 @@ fn text(bytes: Bytes) -> String {
 fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
     let mut r = Reader::new(payload);
     let claimed = CapabilityFlags::from_bits_truncate(r.uint(4)? as u32);
-    // What only the client claims counts for nothing.
+    // Keep only the capabilities that the server also supports.
     let mut capabilities = claimed & capabilities(true);
     let _max_packet = r.uint(4)?;
     let collation = r.u8()?.into();
@@ -202,7 +205,8 @@ fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
     if capabilities.contains(CapabilityFlags::CLIENT_CONNECT_ATTRS) && !r.is_empty() {
         attributes = parse_attributes(&mut r)?;
     }
-    // But for this, which cannot be offered: to MySQL's clients the bit means something else.
+    // MariaDB's progress reporting is accepted without being advertised. The server cannot advertise it,
+    // because MySQL clients give the same bit a different meaning.
     if attributes
         .iter()
         .any(|(name, value)| name == "_client_name" && value == "libmariadb")
@@ -234,7 +238,7 @@ fn parse_attributes(r: &mut Reader) -> Result<Vec<(String, String)>, Malformed> 
     Ok(attributes)
 }
 
-/// COM_CHANGE_USER carries what the handshake's answer carries, in another order.
+/// Parses `COM_CHANGE_USER`, which has the fields of a handshake response in a different order.
 pub(crate) fn parse_change_user(
     payload: Bytes,
     capabilities: CapabilityFlags,
@@ -266,12 +270,12 @@ pub(crate) fn parse_change_user(
         plugin,
         auth_response,
         attributes,
-        // The connection stays as it is compressed.
+        // `COM_CHANGE_USER` does not change the connection's compression.
         zstd_level: 0,
     })
 }
 
-/// Asks the client to answer by another method, with a nonce.
+/// Sends an authentication switch request for `plugin` and returns the client's response.
 async fn switch(io: &mut PacketIo, plugin: &str, nonce: &[u8; NONCE_BYTES]) -> Result<Bytes, HandshakeError> {
     io.put(|out| {
         out.push(0xfe);
@@ -284,15 +288,16 @@ async fn switch(io: &mut PacketIo, plugin: &str, nonce: &[u8; NONCE_BYTES]) -> R
     Ok(io.read_packet().await?)
 }
 
-/// What the client proved.
+/// The credentials that the client presented.
 pub(crate) enum Proof {
     /// An empty password.
     Empty,
-    /// The response of `plugin` to our nonce.
+    /// The client's response to the server's nonce, computed with `plugin`.
     Scramble { plugin: &'static str, response: Bytes },
 }
 
-/// Gets the client's proof for a user whose account uses `plugin`.
+/// Obtains the client's credentials for an account that uses `plugin`, and asks the client to switch plugins
+/// if necessary.
 pub(crate) async fn prove(
     io: &mut PacketIo,
     hello: &ClientHello,
@@ -310,12 +315,13 @@ pub(crate) async fn prove(
     })
 }
 
-/// `caching_sha2_password`: tells the client that its scramble was enough.
+/// Tells a `caching_sha2_password` client that fast authentication succeeded.
 pub(crate) fn put_fast_auth_ok(io: &mut PacketIo) {
     io.put(|out| out.extend_from_slice(&[1, 3]));
 }
 
-/// `caching_sha2_password`, the full way: the password itself, over TLS as it is, else encrypted for our RSA key.
+/// Performs `caching_sha2_password` full authentication and returns the password. The client sends the
+/// password in plain text over TLS, and otherwise encrypts it with the server's RSA key.
 pub(crate) async fn full_auth(
     io: &mut PacketIo,
     nonce: &[u8; NONCE_BYTES],
@@ -374,7 +380,7 @@ mod tests {
         assert!(out.ends_with(b"\0mysql_native_password\0"));
     }
 
-    /// Against F468 of docs/faults.md.
+    /// A truncated handshake response from an unauthenticated client must not crash the server.
     #[test]
     fn truncated_hellos_are_malformed_and_never_panic() {
         let mut full = Vec::new();

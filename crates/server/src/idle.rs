@@ -1,12 +1,12 @@
-//! `wait_timeout`: a client that sends no command.
+//! Enforces `wait_timeout` on connections that send no command.
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// How long a connection has been waiting for its client. The timer stays where it was set as long as it fires early
-/// enough, and is moved when it has fired.
+/// Tracks how long a connection has been waiting for a command. To avoid resetting the timer on every
+/// command, a timer that would fire too early is left alone and is rescheduled when it fires.
 pub(crate) struct Idle {
     began: Instant,
     limit: Duration,
@@ -22,7 +22,7 @@ impl Idle {
         }
     }
 
-    /// The waiting begins.
+    /// Starts a new wait for a command, with `limit` as its timeout.
     pub(crate) fn begin(&mut self, limit: Duration) {
         self.began = Instant::now();
         self.limit = limit;
@@ -32,7 +32,7 @@ impl Idle {
         }
     }
 
-    /// Returns once it has lasted too long.
+    /// Completes when the current wait has exceeded its limit.
     pub(crate) async fn timeout(&mut self) {
         loop {
             self.timer.as_mut().await;

@@ -1,4 +1,4 @@
-//! The RSA pair that passwords are encrypted for where there is no TLS.
+//! The RSA key pair with which clients encrypt passwords on connections without TLS.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use tokio::sync::OnceCell;
 
 const RSA_BITS: usize = 2048;
 
-/// Made when a client first asks for it: it takes a noticeable part of a second.
+/// The server's RSA key. It is generated on first use, because generation takes a noticeable fraction of a
+/// second.
 #[derive(Default)]
 pub(crate) struct PasswordKey {
     key: OnceCell<Option<RsaPrivateKey>>,
@@ -39,7 +40,7 @@ impl PasswordKey {
             .ok()
     }
 
-    /// OAEP with SHA-1: what the clients of `caching_sha2_password` use.
+    /// Decrypts a password with RSA-OAEP and SHA-1, the padding that `caching_sha2_password` clients use.
     pub(crate) async fn decrypt(this: &Arc<Self>, encrypted: Bytes) -> Option<Vec<u8>> {
         let key = this.get().await?.clone();
         let decrypted = tokio::task::spawn_blocking(move || key.decrypt(Oaep::new::<Sha1>(), &encrypted));

@@ -1,11 +1,15 @@
-//! MySQL's protocol, the status port, and a server's life from binding its ports to its last connection.
+//! The network server: the MySQL wire protocol and the HTTP status port.
 //!
-//! - `server`: binds, accepts, stops; `admission`: who may come in; `clients`: who has left meanwhile;
-//! - `handshake`, `keys`: from a socket to a known client; `tls`, `certificate`: with TLS; `stream`, `compress`, `packet`: bytes to packets;
-//! - `connection`: commands in, answers out: `reply`, `sink`, `values`, `cursor`; `idle`: when none has come for too long;
-//! - `door`, `status`: the status port; `peers`, `shuffle`: what nodes send each other; `webhook`: others are told of schema changes.
+//! - `server` binds the ports, accepts connections and shuts down. `admission` enforces connection limits.
+//!   `clients` detects clients that disconnect during a statement.
+//! - `handshake` and `keys` authenticate a client. `tls` and `certificate` add TLS.
+//! - `stream`, `compress` and `packet` turn the byte stream into protocol packets.
+//! - `connection` runs the command loop. `reply`, `sink`, `values` and `cursor` encode the responses, and
+//!   `idle` enforces `wait_timeout`.
+//! - `door` and `status` serve the status port. `peers` and `shuffle` carry requests between nodes.
+//! - `webhook` sends schema change events to an external URL.
 
-// The future of a statement is nested deeper than the compiler looks by itself.
+// A statement's future type is nested more deeply than the compiler's default recursion limit allows.
 #![recursion_limit = "256"]
 
 mod admission;

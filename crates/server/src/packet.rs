@@ -1,7 +1,7 @@
-//! Packets of MySQL's protocol over any byte stream: 3 bytes of length, 1 of sequence number, payload; longer payloads
-//! than 2^24-2 bytes continue in the next packet.
+//! MySQL packet framing over a byte stream. A packet has a 3-byte length, a 1-byte sequence number and a
+//! payload. A payload longer than 2^24-2 bytes continues in the next packet.
 //!
-//! Source of the format: MySQL internals, "MySQL Packets".
+//! See MySQL internals, "MySQL Packets".
 
 use std::io;
 use std::sync::Arc;
@@ -16,21 +16,23 @@ use crate::compress::Compression;
 use crate::stream::{Stream, take_read};
 
 pub(crate) const PAYLOAD_MAX: usize = (1 << 24) - 1;
-/// Written out once so much has gathered.
+/// The size at which the write buffer is flushed.
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
-/// Of a payload that is passed over, so much is kept: its command, and what that is about.
+/// The number of leading bytes retained from a discarded payload: enough for the command code and the
+/// statement ID.
 const BEGIN_BYTES: usize = 16;
 
-/// Why a connection cannot go on reading.
+/// The reason why a packet could not be read.
 #[derive(Debug)]
 pub(crate) enum ReadError {
-    /// The peer closed between two packets.
+    /// The peer closed the connection between two packets.
     Closed,
-    /// Longer than `max_allowed_packet`.
+    /// The payload is longer than `max_allowed_packet`.
     TooLarge,
-    /// The sequence number is not the one due.
+    /// The packet has an unexpected sequence number.
     OutOfOrder,
-    /// There was no memory for it. It was passed over, but for its first bytes: the next may be read.
+    /// There was not enough memory for the payload, so all but its first bytes were discarded. The connection
+    /// remains usable.
     NoMemory {
         begin: Bytes,
         why: Exhausted,
@@ -44,22 +46,22 @@ impl From<io::Error> for ReadError {
     }
 }
 
-/// Reads and writes whole payloads; writing is buffered until `flush`.
+/// Reads and writes whole protocol payloads. Writes are buffered until `flush`.
 pub(crate) struct PacketIo {
     stream: Stream,
     read: BytesMut,
     write: Vec<u8>,
-    /// How much of `write` is on its way.
+    /// The number of bytes at the start of `write` that have been passed to the stream or the compressor.
     written: usize,
     sequence: u8,
     pub max_allowed_packet: usize,
-    /// `net_read_timeout`: from one part of a packet to the next.
+    /// The time limit between two reads within a packet (`net_read_timeout`).
     pub read_timeout: Duration,
-    /// `net_write_timeout`: for the client to take a buffer.
+    /// The time limit for the client to accept one write (`net_write_timeout`).
     pub write_timeout: Duration,
-    /// What the client holds, long packets among it.
+    /// The connection's memory tracker, to which large packets are charged.
     pub memory: Arc<Tracker>,
-    /// From the end of the handshake on, where the client asked for it.
+    /// The compression codec, set after the handshake if the client requested compression.
     compression: Option<Compression>,
 }
 
@@ -79,18 +81,19 @@ impl PacketIo {
         }
     }
 
-    /// What is read and written from here on is compressed.
+    /// Enables compression for all subsequent reads and writes.
     pub(crate) fn compress(&mut self, compression: Compression) {
         self.compression = Some(compression);
     }
 
-    /// See `Stream::tls`.
+    /// Returns the connection's TLS state, if it uses TLS.
     pub(crate) fn tls(&self) -> Option<&ServerConnection> {
         self.stream.tls()
     }
 
-    /// For the change to TLS: the bare stream, what has been read of it already (a client may send the beginning of TLS along
-    /// with its wish), and the sequence number due.
+    /// Splits the connection for a TLS upgrade. Returns the raw stream, the bytes already read from it, and
+    /// the next sequence number. Bytes may be buffered because a client can send the start of the TLS
+    /// handshake together with its SSL request.
     pub(crate) fn into_parts(self) -> (Stream, Bytes, u8) {
         (self.stream, self.read.freeze(), self.sequence)
     }
@@ -100,7 +103,7 @@ impl PacketIo {
         self
     }
 
-    /// A new command begins: numbers count from 0 again.
+    /// Resets the sequence numbers to 0 for a new command.
     pub(crate) fn reset_sequence(&mut self) {
         self.sequence = 0;
         if let Some(compression) = &mut self.compression {
@@ -108,7 +111,8 @@ impl PacketIo {
         }
     }
 
-    /// A packet that the client owes, as a part of a file: it has `read_timeout` to begin it.
+    /// Reads a packet that the client is expected to send, such as a chunk of a `LOAD DATA LOCAL` file. The
+    /// packet must start within `read_timeout`.
     pub(crate) async fn read_next_part(&mut self) -> Result<Bytes, ReadError> {
         self.fill(1, false).await?;
         self.read_packet().await
@@ -121,7 +125,8 @@ impl PacketIo {
             self.fill(4, whole.is_none()).await?;
             let length = self.announced();
             let sequence = self.read[3];
-            // Compressed packets have numbers of their own; what those inside have, clients do not agree on.
+            // Compressed frames have their own sequence numbers. The numbers of the packets inside them are
+            // not checked, because clients disagree on them.
             if sequence != self.sequence && self.compression.is_none() {
                 return Err(ReadError::OutOfOrder);
             }
@@ -131,7 +136,7 @@ impl PacketIo {
             }
             if length >= LARGE_VALUE_BYTES {
                 let held = held.get_or_insert_with(|| self.memory.holder());
-                // What comes in several packets is there twice while it is put together.
+                // A payload that spans several packets is in memory twice while it is reassembled.
                 let copies = 1 + u64::from(length == PAYLOAD_MAX || whole.is_some());
                 if let Err(why) = held.grow(length as u64 * copies) {
                     held.reset();
@@ -140,7 +145,7 @@ impl PacketIo {
                     return Err(self.pass_over(begin, why).await);
                 }
             }
-            // Nothing is taken before all of it is there: who stops waiting can begin anew.
+            // Nothing is consumed until the whole packet has arrived, so a cancelled read can be retried.
             self.fill(4 + length, false).await?;
             self.count_on();
             self.read.advance(4);
@@ -169,7 +174,8 @@ impl PacketIo {
         }
     }
 
-    /// As MySQL's, an answer inside of compressed packets counts on from theirs.
+    /// Advances the sequence number. As in MySQL, on a compressed connection the response continues from the
+    /// frame sequence number.
     fn count_on(&mut self) {
         self.sequence = match &self.compression {
             None => self.sequence.wrapping_add(1),
@@ -177,12 +183,13 @@ impl PacketIo {
         };
     }
 
-    /// The length that the header in front of the buffer gives.
+    /// Returns the payload length from the packet header at the start of the read buffer.
     fn announced(&self) -> usize {
         self.read[0] as usize | (self.read[1] as usize) << 8 | (self.read[2] as usize) << 16
     }
 
-    /// Reads what is left of a payload, from the header of one of its packets on, and keeps none of it but its beginning.
+    /// Reads and discards the rest of a payload, starting at a packet header. Only the payload's first bytes
+    /// are retained, in the returned error.
     async fn pass_over(&mut self, mut begin: Vec<u8>, why: Exhausted) -> ReadError {
         let mut pass = async || {
             loop {
@@ -212,14 +219,15 @@ impl PacketIo {
         }
     }
 
-    /// Has at least `n` bytes in the buffer afterwards.
+    /// Reads until at least `n` bytes are buffered. `at_start` means that no part of the payload has been
+    /// consumed yet.
     async fn fill(&mut self, n: usize, at_start: bool) -> Result<(), ReadError> {
         self.read.reserve(
             n.saturating_sub(self.read.len())
                 .max(if self.read.is_empty() { 4096 } else { 0 }),
         );
         while self.read.len() < n {
-            // How long the next command may take to come is another's matter.
+            // The wait for the next command is limited by `wait_timeout`, which the caller enforces.
             let more = if at_start && self.read.is_empty() {
                 self.read_more().await?
             } else {
@@ -235,7 +243,7 @@ impl PacketIo {
         Ok(())
     }
 
-    /// Whether there was more to read.
+    /// Reads more bytes into the buffer. Returns `false` at the end of the stream.
     async fn read_more(&mut self) -> io::Result<bool> {
         match &mut self.compression {
             None => Ok(self.stream.read_buf(&mut self.read).await? > 0),
@@ -247,7 +255,7 @@ impl PacketIo {
         }
     }
 
-    /// Lets `build` append one payload to the buffer, and puts the headers around it.
+    /// Calls `build` to append one payload to the write buffer, and adds the packet headers.
     pub(crate) fn put(&mut self, build: impl FnOnce(&mut Vec<u8>)) {
         let start = self.write.len();
         self.write.extend_from_slice(&[0; 4]);
@@ -257,8 +265,9 @@ impl PacketIo {
             self.header(start, length);
             return;
         }
-        // Rare: over 16 MiB. Cut it up; a payload that fills its last packet exactly is followed by an empty one. The parts
-        // are moved to make room for their headers, the last one first: another copy of it might be one too many.
+        // A payload of 16 MiB or more is split into several packets. If it fills the last packet exactly, an
+        // empty packet follows. The parts are shifted in place, last part first, to make space for their
+        // headers, because a second copy of the payload might exhaust memory.
         let whole_packets = length / PAYLOAD_MAX;
         self.write.resize(start + 4 + length + 4 * whole_packets, 0);
         for packet in (1..=whole_packets).rev() {
@@ -272,7 +281,8 @@ impl PacketIo {
         }
     }
 
-    /// Room for a payload of so many bytes, so that the buffer need not grow to twice its length.
+    /// Reserves exactly `bytes` of buffer space, so that a large payload does not make the buffer double in
+    /// size.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.write.reserve_exact(bytes);
     }
@@ -283,7 +293,7 @@ impl PacketIo {
         self.sequence = self.sequence.wrapping_add(1);
     }
 
-    /// Writes the buffer out once it is large: what keeps a large result from gathering in memory.
+    /// Flushes the write buffer if it is large, which keeps a large result set from accumulating in memory.
     pub(crate) async fn flush_if_large(&mut self) -> io::Result<()> {
         if self.write.len() >= WRITE_BUFFER_BYTES {
             self.flush().await
@@ -292,7 +302,8 @@ impl PacketIo {
         }
     }
 
-    /// Whoever stops waiting for it, as a statement does that is ended, may flush again: it goes on where it was.
+    /// Writes out the buffer. This method is cancel-safe: if a flush is dropped, for example by an
+    /// interrupted statement, the next flush resumes at the same position.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
         loop {
             let end = self.write.len().min(self.written + WRITE_BUFFER_BYTES * 2);
@@ -327,7 +338,7 @@ impl PacketIo {
     }
 }
 
-/// `work`, unless that takes longer than `limit`. The timer is set only once there is something to wait for.
+/// Runs `work` with a timeout of `limit`. The timer is created only if `work` is not immediately ready.
 async fn in_time<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     tokio::select! {
         biased;
@@ -361,12 +372,13 @@ pub(crate) fn put_lenenc_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A cursor over a received payload; each read fails, rather than panics, when the payload is too short.
+/// A cursor over a received payload. Reads return an error instead of panicking when the payload is too
+/// short.
 pub(crate) struct Reader {
     pub rest: Bytes,
 }
 
-/// The packet does not have the form its command prescribes.
+/// The error for a packet that does not match the format of its command.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -412,7 +424,7 @@ impl Reader {
         self.bytes(n)
     }
 
-    /// Up to a zero byte, or (as some clients leave the last one out) to the end.
+    /// Reads up to a zero byte, or to the end of the payload, because some clients omit the final terminator.
     pub(crate) fn zero_terminated(&mut self) -> Bytes {
         match self.rest.iter().position(|b| *b == 0) {
             Some(n) => {

@@ -1,4 +1,4 @@
-//! How a node speaks to others, and wakes them: a POST to their status ports.
+//! HTTP requests between nodes. A node wakes another node with a POST to that node's status port.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use ilmenite_session::{Engine, same};
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const IDLE: Duration = Duration::from_secs(60);
 
-/// It keeps so many connections to each node.
+/// Builds an HTTP client that keeps up to `idle_connections` idle connections to each node.
 pub(crate) fn client(idle_connections: usize) -> Result<reqwest::Client, String> {
-    // The client wants a provider of TLS even for plain HTTP; an error says that there is one already.
+    // reqwest needs a TLS provider even for plain HTTP. An error only means that a provider is already
+    // installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder()
-        // Nodes talk to each other directly, whatever the environment says about proxies.
+        // Nodes connect to each other directly, regardless of proxy environment variables.
         .no_proxy()
         .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)
@@ -25,7 +26,7 @@ pub(crate) fn client(idle_connections: usize) -> Result<reqwest::Client, String>
         .map_err(|e| e.to_string())
 }
 
-/// Does a request show the cluster's secret?
+/// Returns whether the request carries the cluster secret, which proves that a node sent it.
 pub(crate) fn is_of_a_node(engine: &Engine, headers: &HeaderMap) -> bool {
     let shown = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
     let secret = shown.and_then(|shown| shown.strip_prefix(b"Bearer "));
@@ -34,7 +35,7 @@ pub(crate) fn is_of_a_node(engine: &Engine, headers: &HeaderMap) -> bool {
 
 pub(crate) struct HttpWake {
     client: reqwest::Client,
-    /// By which the others know that it is one of them.
+    /// The cluster secret, which authenticates this node to the other nodes.
     secret: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a command is answered with, but for result sets: OK, EOF and ERR packets.
+//! Encodes the responses other than result sets: OK, EOF and ERR packets.
 
 use ilmenite_error::Error;
 use ilmenite_executor::OkInfo;
@@ -19,7 +19,8 @@ fn status_flags(info: &OkInfo, mut flags: StatusFlags) -> u16 {
     flags.bits()
 }
 
-/// What ends rows: EOF, or an OK in its place. `of_cursor`: the flag that says how one stands, if they are a cursor's.
+/// Appends the packet that terminates a set of rows: EOF, or OK if the client has `CLIENT_DEPRECATE_EOF`.
+/// `of_cursor` holds the cursor status flags if the rows come from a cursor.
 pub(crate) fn put_end(
     out: &mut Vec<u8>,
     capabilities: CapabilityFlags,
@@ -57,7 +58,7 @@ fn put_eof_with(out: &mut Vec<u8>, info: &OkInfo, flags: StatusFlags) {
     out.extend_from_slice(&status_flags(info, flags).to_le_bytes());
 }
 
-/// `charset`: what the client reads messages in.
+/// Appends an ERR packet. `charset` is the character set in which the client expects messages.
 pub(crate) fn put_error(
     out: &mut Vec<u8>,
     error: &Error,

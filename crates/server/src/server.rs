@@ -1,4 +1,5 @@
-//! A server's life: bind, accept, authenticate, serve, stop.
+//! The server's lifecycle: it binds the ports, accepts and authenticates clients, serves them, and shuts
+//! down.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,27 +32,30 @@ use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
 use crate::webhook;
 
-/// A dead peer is noticed after about a minute and a half.
+/// The TCP keepalive idle time. With the probes that follow, a dead peer is detected after about two and a
+/// half minutes at Linux's default of 9 probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Clients that the system keeps until they are accepted: a burst of them is let in a thousand at a time.
+/// The listen backlog: the number of connections that the kernel queues until they are accepted. It is large
+/// so that a burst of clients can connect.
 const BACKLOG: u32 = 4096;
-/// Before anyone is known, nothing long is taken.
+/// The maximum packet size before the client has authenticated.
 const HANDSHAKE_PACKET_MAX: usize = 64 << 10;
 
 pub struct ServerConfig {
     pub host: String,
-    /// Where other nodes and clients find this one; none: `host`.
+    /// The address at which other nodes and clients reach this node. Defaults to `host`.
     pub advertise_address: Option<String>,
-    /// 0: any free port.
+    /// The MySQL protocol port. 0 selects any free port.
     pub port: u16,
     pub status_port: u16,
-    /// Who shows it reads `/metrics` and `/status` without an account.
+    /// A token that grants access to `/metrics` and `/status` without an account.
     pub metrics_token: Option<String>,
-    /// Where connections are served and statements run. Not the runtime that starts the server: what keeps the node alive
-    /// (accepting, leases, the status port, schema changes) must not wait for a thread that statements hold.
+    /// The runtimes that serve connections and run statements. They are separate from the runtime that starts
+    /// the server, because accepting connections, renewing leases, the status port and schema changes must
+    /// not wait for threads that statements occupy.
     pub statements: Lanes,
-    /// Files that are replaced are used from the next connection on.
+    /// The TLS certificate and key files. Replaced files take effect for new connections.
     pub tls: PemFiles,
 }
 
@@ -133,7 +137,7 @@ impl Server {
                 &format!("{advertised}:{}", address.port()),
                 &format!("{advertised}:{}", status_address.port()),
             );
-            // A node with the store to itself has nobody to wake.
+            // A node with exclusive access to its store has no other nodes to contact.
             if !engine.store.exclusive() {
                 let transport = HttpWake::new(engine.secret().to_owned()).map_err(ServerError::Wake)?;
                 engine.catalog.set_wake_transport(Arc::new(transport));
@@ -151,7 +155,7 @@ impl Server {
         })
     }
 
-    /// Where the MySQL protocol is spoken.
+    /// Returns the address of the MySQL protocol listener.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -160,7 +164,8 @@ impl Server {
         self.status_address
     }
 
-    /// Takes no new connections, ends idle ones at once and busy ones after their statement, or when `timeout` is over.
+    /// Stops accepting connections and closes idle connections immediately. Busy connections close after
+    /// their current statement, which is interrupted if it is still running after `timeout`.
     pub async fn shutdown(&self, timeout: Duration) {
         self.stop.cancel();
         self.connections.close();
@@ -214,7 +219,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, connections: TaskTra
                 let connection = async move {
                     match serve(&shared, tcp, peer).await {
                         Ok(()) => {}
-                        // A look whether anyone is there, as load balancers take it.
+                        // This is usually a load balancer's TCP health check.
                         Err(HandshakeError::Read(ReadError::Closed)) => {
                             tracing::debug!(%peer, "closed before the handshake");
                         }
@@ -224,7 +229,8 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, connections: TaskTra
                 connections.spawn_on(statements.clone().run(connection), &statements.short);
             }
             Err(e) => {
-                // Out of file descriptors, most likely: wait for some to come back.
+                // The likely cause is file descriptor exhaustion, so wait for some descriptors to be
+                // released.
                 tracing::warn!(error = %e, "cannot accept a connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -247,7 +253,7 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
         .admission
         .is_full(Session::max_connections(&shared.engine, None))
     {
-        // In place of the greeting: the client reads it as why it cannot connect.
+        // The error replaces the greeting, and the client reports it as the reason why the connection failed.
         let error = Error::too_many_connections();
         io.put(|out| put_error(out, &error, Default::default(), None));
         io.shutdown().await;
@@ -288,7 +294,7 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
     loop {
         match connection.serve().await {
             Ended::Closed => {
-                // Its locks do not wait for a client that does not read.
+                // Close the session first, so that its locks are released even if the client is not reading.
                 connection.session.close().await;
                 connection.io.shutdown().await;
                 return Ok(());
@@ -297,7 +303,8 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
                 connection.session.close().await;
                 let hello = handshake::parse_change_user(payload, connection.capabilities)?;
                 let nonce = handshake::nonce();
-                // What it sent along answers an older nonce: always ask anew.
+                // The scramble in `COM_CHANGE_USER` was computed for the old nonce, so always force an
+                // authentication switch with a new nonce.
                 let hello = ClientHello {
                     plugin: "none".into(),
                     ..hello
@@ -316,7 +323,8 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
     }
 }
 
-/// The session of an authenticated client; `None` when it was refused, and told so.
+/// Authenticates a client and opens its session. Returns `None` if the client was rejected, after sending it
+/// the error.
 async fn authenticate(
     shared: &Arc<Shared>,
     io: &mut PacketIo,
@@ -334,7 +342,7 @@ async fn authenticate(
     }
 }
 
-/// In place of the OK that would end the handshake.
+/// Sends `error` instead of the OK packet that would complete the handshake, and closes the connection.
 async fn refuse(io: &mut PacketIo, error: &Error, capabilities: CapabilityFlags) {
     io.put(|out| put_error(out, error, capabilities, None));
     io.shutdown().await;

@@ -1,11 +1,12 @@
-//! How the entries of an index reach another node: a POST to its status port.
+//! Sends shuffled index entries to another node with a POST to that node's status port.
 //!
 //! ```text
 //! body := message by AES-256-GCM, tag (16 bytes), salt (16 bytes)
 //! ```
 //!
-//! They are values of rows, and nodes speak to each other in clear. The key of a message is HMAC-SHA256 of its salt by a secret that is
-//! in the store and never sent.
+//! Messages are encrypted because index entries contain user data and nodes communicate over plain HTTP. Each
+//! message's key is the HMAC-SHA256 of its salt, keyed with a secret that is kept in the store and never sent
+//! between nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,9 +26,10 @@ use crate::peers::{client, is_of_a_node};
 
 pub(crate) const PATH: &str = "/shuffle";
 const SALT_BYTES: usize = 16;
-/// Of a body; a parcel is far shorter, unless one entry is not.
+/// The maximum request body size. A shuffle batch is much smaller unless a single index entry is very large.
 const MAX_BODY_BYTES: usize = 4 << 20;
-/// Bodies that are read at once, and how long one may take: they are in no budget yet.
+/// The maximum number of request bodies that are read concurrently. This limit and `BODY_TIMEOUT` are needed
+/// because a body is not charged to a memory budget while it is read.
 const MAX_BODIES: usize = 16;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_CONNECTIONS: usize = 8;
@@ -40,7 +42,8 @@ impl Seal {
         Seal(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
     }
 
-    /// Each key is used once, so its nonce may be any.
+    /// Derives the key and nonce for the message with this salt. A fixed nonce is safe because each key is
+    /// used only once.
     fn of_message(&self, salt: &[u8]) -> Option<(LessSafeKey, Nonce)> {
         let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&self.0, salt).as_ref()).ok()?;
         Some((LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12])))
@@ -66,7 +69,7 @@ impl Seal {
 
 pub(crate) struct HttpShuffle {
     client: reqwest::Client,
-    /// By which the others know that it is one of them.
+    /// The cluster secret, which authenticates this node to the other nodes.
     secret: String,
     seal: Seal,
 }
@@ -74,7 +77,8 @@ pub(crate) struct HttpShuffle {
 impl HttpShuffle {
     pub(crate) fn new(engine: &Engine) -> Result<HttpShuffle, String> {
         Ok(HttpShuffle {
-            // Not that of waking: a connection is served by the threads that made it, and those of builds may be held back.
+            // The client is not shared with wake-up requests, because a connection is driven by the threads
+            // that opened it, and index build threads may be throttled.
             client: client(IDLE_CONNECTIONS)?,
             secret: engine.secret().to_owned(),
             seal: Seal::new(engine.shuffle_secret()),

@@ -1,4 +1,4 @@
-//! Result sets onto the wire, row by row, in the text or the binary form.
+//! Streams result sets to the client row by row, in the text or binary protocol.
 
 use std::sync::Arc;
 
@@ -16,23 +16,24 @@ use crate::packet::{PacketIo, ReadError, put_lenenc_int};
 use crate::reply::{put_end, put_eof, put_ok};
 use crate::values::{Sent, conversion, put_binary_row, put_column, put_text_row};
 
-/// Room for most rows, but for their large values.
+/// The initial buffer capacity for a row, which is enough for most rows apart from their large values.
 const ROW_BYTES: usize = 256;
 
 pub(crate) struct Sink<'a> {
     io: &'a mut PacketIo,
     capabilities: CapabilityFlags,
     collation: Option<Collation>,
-    /// As it was when the statement began.
+    /// The session's status at the start of the statement.
     session: SessionStatus,
     binary: bool,
-    /// Where the rows go instead. The columns are sent when all are there: what fails is an error, and no cursor.
+    /// The cursor that receives the rows instead of the client, if any. Column definitions are sent only
+    /// after all rows are spooled, so that a failed statement returns an error and no cursor.
     pub cursor: Option<&'a mut Spool>,
     sent: Sent,
     scratch: Vec<u8>,
-    /// The client sends a file, and has not come to its end.
+    /// Whether the client is still sending a `LOAD DATA LOCAL` file.
     file_goes_on: bool,
-    /// The connection broke: what happened, for it to end by.
+    /// The I/O error that broke the connection, if any. `end` returns it so that the connection closes.
     broken: Option<std::io::Error>,
 }
 
@@ -57,8 +58,9 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// The statement has ended. A client sends its file to the end, whatever happens, and only then wants to know: what is left
-    /// of it is read, unless the connection is to end, too.
+    /// Finishes the statement. A client always sends its whole `LOAD DATA LOCAL` file before it reads the
+    /// response, so any remainder of the file is drained here, unless the connection is killed or the server
+    /// is shutting down.
     pub(crate) async fn end<F: Future<Output = ()>>(
         mut self,
         told_to_end: impl FnOnce() -> F,
@@ -68,7 +70,7 @@ impl<'a> Sink<'a> {
         }
         let pass_over = async {
             while self.file_goes_on && self.broken.is_none() {
-                // Nothing of it is kept: what goes wrong with a part does not matter, unless the connection broke.
+                // The data is discarded, so errors are ignored unless they break the connection.
                 _ = self.read_file().await;
             }
         };
@@ -91,14 +93,14 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Ends the statement with an interruption; `broken` ends the connection.
+    /// Records that the connection is broken, and returns the error that interrupts the statement.
     fn broke(&mut self, e: std::io::Error) -> Error {
         self.broken = Some(e);
         Error::query_interrupted()
     }
 }
 
-/// What the row's large values have together.
+/// Returns the total size in bytes of the row's large values.
 fn large_bytes(row: &[Datum]) -> usize {
     let lengths = row.iter().map(|datum| match datum {
         Datum::Bytes(bytes) => bytes.len(),
@@ -138,7 +140,7 @@ impl ResultSink for Sink<'_> {
 
     async fn rows(&mut self, rows: &[Row]) -> Result<()> {
         for row in rows {
-            // Counted until it is on its way.
+            // Large values are charged to the connection's memory quota until they have been written.
             let large = large_bytes(row);
             let _held = match large {
                 0 => None,
@@ -186,7 +188,8 @@ impl ResultSink for Sink<'_> {
         Ok(())
     }
 
-    /// MariaDB's packet: an error of number 65535 that ends nothing.
+    /// Sends a MariaDB progress report, which is an ERR packet with code 65535 that does not end the
+    /// statement.
     async fn progress(&mut self, phase: &str, percent: f64) {
         if !self
             .capabilities
@@ -196,7 +199,8 @@ impl ResultSink for Sink<'_> {
             return;
         }
         self.io.put(|out| {
-            // One text follows; stage 1 of 1, since the percentage is of the whole.
+            // The packet has one string. It always reports stage 1 of 1, because the percentage covers the
+            // whole job.
             out.extend_from_slice(&[0xff, 0xff, 0xff, 1, 1, 1]);
             out.extend_from_slice(&((percent * 1000.0) as u32).to_le_bytes()[..3]);
             put_lenenc_int(out, phase.len() as u64);

@@ -1,5 +1,5 @@
-//! The status port: the console's pages; `/status` (JSON), `/metrics` (Prometheus' text format), `/api/ddl/jobs[/ID]` (JSON); and
-//! for other nodes `/wake` and `/shuffle`.
+//! The HTTP routes of the status port: the web console, `/status` (JSON), `/metrics` (Prometheus text
+//! format), `/api/ddl/jobs[/ID]` (JSON), and the internal endpoints `/wake` and `/shuffle` for other nodes.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::door::{Client, Door, with_peer};
 use crate::peers::is_of_a_node;
 use crate::shuffle;
 
-/// So many finished jobs beside all live ones, as in ADMIN SHOW DDL JOBS.
+/// The number of finished jobs listed in addition to all active jobs, as in ADMIN SHOW DDL JOBS.
 const HISTORY_JOBS: usize = 100;
 
 pub(crate) async fn serve(door: Door, config: ConsoleConfig) {
@@ -49,7 +49,8 @@ async fn status(State(engine): State<Arc<Engine>>) -> Response {
     Json(engine.status_json().await).into_response()
 }
 
-/// Another node says that there may be something new. Only a hint; but reading costs something, so strangers cannot ask for it.
+/// Handles another node's notification that shared state may have changed. The notification is only a hint,
+/// but it triggers reads from the store, so it requires the cluster secret.
 async fn woken(State(engine): State<Arc<Engine>>, Path(topics): Path<u8>, headers: HeaderMap) -> StatusCode {
     if !is_of_a_node(&engine, &headers) {
         return StatusCode::UNAUTHORIZED;
@@ -84,7 +85,8 @@ async fn job(State(engine): State<Arc<Engine>>, Path(id): Path<i64>) -> Response
     }
 }
 
-/// Times in milliseconds since 1970; names as in `information_schema.ddl_jobs`.
+/// Converts a job to JSON. Times are in milliseconds since the Unix epoch, and field names follow
+/// `information_schema.ddl_jobs`.
 pub(crate) fn job_json(job: &JobRow) -> serde_json::Value {
     json!({
         "job_id": job.job_id,

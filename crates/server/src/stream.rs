@@ -1,4 +1,4 @@
-//! The byte stream of a connection: TCP, or TLS over it.
+//! The byte stream of a connection: plain TCP, or TLS over TCP.
 
 use std::io;
 use std::pin::Pin;
@@ -11,12 +11,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// A read buffer that grew beyond this for one large packet goes with it.
+/// The maximum read buffer capacity to retain. A buffer that grew larger for one packet is freed with that
+/// packet.
 const READ_BUFFER_KEPT_BYTES: usize = 256 << 10;
 
-/// The first bytes of what was read.
+/// Removes and returns the first `length` bytes of the read buffer.
 pub(crate) fn take_read(buffer: &mut BytesMut, length: usize) -> BytesMut {
-    // Afterwards it tells only of the room behind them, though it keeps all.
+    // Check before splitting. Afterwards `capacity` reports only the remaining space, although the buffer
+    // still pins the whole allocation.
     let is_large = buffer.capacity() > READ_BUFFER_KEPT_BYTES;
     let taken = buffer.split_to(length);
     if is_large && buffer.is_empty() {
@@ -31,7 +33,7 @@ pub(crate) enum Stream {
 }
 
 impl Stream {
-    /// TLS as it was agreed on, where it is used.
+    /// Returns the negotiated TLS state, if the stream uses TLS.
     pub(crate) fn tls(&self) -> Option<&ServerConnection> {
         match self {
             Stream::Plain(_) => None,
@@ -39,7 +41,7 @@ impl Stream {
         }
     }
 
-    /// Begins TLS, with the bytes of it that were read already.
+    /// Performs the TLS handshake. `read` holds the handshake bytes that were already read from the socket.
     pub(crate) async fn start_tls(self, read: Bytes, acceptor: &TlsAcceptor) -> io::Result<Stream> {
         let Stream::Plain(tcp) = self else {
             return Err(io::Error::other("TLS within TLS"));
@@ -49,7 +51,7 @@ impl Stream {
     }
 }
 
-/// A stream and what was read of it too early: that comes first.
+/// A TCP stream that first replays bytes that were already read from it.
 pub(crate) struct Rewound {
     read: Bytes,
     tcp: TcpStream,

@@ -1,4 +1,5 @@
-//! TLS: the server's certificate, which can be replaced while it runs, and what is known of a client that uses it.
+//! TLS support: the server's certificate, which can be reloaded at runtime, and the TLS properties of
+//! connected clients.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::certificate;
 
-/// For connections that begin. Without a certificate in the files: with one of its own, made at start.
+/// The reloadable TLS acceptor for new connections. If no certificate is configured, it uses a self-signed
+/// certificate generated at startup.
 pub(crate) type Acceptors = Fresh<TlsAcceptor>;
 
 pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
@@ -23,14 +25,15 @@ pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
             (vec![made.cert.der().clone()], key)
         }
     };
-    // Accounts say whether they need one.
+    // Client certificates are optional in the TLS handshake, because each account's REQUIRE clause decides
+    // whether one is needed.
     let clients = files
         .authorities()?
         .map_or(Clients::ShowNothing, Clients::MayShow);
     Ok(TlsAcceptor::from(Arc::new(server_config(identity, clients)?)))
 }
 
-/// What is known of the client at the other end.
+/// Returns the TLS version, cipher and client certificate of a connection.
 pub(crate) fn client(connection: &ServerConnection) -> TlsClient {
     let version = match connection.protocol_version() {
         Some(ProtocolVersion::TLSv1_2) => "TLSv1.2",
@@ -49,7 +52,8 @@ pub(crate) fn client(connection: &ServerConnection) -> TlsClient {
     }
 }
 
-/// MySQL has the names of OpenSSL: those of TLS 1.3 are the standard's, older ones its own.
+/// Converts a rustls cipher suite name to the OpenSSL name that MySQL uses. OpenSSL has the standard names
+/// for TLS 1.3 suites and its own names for older suites.
 fn openssl_name(suite: &str) -> String {
     if let Some(rest) = suite.strip_prefix("TLS13_") {
         return format!("TLS_{rest}");

@@ -1,6 +1,7 @@
-//! SQL values on the wire: column definitions, text rows, binary rows, and the parameters of prepared statements.
+//! The wire encoding of SQL values: column definitions, text rows, binary rows and prepared statement
+//! parameters.
 //!
-//! Source of the formats: MySQL internals, "Text Protocol" and "Binary Protocol Value".
+//! See MySQL internals, "Text Protocol" and "Binary Protocol Value".
 
 use std::sync::Arc;
 
@@ -11,10 +12,12 @@ use ilmenite_types::{
 
 use crate::packet::{Malformed, Reader, put_lenenc_bytes, put_lenenc_int};
 
-/// "So many digits as the value has": what MySQL reports for FLOAT and DOUBLE without a scale.
+/// The `decimals` value that MySQL reports for FLOAT and DOUBLE without a scale. It means that the number of
+/// digits varies.
 const NOT_FIXED_DECIMALS: u8 = 31;
 
-/// The type code on the wire: all BLOB kinds are one there, and VARCHAR goes by its newer number.
+/// Returns the type code sent to the client. All BLOB types share one code, VARCHAR is sent as `VAR_STRING`,
+/// and ENUM and SET are sent as `STRING`.
 fn wire_type(tp: TypeCode) -> TypeCode {
     match tp {
         TypeCode::TinyBlob | TypeCode::MediumBlob | TypeCode::LongBlob => TypeCode::Blob,
@@ -29,8 +32,8 @@ fn is_text(ft: &FieldType) -> bool {
     textual && !ft.is_binary_string()
 }
 
-/// What a column's values are converted to; `None`: they are sent as they are kept. `collation`: the session's for results, or
-/// `None` when it wants each column's own.
+/// Returns the character set to which a column's values must be converted, or `None` if they can be sent as
+/// stored. `collation` is the session's result collation, or `None` if the session wants each column's own.
 pub(crate) fn conversion(ft: &FieldType, collation: Option<Collation>) -> Option<&'static Charset> {
     let wanted = collation.filter(|collation| !collation.is_binary());
     let charset = wanted.unwrap_or(ft.collation).charset();
@@ -38,12 +41,12 @@ pub(crate) fn conversion(ft: &FieldType, collation: Option<Collation>) -> Option
     (is_text(ft) && !as_kept).then_some(charset)
 }
 
-/// `collation`: see [`conversion`].
+/// Appends a column definition. `collation` has the same meaning as in [`conversion`].
 pub(crate) fn put_column(out: &mut Vec<u8>, column: &ResultColumn, collation: Option<Collation>) {
     let ft = &column.field_type;
     let names = collation.map(Collation::charset);
     let names = names.filter(|charset| !charset.keeps_all());
-    // The catalog: drivers compare it, and not as text.
+    // The catalog name is never converted to the result character set, because drivers compare its bytes.
     put_lenenc_bytes(out, b"def");
     for part in [
         &column.schema,
@@ -94,21 +97,22 @@ fn flags(column: &ResultColumn, is_text: bool) -> FieldFlags {
         _ if ft.is_blob() => flags.set(FieldFlags::BLOB, true),
         _ => numeric = ft.is_integer(),
     }
-    // As in MySQL: of numbers, those that are computed say that they are binary, and those of columns do not. Texts do not,
-    // either: MySQL's do where the collation is a `_bin`, and then there are clients that give bytes for them. Here that is the
-    // default.
+    // As in MySQL, computed numbers have the BINARY flag and numeric table columns do not. Text never has the
+    // flag here. MySQL sets it for `_bin` collations, which makes some clients return bytes instead of
+    // strings, and a `_bin` collation is Ilmenite's default.
     let is_column = !column.original_name.is_empty();
     flags.set(FieldFlags::BINARY, !(is_text || numeric && is_column));
     flags
 }
 
-/// The column's width in bytes, as many for each character as the widest takes; a TEXT is said to hold a character in every
-/// byte.
+/// Returns the column's display width in bytes, assuming the maximum character size of `collation`. A TEXT
+/// column counts as holding one character per byte of its capacity.
 fn display_bytes(ft: &FieldType, collation: Collation) -> u32 {
     ft.display_len().saturating_mul(collation.charset().max_len)
 }
 
-/// The columns of a result, and what the values of each are converted to: nothing where that is empty.
+/// The columns of a result set and the target character set of each column. `charsets` is empty if no column
+/// needs conversion.
 #[derive(Default)]
 pub(crate) struct Sent {
     pub columns: Arc<[ResultColumn]>,
@@ -162,7 +166,7 @@ pub(crate) fn put_binary_row(out: &mut Vec<u8>, row: &[Datum], sent: &Sent, scra
     }
 }
 
-/// The integer a datum stands for, for columns declared as integers.
+/// Converts a value to an integer, for a column whose declared type is an integer.
 fn as_integer(datum: &Datum) -> i64 {
     match datum {
         Datum::Int(n) => *n,
@@ -265,13 +269,15 @@ pub(crate) struct ParamType {
 }
 
 impl ParamType {
-    /// In the client's character set, which BLOBs are not.
+    /// Returns whether the parameter is in the client's character set, which is true of all types except
+    /// BLOBs.
     pub(crate) fn is_text(self) -> bool {
         !matches!(self.code, 249..=252)
     }
 }
 
-/// One parameter's value. Text and numbers come as they are; the statement converts them as it would a literal.
+/// Reads one parameter value. The value is not converted here; the statement converts it as it would a
+/// literal.
 pub(crate) fn read_param(r: &mut Reader, param: ParamType) -> Result<Datum, Malformed> {
     let int = |value: i64, unsigned_value: u64| match param.unsigned {
         true => Datum::UInt(unsigned_value),
@@ -324,7 +330,7 @@ fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
     let time = time.map_err(|_| Malformed)?;
     Ok(match offset_minutes {
         None => Datum::Time(time),
-        // As a literal says it.
+        // Pass a time with a zone offset as a string in datetime literal syntax.
         Some(minutes) => {
             let (sign, minutes) = (if minutes < 0 { '-' } else { '+' }, minutes.unsigned_abs());
             Datum::Bytes(format!("{time}{sign}{:02}:{:02}", minutes / 60, minutes % 60).into())

@@ -1,6 +1,8 @@
-//! Tells `ilmenite_ddl_webhook_url` what becomes of schema changes: a POST of JSON for each event, in their order, from the owner.
+//! Delivers schema change events to `ilmenite_ddl_webhook_url`. The DDL owner sends one JSON POST for each
+//! event, in order.
 //!
-//! Events wait in the store, and no job waits for them. An answer that gets lost has one sent twice, with the same `id`.
+//! Events are queued in the store, so no job waits for delivery. Delivery is at least once: if a response is
+//! lost, the event is sent again with the same `id`.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -19,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::status::job_json;
 
 const POLL: Duration = Duration::from_secs(1);
-/// For one attempt, from the name's look-up to the answer's head.
+/// The time limit for one attempt, from the DNS lookup to the response headers.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 8,
@@ -27,7 +29,8 @@ const RETRY: RetryPolicy = RetryPolicy {
     base_delay: Duration::from_millis(500),
     max_delay: Duration::from_secs(30),
 };
-/// Older events are given up untried: so few wait for a target that is gone.
+/// The age in milliseconds after which an event is dropped without an attempt. This bounds the queue when the
+/// target is unreachable.
 const STALE_MS: u64 = 3_600_000;
 
 static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
@@ -38,9 +41,10 @@ static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-/// Until the server stops.
+/// Delivers events and detects delayed jobs until the server stops.
 pub(crate) async fn run(engine: Arc<Engine>, stop: CancellationToken) {
-    // Side by side: a target that hangs does not keep delays from being noticed.
+    // The two loops run concurrently, so that a hanging target does not prevent delayed jobs from being
+    // detected.
     stop.run_until_cancelled(futures::future::join(
         look_for_delays(&engine),
         deliver_all(&engine),
@@ -48,7 +52,7 @@ pub(crate) async fn run(engine: Arc<Engine>, stop: CancellationToken) {
     .await;
 }
 
-/// `None`: there is none, or it is another node's to tell.
+/// Returns the webhook target, or `None` if no webhook is configured or this node is not the DDL owner.
 fn target(engine: &Engine) -> Option<WebhookTarget> {
     engine.catalog.owner_term().and_then(|_| engine.webhook())
 }
@@ -76,7 +80,7 @@ async fn deliver_all(engine: &Engine) {
     }
 }
 
-/// Whether there were any.
+/// Delivers the oldest queued events and returns whether there were any.
 async fn deliver_oldest(engine: &Engine) -> Result<bool> {
     let Some(to) = target(engine) else {
         return Ok(false);
@@ -120,13 +124,13 @@ async fn message(engine: &Engine, event: &JobEvent) -> Result<String> {
     Ok(message.to_string())
 }
 
-/// Of the answer only its status is read.
+/// Posts one event. Only the status code of the response is read.
 async fn post(to: &WebhookTarget, body: &str) -> Result<()> {
-    // Made when it is first needed: it reads the system's certificates.
+    // The client is created lazily, because creating it loads the system's certificates.
     static CLIENT: LazyLock<reqwest::Result<reqwest::Client>> = LazyLock::new(|| {
-        // An error says that there is a provider already.
+        // An error only means that a TLS provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        // A redirect or a proxy would lead to addresses that nobody has looked at.
+        // Redirects and proxies are disabled, because they would bypass the check of the target's address.
         let direct = reqwest::Client::builder().redirect(Policy::none()).no_proxy();
         direct
             .dns_resolver(Arc::new(PermittedAddresses))
@@ -161,12 +165,13 @@ async fn post(to: &WebhookTarget, body: &str) -> Result<()> {
     Err(Error::other(class, format!("it answered {status}")))
 }
 
-/// The innermost error: those around it say only that a request failed.
+/// Returns the message of the root cause. The outer errors only report that a request failed.
 fn cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), cause)
 }
 
-/// Looks at the addresses that are then connected to, whatever the name led to when it was set.
+/// A DNS resolver that filters out forbidden addresses at connect time, because a host name may resolve
+/// differently than it did when the URL was set.
 struct PermittedAddresses;
 
 impl Resolve for PermittedAddresses {

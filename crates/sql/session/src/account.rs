@@ -1,4 +1,5 @@
-//! Accounts: who may log in, with what proof, and what they were granted. Kept by the catalog, one row each.
+//! User accounts: their credentials, roles and granted privileges. The catalog stores one row for each
+//! account.
 
 mod all;
 mod password;
@@ -29,24 +30,26 @@ pub(crate) use password::{FailedLogins, PasswordRules};
 pub(crate) const NATIVE: &str = "mysql_native_password";
 pub(crate) const CACHING_SHA2: &str = "caching_sha2_password";
 
-/// How often a password is hashed before it is kept, for `caching_sha2_password`: what MySQL does by default.
+/// The number of hashing rounds for a stored `caching_sha2_password` password. This is MySQL's default.
 const ROUNDS: u32 = 5000;
 const SALT_BYTES: usize = 20;
 
-/// How an account proves who it is.
+/// An account's authentication plugin and password hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "plugin")]
 pub(crate) enum Credential {
-    /// SHA-1 of SHA-1 of the password, as MySQL keeps it: `*` and 40 hex digits; empty without a password.
+    /// The double SHA-1 of the password in MySQL's format: `*` followed by 40 hex digits. Empty if the
+    /// account has no password.
     #[serde(rename = "mysql_native_password")]
     Native { hash: String },
-    /// Salt and salted, repeated SHA-256 of the password, both in base64; empty without a password.
+    /// The salt and the salted, iterated SHA-256 of the password, both in base64. Both are empty if the
+    /// account has no password.
     #[serde(rename = "caching_sha2_password")]
     CachingSha2 { salt: String, hash: String },
 }
 
 impl Credential {
-    /// For a password in plain text; `plugin` is one of the two names, or 1524.
+    /// Hashes a plain-text password for `plugin`. Fails with error 1524 if the plugin is not supported.
     pub(crate) fn new(plugin: &str, password: &str) -> Result<Credential> {
         match plugin {
             NATIVE if password.is_empty() => Ok(Credential::Native { hash: String::new() }),
@@ -88,7 +91,7 @@ impl Credential {
         }
     }
 
-    /// As `mysql.user.authentication_string` shows it.
+    /// Returns the hash as shown in `mysql.user.authentication_string`.
     pub(crate) fn text(&self) -> String {
         match self {
             Credential::Native { hash } => hash.clone(),
@@ -99,10 +102,11 @@ impl Credential {
 }
 
 pub(crate) const USER_CHARS_MAX: usize = 32;
-/// Each round of `stretch` reads all of it, for whoever asks.
+/// The maximum password length. Every round of `stretch` hashes the whole password, so without a limit an
+/// unauthenticated client could consume a lot of CPU.
 const PASSWORD_BYTES_MAX: usize = 1024;
 
-/// Repeated hashing, so that trying passwords against a stolen row is slow.
+/// Hashes a password repeatedly, to slow down brute-force attacks on a stolen hash.
 fn stretch(password: &[u8], salt: &[u8]) -> [u8; 32] {
     let mut digest: [u8; 32] = Sha256::new()
         .chain_update(salt)
@@ -120,23 +124,25 @@ fn stretch(password: &[u8], salt: &[u8]) -> [u8; 32] {
     digest
 }
 
-/// User and host.
+/// The user name and host that identify an account.
 pub(crate) type AccountKey = (String, String);
 
-/// A row to be written (`Some`) or removed, by user and host.
+/// A change to one account: its user name, its host, and either the new account (`Some`) or `None` to delete
+/// it.
 pub(crate) type Change = (String, String, Option<Account>);
 
-/// A role that an account has.
+/// A role that was granted to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GrantedRole {
     pub role: AccountKey,
-    /// WITH ADMIN OPTION: it may be passed on.
+    /// Whether the role was granted WITH ADMIN OPTION, which lets the account grant it to others.
     pub admin: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
-    /// Tells it from an earlier one of its name, whose connections are not its own.
+    /// An ID that distinguishes this account from a dropped account of the same name, so that the old
+    /// account's connections do not inherit its privileges.
     #[serde(default)]
     pub id: u64,
     pub user: String,
@@ -151,12 +157,12 @@ pub(crate) struct Account {
     pub password: PasswordRules,
     #[serde(default)]
     pub required: Requirement,
-    /// ATTRIBUTE; its member `comment` is COMMENT.
+    /// The JSON object set by the ATTRIBUTE clause. The COMMENT clause sets its `comment` member.
     #[serde(default)]
     pub attributes: serde_json::Map<String, serde_json::Value>,
     #[serde(default)]
     pub roles: Vec<GrantedRole>,
-    /// The roles that are active after a login, as far as the account has them then.
+    /// The roles to activate at login, provided that the account still has them.
     #[serde(default)]
     pub default_roles: Vec<AccountKey>,
 }
@@ -178,7 +184,7 @@ impl Account {
         }
     }
 
-    /// Its attributes as MySQL writes JSON; `None` without any.
+    /// Returns the account's attributes in MySQL's JSON text format, or `None` if there are no attributes.
     pub(crate) fn attributes_text(&self) -> Option<String> {
         if self.attributes.is_empty() {
             return None;
@@ -191,7 +197,7 @@ impl Account {
         (self.user.clone(), self.host.clone())
     }
 
-    /// The account as it is to be from now on.
+    /// Returns the change that stores this account.
     pub(crate) fn written(self) -> Change {
         (self.user.clone(), self.host.clone(), Some(self))
     }
@@ -213,18 +219,19 @@ impl Account {
         self.roles.sort_by(|a, b| a.role.cmp(&b.role));
     }
 
-    /// What is no longer granted is no default either.
+    /// Revokes `roles` and also removes them from the default roles.
     pub(crate) fn lose_roles(&mut self, roles: &[AccountKey]) {
         self.roles.retain(|granted| !roles.contains(&granted.role));
         self.default_roles.retain(|role| !roles.contains(role));
     }
 
-    /// The name of the account's row. A `@` of the user's own is escaped: which one parts user and host must be plain.
+    /// Returns the key of the account's catalog row. An `@` in the user name is escaped, so that the
+    /// separator between user and host is unambiguous.
     fn row_name(user: &str, host: &str) -> String {
         format!("{}@{host}", user.replace('%', "%25").replace('@', "%40"))
     }
 
-    /// The name that rows had before a `@` was escaped, where it is another one.
+    /// Returns the account's legacy, unescaped row key, if it differs from the current key.
     fn key_of_old(user: &str, host: &str) -> Option<String> {
         user.contains(['%', '@']).then(|| format!("{user}@{host}"))
     }
@@ -256,8 +263,8 @@ impl Account {
             .collect())
     }
 
-    /// Writes accounts as they now are (`Some`) or removes them, all or none; and none where settings have changed since
-    /// the mark. Whether it was done.
+    /// Atomically stores (`Some`) or deletes (`None`) accounts. Returns `false` and writes nothing if the
+    /// stored settings have changed since `mark`.
     pub(crate) async fn store(
         catalog: &Catalog,
         mark: Option<&SettingsMark>,
@@ -285,7 +292,7 @@ impl Account {
         Ok(catalog.put_settings_since(mark, Settings::Users, rows).await?)
     }
 
-    /// `root` with an empty password, who may do everything: what an empty server starts with.
+    /// Returns the initial account of a new server: `root` with an empty password and all privileges.
     pub(crate) fn root() -> Account {
         let credential = Credential::Native { hash: String::new() };
         Account {
@@ -295,7 +302,7 @@ impl Account {
     }
 }
 
-/// The account that a client from `host` acts as: the most specific host that matches.
+/// Returns the account that `user` logs in to from `host`. The most specific matching host pattern wins.
 pub(crate) fn choose<'a>(accounts: &'a [Account], user: &str, host: &str) -> Option<&'a Account> {
     let local = host == "127.0.0.1" || host == "::1";
     accounts
@@ -312,7 +319,7 @@ pub(crate) fn choose<'a>(accounts: &'a [Account], user: &str, host: &str) -> Opt
         })
 }
 
-/// Address and mask of `10.0.0.0/255.0.0.0`, or of `10.0.0.0/8`.
+/// Parses a network such as `10.0.0.0/255.0.0.0` or `10.0.0.0/8` into its address and mask.
 fn network_of(pattern: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let (address, mask) = pattern.split_once('/')?;
     let mask = match mask.parse::<u32>() {
@@ -322,7 +329,8 @@ fn network_of(pattern: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     Some((address.parse().ok()?, mask))
 }
 
-/// A network; or `%` and `_` are wildcards, and letters are the same in either case.
+/// Returns whether `host` matches `pattern`, which is either a network or a case-insensitive pattern with `%`
+/// and `_` wildcards.
 fn host_matches(pattern: &str, host: &str) -> bool {
     if let Some((address, mask)) = network_of(pattern) {
         return host.parse().is_ok_and(|host: Ipv4Addr| host & mask == address);
@@ -330,10 +338,11 @@ fn host_matches(pattern: &str, host: &str) -> bool {
     wildcard::matches(&pattern.to_ascii_lowercase(), &host.to_ascii_lowercase())
 }
 
-/// An account during a login, with what is remembered of earlier ones.
+/// A login attempt: the target account, together with the node's password cache and failed login counters.
 #[derive(Clone)]
 pub struct Login {
-    /// There is no such account: nothing opens it.
+    /// Whether the account is a stand-in for a missing or locked account. No password is accepted for a
+    /// decoy.
     pub(crate) is_decoy: bool,
     pub(crate) account: Account,
     pub(crate) cache: Arc<FastAuth>,
@@ -341,7 +350,7 @@ pub struct Login {
 }
 
 impl Login {
-    /// Tells the accounts of one user apart.
+    /// Returns the account's host pattern, which distinguishes accounts with the same user name.
     pub fn account_host(&self) -> &str {
         &self.account.host
     }
@@ -350,12 +359,13 @@ impl Login {
         self.account.credential.plugin()
     }
 
-    /// Whether the client connects as the account's REQUIRE says.
+    /// Returns whether the connection satisfies the account's REQUIRE clause.
     pub fn is_met_by(&self, tls: Option<&TlsClient>) -> bool {
         self.account.required.is_met_by(tls)
     }
 
-    /// The client from `host` has shown the right password or not: 3955 where that has gone wrong too often.
+    /// Records whether the client from `host` presented the correct password. Fails with error 3955 if the
+    /// account is locked after too many failures.
     pub fn settle(&self, host: &str, proved: bool) -> Result<()> {
         self.failed.settle(&self.account, host, proved)
     }
@@ -364,6 +374,7 @@ impl Login {
         !self.is_decoy && self.account.credential.is_passwordless()
     }
 
+    /// Verifies a `mysql_native_password` response, which is
     /// `SHA1(password) XOR SHA1(nonce + SHA1(SHA1(password)))`.
     pub fn verify_native(&self, nonce: &[u8], response: &[u8]) -> bool {
         let Credential::Native { hash } = &self.account.credential else {
@@ -380,8 +391,12 @@ impl Login {
         same(&Sha1::digest(stage1), &stage2) && !self.is_decoy
     }
 
-    /// `SHA256(password) XOR SHA256(SHA256(SHA256(password)) + nonce)`, against what a full login left behind since the
-    /// process began and the password changed. False proves nothing: the full way decides.
+    /// Verifies a `caching_sha2_password` fast authentication response, which is
+    /// `SHA256(password) XOR SHA256(SHA256(SHA256(password)) + nonce)`.
+    ///
+    /// This succeeds only if a full authentication has cached the hash since the last restart and the last
+    /// password change. A `false` result is therefore inconclusive, and the caller must fall back to full
+    /// authentication.
     pub fn verify_fast(&self, nonce: &[u8], response: &[u8]) -> bool {
         let Some(double) = self.cache.get(&self.account) else {
             return false;
@@ -394,7 +409,7 @@ impl Login {
         same(&Sha256::digest(single), &double)
     }
 
-    /// The full way: the password itself.
+    /// Verifies a plain-text password (full authentication).
     pub async fn verify_password(&self, password: &[u8]) -> bool {
         let (salt, hash) = match &self.account.credential {
             Credential::CachingSha2 { .. } if password.len() > PASSWORD_BYTES_MAX => return false,
@@ -419,12 +434,13 @@ impl Login {
     }
 }
 
-/// Compares without telling by its time where the difference is.
+/// Compares two byte strings in constant time, so that timing does not reveal where they differ.
 pub fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }
 
-/// What full logins with `caching_sha2_password` left behind: SHA-256 of SHA-256 of passwords, by account row.
+/// The `caching_sha2_password` cache. It holds the double SHA-256 of each account's password, recorded by a
+/// successful full authentication.
 #[derive(Default)]
 pub(crate) struct FastAuth {
     known: Mutex<HashMap<AccountKey, (Credential, [u8; 32])>>,
@@ -434,7 +450,7 @@ impl FastAuth {
     pub(crate) fn get(&self, account: &Account) -> Option<[u8; 32]> {
         let known = self.known.lock();
         let (credential, double) = known.get(&(account.user.clone(), account.host.clone()))?;
-        // A new password makes a new row.
+        // A password change replaces the credential, which invalidates the cached hash.
         (*credential == account.credential).then_some(*double)
     }
 
@@ -465,7 +481,7 @@ mod tests {
     #[test]
     fn native_scramble_is_mysqls() {
         let credential = Credential::new(NATIVE, "secret").unwrap();
-        // SELECT PASSWORD('secret') of MySQL 5.7
+        // The expected value is the result of `SELECT PASSWORD('secret')` in MySQL 5.7.
         assert_eq!(credential.text(), "*14E65567ABDB5135D0CFD9A70B3032C179A49EE7");
         let nonce = [7u8; 20];
         let stage1 = Sha1::digest(b"secret");

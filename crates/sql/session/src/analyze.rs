@@ -1,4 +1,5 @@
-//! ANALYZE TABLE; DROP, LOCK and UNLOCK STATS; FLUSH STATS_DELTA.
+//! Statements that manage optimizer statistics: ANALYZE TABLE, DROP STATS, LOCK STATS, UNLOCK STATS and FLUSH
+//! STATS_DELTA.
 
 use ilmenite_base::lanes::{self, Lane};
 use ilmenite_base::processors;
@@ -16,7 +17,7 @@ use crate::auto_analyze::{self, keep_gathered};
 use crate::context::SessionContext;
 use crate::steering::Question;
 
-/// Of buckets, and of frequent values.
+/// The maximum number of histogram buckets, and also of most frequent values (TopN).
 const MAX_KEPT: u64 = 1024;
 const MAX_SAMPLES: u64 = 1_000_000;
 
@@ -43,7 +44,8 @@ fn shown_column<'t>(table: &'t TableInfo, name: &str) -> Option<&'t ColumnInfo> 
     table.column(name).filter(|column| column.is_shown())
 }
 
-/// Why nothing is gathered of it.
+/// Returns a message that explains why no statistics are collected for the column, or `None` if they are
+/// collected.
 fn left_out(table: &TableInfo, column: &ColumnInfo) -> Option<String> {
     let why = match column.field_type.tp {
         TypeCode::Json => "has an unsupported data type",
@@ -52,7 +54,7 @@ fn left_out(table: &TableInfo, column: &ColumnInfo) -> Option<String> {
     (!is_gathered(table, column)).then(|| format!("The column '{}' {why}.", column.name.original))
 }
 
-/// Those of the indexes with these names; without names, of all.
+/// Returns the columns of the named indexes, or of all indexes if `names` is empty.
 fn indexed_columns(table: &TableInfo, names: &[String]) -> Result<Vec<ColumnId>> {
     let handle = table.handle_column().map(|column| column.id);
     let of_index = |index: &IndexInfo| -> Vec<ColumnId> {
@@ -83,7 +85,7 @@ fn indexed_columns(table: &TableInfo, names: &[String]) -> Result<Vec<ColumnId>>
     Ok(ids)
 }
 
-/// COLUMNS: as in TiDB, those of indexes go along.
+/// Returns the columns to analyze for a COLUMNS clause. As in TiDB, indexed columns are always included.
 fn named_columns(ctx: &mut SessionContext, table: &TableInfo, names: &[String]) -> Result<Vec<ColumnId>> {
     let mut ids = indexed_columns(table, &[])?;
     for name in names {
@@ -96,7 +98,7 @@ fn named_columns(ctx: &mut SessionContext, table: &TableInfo, names: &[String]) 
     Ok(ids)
 }
 
-/// What is said of a table whose statistics are locked.
+/// Returns the warning text for a table whose statistics are locked, or `None` if they are not locked.
 async fn locked(ctx: &SessionContext, table: &TableInfo) -> Result<Option<String>> {
     let is_locked = written::of_table(&ctx.engine.store, table.id).await?.locked;
     let name = &table.name;
@@ -118,7 +120,7 @@ async fn gather(
         memory_bytes: memory.bytes(),
         cancel: ctx.statement.cancel.clone(),
     };
-    // Pieces that come from other nodes are added up here.
+    // Move to the lane for long statements, because this task merges the partial statistics from other nodes.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     let statement = ctx.statement.clone();
@@ -127,7 +129,7 @@ async fn gather(
     found.map_err(|error| ctx.statement.check().err().unwrap_or(error))
 }
 
-/// The table does not count as analysed by this.
+/// Stores modified statistics without marking the table as freshly analyzed.
 async fn keep_changed(ctx: &SessionContext, table: &TableInfo, statistics: &TableStatistics) -> Result<()> {
     let engine = &ctx.engine;
     let options = engine.catalog.commit_options()?;
@@ -136,7 +138,7 @@ async fn keep_changed(ctx: &SessionContext, table: &TableInfo, statistics: &Tabl
     Ok(())
 }
 
-/// Reads the table and keeps what is known of it from then on. Neither DML nor schema changes wait for it, nor it for them.
+/// Scans the table and stores its statistics. ANALYZE neither blocks nor waits for DML or schema changes.
 pub(crate) async fn analyze(
     ctx: &mut SessionContext,
     table: &TableRef,
@@ -153,7 +155,8 @@ pub(crate) async fn analyze(
     }
     let detail = detail(ctx, options);
     let found = if matches!(options.only, Some(AnalyzeOnly::Indexes(_))) {
-        // The other columns are as much in need of it as before.
+        // The table is not marked as analyzed, because the statistics of its other columns remain as stale as
+        // before.
         let found = gather(ctx, table, only, detail).await?;
         keep_changed(ctx, table, &found).await?;
         found
@@ -168,10 +171,11 @@ pub(crate) async fn analyze(
     Ok(())
 }
 
-/// A row of ANALYZE TABLE's answer: its kind, and its text.
+/// A row of ANALYZE TABLE's result: the message type and the message text.
 type Said = (&'static str, String);
 
-/// UPDATE HISTOGRAM, or without `buckets` DROP HISTOGRAM. A column's histogram is its frequent values and buckets.
+/// Runs UPDATE HISTOGRAM, or DROP HISTOGRAM if `buckets` is `None`. A column's histogram consists of its most
+/// frequent values and its buckets.
 pub(crate) async fn change_histograms(
     ctx: &SessionContext,
     table: &TableRef,
@@ -193,7 +197,7 @@ pub(crate) async fn change_histograms(
     }
 }
 
-/// MySQL has no histogram of such a column.
+/// Returns whether the column alone is a unique key. MySQL builds no histogram for such a column.
 fn is_unique(table: &TableInfo, column: &ColumnInfo) -> bool {
     let covers = |index: &IndexInfo| {
         index.unique && matches!(&index.columns[..], [part] if part.offset == column.offset)
@@ -230,7 +234,8 @@ async fn update_histograms(
         }
     }
     if !ids.is_empty() {
-        // Where there are no more values than buckets, MySQL keeps each by itself, too.
+        // Like MySQL's singleton histograms, this stores every distinct value individually if there are no
+        // more values than buckets.
         let detail = Detail {
             frequent: buckets,
             buckets,
@@ -275,7 +280,7 @@ async fn drop_histograms(ctx: &SessionContext, table: &TableInfo, names: &[Strin
     Ok(said)
 }
 
-/// DROP, LOCK and UNLOCK STATS.
+/// Runs DROP STATS, LOCK STATS or UNLOCK STATS.
 pub(crate) async fn change_statistics(
     ctx: &SessionContext,
     change: StatisticsChange,
@@ -300,7 +305,8 @@ pub(crate) async fn change_statistics(
     Ok(StatementOutcome::default())
 }
 
-/// FLUSH STATS_DELTA. The counts of other tables go along with those of `targets`, as they would within seconds.
+/// Runs FLUSH STATS_DELTA. It flushes the modified row counts of all tables, not only `targets`, because the
+/// others would be flushed within seconds anyway.
 pub(crate) async fn flush(
     ctx: &mut SessionContext,
     targets: &[GrantLevel],

@@ -1,11 +1,15 @@
-//! A large table is analysed by all nodes: each subtask reads some ranges and leaves its piece in the store; who has asked adds the
-//! pieces up, and keeps what they come to as if it had read the rows itself.
+//! Distributed ANALYZE for large tables. Each subtask scans some key ranges and writes its partial statistics
+//! to the store. The requesting node merges the partial statistics and stores the result as if it had scanned
+//! the table itself.
 //!
-//! `i/analyze/<task>`  the id of the node that waits for it
-//! `i/analyze/<task><ordinal u32><chunk u32>`  the pieces (all numbers big-endian)
+//! Keys in the store (all numbers are big-endian):
 //!
-//! A piece is written only while the first row is there. So all is cleared away by removing that, and then the others together with
-//! the task: by who has asked or, should it not come to that, by [`Analyses::sweep`].
+//! - `i/analyze/<task>` holds the ID of the requesting node.
+//! - `i/analyze/<task><ordinal u32><chunk u32>` holds one chunk of a subtask's partial statistics.
+//!
+//! Partial statistics are written only while the first key exists. Cleanup therefore deletes that key first,
+//! and then the chunks together with the task. The requesting node normally cleans up, and
+//! [`Analyses::sweep`] does so if that node fails to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,20 +36,21 @@ use serde_json::{Value, json};
 
 const KIND: &str = "analyze";
 const PREFIX: &[u8] = b"i/analyze/";
-/// For less, planning and waking other nodes is not worth while.
+/// The minimum table size for a distributed ANALYZE. For smaller tables, planning subtasks and waking other
+/// nodes costs more than it saves.
 const LEAST_BYTES: u64 = 256 << 20;
-/// Well below what any store takes under one key.
+/// The size of a stored chunk of partial statistics, which is well below every store's value size limit.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The task's `meta`.
+/// The parameters of a distributed ANALYZE, stored as the task's `meta`.
 #[derive(Serialize, Deserialize)]
 struct Asked {
     table: TableInfo,
     only: Option<Vec<ColumnId>>,
     detail: Detail,
-    /// What who has asked has for adding the pieces up.
+    /// The memory that the requesting node has reserved for merging the partial statistics.
     memory_bytes: u64,
-    /// The table, as who has asked has cut it for the slots of all nodes that take part.
+    /// The table's key ranges, split by the requesting node to match the slots of all participating nodes.
     ranges: Vec<Piece>,
 }
 
@@ -66,7 +71,8 @@ fn of_framework(error: ilmenite_task::Error) -> Error {
     }
 }
 
-/// With its number, for whoever has asked. Nobody would resume an analysis that waits for room.
+/// Converts an error to a task error that carries the SQL error code back to the requesting node. Resource
+/// errors become permanent, because a paused ANALYZE task would never be resumed.
 fn failed(error: Error) -> TaskError {
     let class = match error.class() {
         ErrorClass::Resource => ErrorClass::Permanent,
@@ -79,10 +85,10 @@ fn failed(error: Error) -> TaskError {
     }
 }
 
-/// The side of those who read.
+/// The worker side of distributed ANALYZE: the task kind that scans key ranges.
 pub(crate) struct AnalyzeKind {
     store: StoreRef,
-    /// Shared with index builds.
+    /// The memory budget, which is shared with index builds.
     memory: MemoryBudget,
     slots: u32,
 }
@@ -110,7 +116,8 @@ impl AnalyzeKind {
         let taken = self.memory.acquire(bytes, &context.cancel);
         let taken = context.report.waiting_for(Bottleneck::MemoryBudget, taken).await;
         let _memory = taken.map_err(|e| Error::other(e.class(), e.to_string()))?;
-        // F256: garbage collection is held back for one piece, not for the whole table, and not by a node that is gone.
+        // An open transaction delays MVCC garbage collection while this subtask scans. Holding it per subtask
+        // avoids delaying GC for the whole table scan, or on behalf of a node that has failed.
         let held = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let report = context.report.clone();
         let seen = move |rows: u64| {
@@ -124,7 +131,8 @@ impl AnalyzeKind {
         self.leave(context.task.id, context.subtask.ordinal, piece).await
     }
 
-    /// Of several attempts the first counts.
+    /// Writes a subtask's partial statistics to the store. If the subtask runs more than once, the first
+    /// result wins.
     async fn leave(&self, task: TaskId, ordinal: u32, piece: Bytes) -> Result<()> {
         let left = run_txn(&self.store, CommitOptions::default(), |txn| {
             let piece = piece.clone();
@@ -165,7 +173,7 @@ impl TaskKind for AnalyzeKind {
         Ok(Value::Null)
     }
 
-    /// Ranges of small partitions go together.
+    /// Plans the subtasks. The ranges of small partitions are combined into one subtask.
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         let Asked { ranges, .. } = parse(&input.task.meta).map_err(failed)?;
         let all_bytes: u64 = ranges.iter().map(|piece| piece.bytes).sum();
@@ -191,21 +199,22 @@ impl TaskKind for AnalyzeKind {
         Ok(Value::Null)
     }
 
-    /// The pieces are needed after its end: they go when it is forgotten.
+    /// Does nothing, because the partial statistics are needed after the task ends. They are deleted together
+    /// with the task record.
     async fn clean_up(&self, _task: &Task) -> Result<(), TaskError> {
         Ok(())
     }
 }
 
-/// The side of those who ask.
+/// The requesting side of distributed ANALYZE, which submits tasks and merges their results.
 pub(crate) struct Analyses {
     catalog: Arc<Catalog>,
     tasks: Arc<Tasks>,
-    /// The keys of the tasks that somebody on this node waits for.
+    /// The keys of the tasks that a statement or auto-analyze on this node is waiting for.
     awaited: Mutex<BTreeSet<String>>,
 }
 
-/// As long as it is there, somebody waits for the task of that key.
+/// A guard that marks the task with this key as awaited until it is dropped.
 struct Awaited<'a>(&'a Analyses, String);
 
 impl Drop for Awaited<'_> {
@@ -223,7 +232,8 @@ impl Analyses {
         }
     }
 
-    /// `seen` is told how many rows were read by now. `None`: other nodes would be of no help.
+    /// Collects statistics on all nodes, and calls `seen` with the number of rows scanned so far. Returns
+    /// `None` if distributing the work would not help.
     pub(crate) async fn gather(
         &self,
         of: &Gathering,
@@ -266,7 +276,8 @@ impl Analyses {
         found.map(Some)
     }
 
-    /// A statement is not to wait behind builds or backups, nor to take their slots.
+    /// Returns whether other kinds of task, such as index builds or backups, are active. ANALYZE should
+    /// neither queue behind them nor take their slots.
     async fn are_slots_taken(&self) -> Result<bool> {
         let tasks = self.tasks.list().await.map_err(of_framework)?;
         let works = |task: &Task| !task.state.is_final() && task.state != TaskState::Paused;
@@ -290,7 +301,7 @@ impl Analyses {
         Ok(id)
     }
 
-    /// Waits for the task's end first.
+    /// Waits for the task to finish and merges its partial statistics.
     async fn add_up(
         &self,
         id: TaskId,
@@ -304,7 +315,8 @@ impl Analyses {
             task = self.tasks.watch(id, &of.cancel, tell) => task.map_err(of_framework)?,
             () = self.until_changed(&of.table) => return Err(Error::table_changed()),
         };
-        // Whatever became of those who read: they may have met rows of a definition that this node has yet to hear of.
+        // Check for a schema change regardless of the task's outcome, because the workers may have read rows
+        // of a table definition that this node has not loaded yet.
         self.catalog.refresh().await?;
         if !self.is_unchanged(&of.table) {
             return Err(Error::table_changed());
@@ -329,13 +341,13 @@ impl Analyses {
             for (_, chunk) in chunks {
                 piece.extend_from_slice(&chunk);
             }
-            // One that is missing is an error too.
+            // Missing partial statistics also cause an error here, because empty input fails to decode.
             sum.merge_packed(&piece)?;
         }
         Ok(of.conclude(sum, survey).await?)
     }
 
-    /// In all that statistics rest on.
+    /// Returns whether the parts of the table's definition that statistics depend on are unchanged.
     fn is_unchanged(&self, table: &TableInfo) -> bool {
         self.catalog.view().table_by_id(table.id).is_some_and(|now| {
             (now.state, now.rows_since) == (table.state, table.rows_since)
@@ -350,7 +362,8 @@ impl Analyses {
         while self.is_unchanged(table) && versions.changed().await.is_ok() {}
     }
 
-    /// Nobody waits for it any more. One that is still at work only the owner can cancel, and it is removed by a later call.
+    /// Removes a task that is no longer awaited, with its partial statistics. Only the DDL owner can cancel a
+    /// task that is still running, and a later call then removes it.
     async fn clear(&self, id: TaskId) -> Result<()> {
         let store = self.catalog.store();
         let taken_back = run_txn(store, CommitOptions::default(), |txn| {
@@ -386,7 +399,8 @@ impl Analyses {
         forgotten.await.map_err(of_framework)
     }
 
-    /// Clears away what nobody waits for: each node knows that of its own, and the owner sees to those of nobody.
+    /// Removes abandoned ANALYZE tasks. Each node removes the tasks that it submitted and no longer awaits,
+    /// and the DDL owner removes the tasks of dead nodes.
     pub(crate) async fn sweep(&self) -> Result<()> {
         let mut tasks = self.tasks.list().await.map_err(of_framework)?;
         tasks.retain(|task| task.kind == KIND);

@@ -1,5 +1,5 @@
-//! Tables whose statistics are out of date are analysed by themselves: one after the other, by the node that decides, on a thread
-//! that leaves the processor to statements, or by a task.
+//! Auto-analyze: refreshes stale table statistics in the background. The DDL owner analyzes one table at a
+//! time, either on a low-priority thread or as a distributed task.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,11 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::engine::Engine;
 
-/// How often rows that were written are told to other nodes, and it is looked what is due.
+/// The interval at which modified row counts are flushed to the store and tables are checked for stale
+/// statistics.
 const POLL: Duration = Duration::from_secs(5);
-/// Fewer rows are read as quickly whatever is known of them.
+/// The minimum number of modified rows that triggers auto-analyze. Reading fewer rows is fast with any plan.
 const LEAST_ROWS: u64 = 1_000;
-/// So little is given however full the process is.
+/// The smallest amount of memory to request for a sample when the process is short of memory.
 const LEAST_MEMORY_BYTES: u64 = 2 << 20;
 const DAY_MINUTES: i64 = 24 * 60;
 
@@ -46,7 +47,8 @@ pub(crate) async fn run(engine: Weak<Engine>, stop: CancellationToken) {
     }
 }
 
-/// By `tidb_enable_auto_analyze`, and between `tidb_auto_analyze_start_time` and `…_end_time`.
+/// Returns whether auto-analyze may run: `tidb_enable_auto_analyze` is on, and the time is between
+/// `tidb_auto_analyze_start_time` and `tidb_auto_analyze_end_time`.
 fn is_time(engine: &Engine) -> bool {
     let globals = &engine.globals;
     let minute = |name| minute_of_day(&globals.get(name));
@@ -65,7 +67,7 @@ fn is_time(engine: &Engine) -> bool {
         }
 }
 
-/// `HH:MM ±HHMM` as a minute of the day in UTC.
+/// Parses `HH:MM ±HHMM` into the minute of the day in UTC.
 pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
     let (time, zone) = text.split_once(' ')?;
     let (hours, minutes) = time.split_once(':')?;
@@ -81,8 +83,9 @@ pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
     Some((minutes - sign * zone).rem_euclid(DAY_MINUTES))
 }
 
-/// As much as there is room for: a smaller sample is better than no statistics. Not of the builds' budget, where a build would have
-/// to wait until the whole table is read.
+/// Reserves memory for a sample, halving the request until it fits, because a smaller sample is better than
+/// no statistics. The memory does not come from the index build budget, because a build would then have to
+/// wait for the whole table scan.
 pub(crate) fn take_memory(of: &Arc<Tracker>) -> Result<Held> {
     let mut bytes = SAMPLE_BYTES;
     loop {
@@ -93,7 +96,7 @@ pub(crate) fn take_memory(of: &Arc<Tracker>) -> Result<Held> {
     }
 }
 
-/// The table that needs it most, once it is done.
+/// Analyzes the table with the most outdated statistics and returns it. Returns `None` if no table is due.
 pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken) -> Result<Option<TableRef>> {
     let ratio: f64 = engine
         .globals
@@ -118,7 +121,7 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     let Some((_, table)) = most else {
         return Ok(None);
     };
-    // No client's, but counted with what they all hold.
+    // The memory belongs to no connection, but it counts towards the total for all connections.
     let memory = take_memory(&Arc::default())?;
     let gathering = Gathering {
         store: engine.store.clone(),
@@ -130,7 +133,8 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     };
     let gathered = gather(engine, gathering, 1, |_| {});
     let kept = keep_gathered(engine, table.id, gathered).await;
-    // A table that was changed meanwhile is due as before.
+    // Record the failure to delay the next attempt. A concurrent schema change or a shutdown does not count
+    // as a failure, so the table remains due.
     if kept.as_ref().is_err_and(|e| e.code != code::table_changed) && !stop.is_cancelled() {
         let failed = |written: &mut Written| written.failed_at = written.rows;
         written::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
@@ -138,7 +142,8 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     kept.map(|_| Some(table))
 }
 
-/// Keeps what is gathered; what was written before that does not count any more.
+/// Awaits and stores newly collected statistics. Rows modified before collection began no longer count
+/// towards the next auto-analyze.
 pub(crate) async fn keep_gathered(
     engine: &Engine,
     table: TableId,
@@ -159,7 +164,7 @@ pub(crate) async fn keep_gathered(
     Ok(found)
 }
 
-/// `None`: it is for this node alone to read.
+/// Collects statistics with a distributed task. Returns `None` if this node should scan the table alone.
 pub(crate) async fn gather_on_all_nodes(
     engine: &Engine,
     gathering: &Gathering,
@@ -172,7 +177,8 @@ pub(crate) async fn gather_on_all_nodes(
     Box::pin(engine.analyses.gather(gathering, survey, seen)).await
 }
 
-/// Reads the table on all nodes, or else on so many threads of this one that leave the processor to statements.
+/// Collects a table's statistics on all nodes if possible, and otherwise on `threads` low-priority threads of
+/// this node.
 pub(crate) async fn gather(
     engine: &Engine,
     gathering: Gathering,
@@ -191,7 +197,8 @@ pub(crate) async fn gather(
         let _threads = threads;
         gathering.run(survey, seen).await
     });
-    // Sorting the sample does not look, and takes long where background threads are held back: it is left to end by itself.
+    // On cancellation, return without waiting for the background work. Sorting the sample does not check for
+    // cancellation and can take a long time on throttled threads.
     let found = cancel.run_until_cancelled(found).await;
     let found = found.ok_or(ilmenite_store::Error::Cancelled)?;
     Ok(found.map_err(|error| Error::bug(format!("gathering statistics failed: {error}")))??)

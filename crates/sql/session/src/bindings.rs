@@ -1,4 +1,5 @@
-//! Hints that are kept for statements, by current database and digest, for all nodes.
+//! SQL plan bindings: optimizer hints that are stored for all nodes, keyed by current database and statement
+//! digest.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +12,16 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Binding {
     pub database: String,
     pub digest: u64,
-    /// Normalized.
+    /// The normalized text of the bound statement.
     pub original: String,
     pub hinted: String,
-    /// Those of `hinted`; `None`: this version cannot read it, and plans without.
+    /// The hints parsed from `hinted`. `None` if this version cannot parse the text, in which case the
+    /// statement is planned without the binding.
     #[serde(skip)]
     pub hints: Option<Hints>,
 }
 
-/// As it is stored.
+/// Returns the key under which a binding is stored.
 pub(crate) fn name(database: &str, digest: u64) -> String {
     format!("{digest:016x}/{}", database.to_lowercase())
 }

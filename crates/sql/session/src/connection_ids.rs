@@ -1,13 +1,14 @@
-//! Ids of connections: no two have the same, on whichever nodes.
+//! Allocates connection IDs that are unique across the cluster.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use ilmenite_catalog::NODE_NUMBERS;
 
-/// An id has 32 bits, since the handshake has room for no more: the node's number, and these for its connections.
+/// The number of low bits of a connection ID that hold the node-local counter. The high bits hold the node
+/// number. An ID has 32 bits in total because of the handshake format.
 const LOCAL_BITS: u32 = u32::BITS - NODE_NUMBERS.ilog2();
 
-/// Gives connections ids that no other one has, on any node.
+/// A node's allocator of cluster-wide unique connection IDs.
 pub(crate) struct ConnectionIds {
     node: u16,
     next: AtomicU32,
@@ -21,12 +22,12 @@ impl ConnectionIds {
         }
     }
 
-    /// When all have been given, they are given again, but for those that are `taken`.
+    /// Returns the next connection ID. The counter wraps around and skips IDs for which `taken` returns true.
     pub(crate) fn next(&self, taken: impl Fn(u64) -> bool) -> u64 {
         loop {
             let local = self.next.fetch_add(1, Ordering::Relaxed);
             let id = match self.node {
-                // No other node, no need for its number.
+                // Node number 0 means a standalone node, which uses all bits for the counter.
                 0 => local,
                 node => u32::from(node) << LOCAL_BITS | local & ((1 << LOCAL_BITS) - 1),
             };
@@ -37,7 +38,7 @@ impl ConnectionIds {
         }
     }
 
-    /// The number of the node that gave the id.
+    /// Returns the number of the node that allocated the connection ID.
     pub(crate) fn node_of(id: u64) -> Option<u16> {
         let id = u32::try_from(id).ok()?;
         u16::try_from(id >> LOCAL_BITS).ok().filter(|node| *node != 0)

@@ -1,4 +1,4 @@
-//! What a statement may use: everything that belongs to one connection, and the means to stop a statement.
+//! The per-connection state that is available to statements, including the means to interrupt a statement.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,46 +23,49 @@ use crate::tls::TlsClient;
 use crate::txn::SessionTxn;
 use crate::variables::{Scope, SessionVars};
 
-/// Everything a statement may use; one per connection, lives in the session.
+/// The per-connection state that statements can use. Each session owns one.
 pub(crate) struct SessionContext {
     pub engine: Arc<Engine>,
     pub connection_id: u64,
     pub user: String,
-    /// Where the client connects from.
+    /// The address from which the client connected.
     pub host: String,
     pub database: Option<String>,
     pub vars: SessionVars,
-    /// The open transaction, if there is one, and the versions of the tables it uses.
+    /// The open transaction, if any, and the table versions that it has pinned.
     pub txn: SessionTxn,
     pub warnings: Warnings,
     pub last_insert_id: u64,
-    /// Parameters of this statement that are known to be bytes, or texts of a character set that is not kept as it is; ascending.
+    /// The positions and collations of the current statement's parameters that are known to be binary or in a
+    /// character set that needs conversion, in ascending order of position.
     pub param_collations: Vec<(usize, Collation)>,
-    /// What ROW_COUNT() answers; -1 after a statement that returned rows.
+    /// The value of ROW_COUNT(), which is -1 after a statement that returned rows.
     pub row_count: i64,
-    /// What FOUND_ROWS() answers.
+    /// The value of FOUND_ROWS().
     pub found_rows: u64,
-    /// User variables, by lower-cased name.
+    /// User variables, keyed by lowercase name.
     pub user_vars: HashMap<String, UserVariable>,
     pub privileges: Arc<UserPrivileges>,
-    /// What USER(), CURRENT_USER() and CURRENT_ROLE() answer.
+    /// The values of USER(), CURRENT_USER() and CURRENT_ROLE().
     pub users: Arc<UserNames>,
     pub sequences: Arc<SessionSequences>,
     pub table_locks: TableLocks,
-    /// Temporary ones.
+    /// The session's temporary tables.
     pub own_tables: OwnTables,
-    /// CLIENT_FOUND_ROWS: UPDATE reports the rows it matched, not those it changed.
+    /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
+    /// rows.
     pub client_found_rows: bool,
-    /// None: the connection is in clear.
+    /// The connection's TLS properties, or `None` if the connection is unencrypted.
     pub tls: Option<TlsClient>,
     pub statement: Arc<StatementContext>,
-    /// By which the statement ran, until it has been counted.
+    /// The plan of the current statement, held until the statement is recorded in the statement summary.
     pub plan: Option<Arc<DigestedPlan>>,
-    /// How long it has been planned.
+    /// The time spent planning the current statement.
     pub planning_nanos: AtomicU64,
-    /// Of the statement that is planned next: by it a binding is found.
+    /// The digest of the next statement to be planned, used to look up its plan binding.
     pub digest: u64,
-    /// What the client holds: from one statement to the next (variables, prepared statements), and while one runs.
+    /// The connection's memory tracker. It covers both session state, such as variables and prepared
+    /// statements, and the running statement.
     pub memory: Arc<Tracker>,
 }
 
@@ -125,20 +128,20 @@ impl SessionContext {
         }
     }
 
-    /// One that may do everything, without a login.
+    /// Creates a context for internal use, which has all privileges and needs no login.
     pub(crate) fn internal(engine: &Arc<Engine>) -> Self {
         let (id, privileges) = (engine.next_connection_id(), UserPrivileges::internal());
         SessionContext::new(engine.clone(), id, "root".into(), "localhost".into(), privileges)
     }
 
-    /// From now on the session may do this.
+    /// Replaces the session's privileges.
     pub(crate) fn act_as(&mut self, privileges: UserPrivileges) {
         self.users = names(&self.user, &self.host, &privileges);
         self.privileges = Arc::new(privileges);
         self.sequences.act_as(self.privileges.clone());
     }
 
-    /// A statement begins that the client has written as `text`.
+    /// Prepares the context for a new statement. `text` is the statement as the client wrote it.
     pub(crate) fn begin_statement(&mut self, parsed: &Parsed, text: &Arc<str>) {
         self.digest = parsed.explained_digest.unwrap_or(parsed.digest.hash);
         match parsed.reads_diagnostics {
@@ -153,13 +156,14 @@ impl SessionContext {
         self.renew_statement(text.clone());
     }
 
-    /// Also for commands that are no statements: that the last one was stopped must not stop them.
+    /// Creates a fresh statement context. Protocol commands that are not statements also need one, so that an
+    /// interruption of the previous statement does not affect them.
     pub(crate) fn renew_statement(&mut self, text: Arc<str>) {
         self.statement = Arc::new(StatementContext::new(text, self.memory.clone()));
         *self.planning_nanos.get_mut() = 0;
     }
 
-    /// As after connecting; the transaction must be over.
+    /// Resets the session state to that of a new connection. The transaction must already have ended.
     pub(crate) fn reset(&mut self) {
         self.vars = SessionVars::new(&self.engine.globals);
         self.user_vars.clear();
@@ -170,12 +174,13 @@ impl SessionContext {
         self.found_rows = 0;
     }
 
-    /// Gives back what GET_LOCK took.
+    /// Releases all locks that the session acquired with GET_LOCK.
     pub(crate) async fn release_user_locks(&self) {
         self.engine.user_locks.release_all(self.connection_id).await;
     }
 
-    /// Makes it the current database: 1049 when there is none of that name, 1044 when the user may not see it.
+    /// Sets the current database. Fails with error 1049 if the database does not exist, or 1044 if the user
+    /// has no access to it.
     pub(crate) fn use_database(&mut self, name: &str) -> Result<()> {
         let view = self.engine.catalog.view();
         let found = match view.schema(name) {
@@ -190,7 +195,7 @@ impl SessionContext {
         Ok(())
     }
 
-    /// What a statement at work uses of this session.
+    /// Returns the session state that the executor needs to run a statement.
     pub(crate) fn statement_env(&self) -> StatementEnv<'_> {
         StatementEnv {
             store: &self.engine.store,
@@ -216,7 +221,7 @@ impl SessionContext {
         }
     }
 
-    /// How this session's `sql_mode` has text read.
+    /// Returns the lexer settings for the session's `sql_mode` and client character set.
     pub(crate) fn lex_mode(&self) -> LexMode {
         LexMode {
             charset: Some(self.vars.client_charset).filter(|charset| !charset.is_kept()),
@@ -224,7 +229,8 @@ impl SessionContext {
         }
     }
 
-    /// The text in a user variable; empty when it has none.
+    /// Returns the string value of a user variable, or an empty string if the variable is unset or not a
+    /// string.
     pub(crate) fn user_variable_text(&self, name: &str) -> String {
         match self.user_vars.get(name).map(|variable| &variable.value) {
             Some(Datum::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
@@ -232,7 +238,7 @@ impl SessionContext {
         }
     }
 
-    /// The text of system variable `name` in `scope`.
+    /// Returns the value of the system variable `name` in `scope`, as text.
     pub(crate) fn variable(&self, name: &str, scope: Scope) -> Result<Arc<str>> {
         if let Some(computed) = self.computed(name, scope)? {
             return Ok(computed.into());
@@ -240,14 +246,17 @@ impl SessionContext {
         self.vars.get(&self.engine.globals, name, scope)
     }
 
-    /// May the user do this? `table` empty: to the database as a whole; `database` empty too: globally.
+    /// Checks that the user has `privilege`. An empty `table` checks at database level, and an empty
+    /// `database` checks at global level.
     pub(crate) fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         Rights::check(&*self.privileges, privilege, database, table)
     }
 
-    /// Whether the statement may change anything: 1792 in a transaction that only reads, 1290 while the server is read-only.
-    /// To be asked once the tables it writes to are pinned: so either this sees that they are read-only, or whoever makes
-    /// them so waits for the transaction.
+    /// Checks that the statement may write. Fails with error 1792 in a read-only transaction, or 1290 while
+    /// the server is read-only.
+    ///
+    /// Call this after pinning the target tables. Then either this check sees the read-only setting, or the
+    /// statement that enables it waits for this transaction.
     pub(crate) fn check_writable(&self) -> Result<()> {
         if self.txn.is_read_only() || (!self.txn.in_transaction() && self.vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
@@ -260,12 +269,12 @@ impl SessionContext {
         self.privileges.is_administrator()
     }
 
-    /// The current database, or 1046.
+    /// Returns the current database, or error 1046 if none is selected.
     pub(crate) fn current_database(&self) -> Result<&str> {
         self.database.as_deref().ok_or_else(Error::no_database_selected)
     }
 
-    /// The database that a name says, or else the current one.
+    /// Returns the database that qualifies the table name, or else the current database.
     pub(crate) fn database_of<'a>(&'a self, table: &'a TableName) -> Result<&'a str> {
         table
             .database
@@ -274,7 +283,7 @@ impl SessionContext {
     }
 }
 
-/// How an `sql_mode` has text read.
+/// Returns the lexer settings for an `sql_mode`.
 pub(crate) fn lex_mode(mode: SqlMode) -> LexMode {
     LexMode {
         ansi_quotes: mode.has(SqlMode::ANSI_QUOTES),
@@ -299,16 +308,18 @@ fn names(user: &str, host: &str, privileges: &UserPrivileges) -> Arc<UserNames> 
     })
 }
 
-/// The diagnostics of the last statement. Kept are the first ones, counted are all.
+/// The diagnostics area of the last statement. All conditions are counted, but only the first
+/// `max_error_count` are retained.
 #[derive(Debug, Clone)]
 pub(crate) struct Warnings {
     kept: Vec<Warning>,
-    /// `max_error_count`
+    /// The value of `max_error_count`.
     max_kept: usize,
     count: u64,
-    /// Of these, how many are an earlier statement's, which this one asks for.
+    /// The part of `count` that was carried over from the previous statement, because the current statement
+    /// reads the diagnostics.
     earlier: u64,
-    /// `sql_notes = OFF`.
+    /// Whether notes are suppressed (`sql_notes = OFF`).
     without_notes: bool,
 }
 
@@ -339,7 +350,7 @@ impl Warnings {
         }
     }
 
-    /// An error taken as a warning: what a laxer sql_mode or IGNORE makes of it.
+    /// Records an error as a warning, as happens with IGNORE or a non-strict `sql_mode`.
     pub(crate) fn warn(&mut self, error: &Error) {
         self.push(WarningLevel::Warning, error.code, error.message.clone());
     }
@@ -352,7 +363,7 @@ impl Warnings {
         self.push(WarningLevel::Note, error.code, error.message.clone());
     }
 
-    /// Of a text that is no statement.
+    /// Replaces all diagnostics with one error. Used for SQL text that fails to parse.
     pub(crate) fn only(&mut self, error: &Error) {
         self.clear();
         self.push(WarningLevel::Error, error.code, error.message.clone());
@@ -364,7 +375,7 @@ impl Warnings {
         self.earlier = 0;
     }
 
-    /// A statement begins that asks for those of the one before: they stay.
+    /// Retains the previous statement's diagnostics for a statement that reads them, such as SHOW WARNINGS.
     pub(crate) fn keep(&mut self) {
         self.earlier = self.count;
     }
@@ -377,7 +388,7 @@ impl Warnings {
         self.count
     }
 
-    /// The statement's own, as the OK packet carries it.
+    /// Returns the current statement's own warning count for the OK packet.
     pub(crate) fn count_u16(&self) -> u16 {
         (self.count - self.earlier).min(u64::from(u16::MAX)) as u16
     }

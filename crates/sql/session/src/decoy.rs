@@ -1,5 +1,5 @@
-//! What stands in for an account that does not exist while somebody tries to log in to it: names cannot be probed for when
-//! an unknown one goes through the same motions.
+//! Decoy accounts for logins with an unknown user name. Such a login goes through the same authentication
+//! steps as a real one, so that an attacker cannot discover which user names exist.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,8 +8,9 @@ use sha2::{Digest, Sha256};
 use crate::account::{Account, Credential};
 use crate::privilege::Grants;
 
-/// An account that no password opens. It is the same whenever a name is tried, on all nodes: its plugin is one that
-/// accounts have, chosen by the name and a `secret` of the cluster.
+/// Returns an account that accepts no password. The result is the same for a given user name on every attempt
+/// and on every node. Its plugin is one that real accounts use, chosen by a hash of the name and the
+/// cluster's `secret`.
 pub(crate) fn decoy(accounts: &[Account], secret: &str, user: &str) -> Account {
     let drawn: [u8; 32] = Sha256::new()
         .chain_update(secret)

@@ -1,4 +1,4 @@
-//! Running one statement: before, dispatch, after.
+//! Runs one statement: sets up its context, dispatches it by statement type, and records its outcome.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
@@ -37,7 +37,8 @@ static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
     )
 });
 
-/// What a statement is to do.
+/// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
+/// plan.
 pub(crate) enum Work<'a> {
     Parsed(&'a Parsed, &'a [Datum]),
     Prepared(
@@ -47,7 +48,7 @@ pub(crate) enum Work<'a> {
     ),
 }
 
-/// The label of a statement in metrics.
+/// Returns the statement's `type` label for metrics.
 fn type_of(statement: &Statement) -> &'static str {
     use sqlparser::ast::Statement as S;
     match statement {
@@ -68,7 +69,8 @@ fn type_of(statement: &Statement) -> &'static str {
     }
 }
 
-/// Whether the statement changes the user's own password: that is done while it has expired, too.
+/// Returns whether the statement changes the user's own password, which is allowed even when the password has
+/// expired.
 fn changes_own_password(ctx: &SessionContext, statement: &Statement) -> bool {
     let own = &ctx.privileges;
     let is_own =
@@ -84,7 +86,7 @@ fn changes_own_password(ctx: &SessionContext, statement: &Statement) -> bool {
 }
 
 impl Session {
-    /// Runs a parsed statement and finishes its result in the sink.
+    /// Runs a parsed statement and writes its complete result to `sink`.
     pub(crate) async fn run(
         &mut self,
         parsed: &Parsed,
@@ -101,7 +103,8 @@ impl Session {
         .await
     }
 
-    /// What every statement has around it: a fresh statement context, its time limit, accounting, the final OK.
+    /// Runs `work` with the steps common to all statements: a fresh statement context, the time limit,
+    /// accounting and the final OK packet.
     pub(crate) async fn around(
         &mut self,
         (parsed, text): (&Parsed, &Arc<str>),
@@ -132,9 +135,11 @@ impl Session {
         };
         let control = (limit_ms > 0).then(|| self.ctx.engine.control.clone());
         let result = {
-            // Its state takes kilobytes, which each caller would copy once more.
+            // The future is boxed because it is several kilobytes in size, and each caller would otherwise
+            // copy it.
             let work = AssertUnwindSafe(Box::pin(self.work(work, sink))).catch_unwind();
-            // Not by the task that runs it: a statement that computes would not notice how late it is.
+            // The timer runs in a separate task, because a CPU-bound statement would never poll a timer of
+            // its own.
             let _timer = control.map(|control| {
                 let statement = statement.clone();
                 AbortOnDropHandle::new(control.spawn(async move {
@@ -161,14 +166,16 @@ impl Session {
             );
             Err(Error::bug(format!("internal error: {text}")))
         });
-        // An expression that was interrupted knows only that, not why.
+        // An interrupted expression does not know the cause, so substitute the error for the actual stop
+        // reason.
         let result = match result {
             Err(e) if e.code == code::query_interrupted && statement.stop_reason().is_some() => {
                 Err(statement.stop_error())
             }
             other => other,
         };
-        // Wherever it was found out: a deadlock's victim loses all of its transaction.
+        // A deadlock victim's whole transaction is rolled back, regardless of where the deadlock was
+        // detected.
         if result.as_ref().is_err_and(|error| error.code == code::deadlock)
             && let Err(error) = Box::pin(self.ctx.txn.rollback()).await
         {
@@ -184,7 +191,7 @@ impl Session {
         self.conclude(result, more_results, sink).await
     }
 
-    /// A statement has ended: for pacing, the summary and the slow log.
+    /// Records a finished statement for index build throttling, the statement summary and the slow query log.
     fn count(
         &mut self,
         parsed: &Parsed,
@@ -206,7 +213,8 @@ impl Session {
             parsed.statement,
             Statement::Query(_) | Statement::QueryInto { .. }
         );
-        // What an application waits for; a build is not to hold back itself.
+        // Only application statements count towards the latency target. Otherwise a long DDL statement would
+        // throttle its own index build.
         if is_query || matches!(parsed.statement, Statement::Transaction(_)) {
             pacing::note_took(took);
         }
@@ -239,7 +247,8 @@ impl Session {
     }
 
     async fn work(&mut self, work: Work<'_>, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
-        // Of a connection that was killed nothing more is done, however short it is.
+        // A killed connection must not run any further statement, even one too short to check for
+        // interruption.
         self.ctx.statement.check()?;
         match &work {
             Work::Parsed(parsed, _) if changes_own_password(&self.ctx, &parsed.statement) => {
@@ -311,7 +320,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
         let ctx = &mut self.ctx;
-        // What runs rarely is boxed: otherwise every statement has room for it.
+        // The futures of rare statement types are boxed, so that they do not enlarge the future of every
+        // statement.
         match &parsed.statement {
             Statement::Query(query) => statement::run_or_copy(ctx, query, params, sink).await,
             Statement::QueryInto { query, variables } => {
@@ -325,7 +335,7 @@ impl Session {
             Statement::Binding(binding) => Box::pin(statement::binding(ctx, binding, sink)).await,
             Statement::RecommendIndex(text) => Box::pin(statement::recommend(ctx, text, sink)).await,
             Statement::Ddl(ddl) => {
-                // Temporary tables are no matter of the schema, and end no transaction.
+                // Temporary tables are not part of the shared schema, so their DDL causes no implicit commit.
                 if !ddl.is_temporary() {
                     ctx.check_writable()?;
                     ctx.txn.commit().await?;
@@ -375,7 +385,7 @@ impl Session {
                 ctx.txn.commit().await?;
                 Box::pin(privilege::run_account(ctx, statement)).await
             }
-            // There is nothing to flush: what is stored is what is gone by.
+            // FLUSH only commits, because the server always uses the stored state and has no caches to flush.
             Statement::Flush(_) => ctx.txn.commit().await.map(|()| StatementOutcome::default()),
             Statement::FlushWithReadLock(tables) => Box::pin(table_locks::flush(ctx, tables))
                 .await
@@ -439,7 +449,8 @@ impl Session {
         Ok(StatementOutcome::default())
     }
 
-    /// What follows COMMIT and ROLLBACK: another transaction like the one that `ended`, or the end of the connection.
+    /// Applies the CHAIN or RELEASE option after COMMIT or ROLLBACK: starts a transaction with the
+    /// characteristics of the one that `ended`, or closes the connection.
     async fn complete(&mut self, said: Completion, ended: Characteristics) -> Result<StatementOutcome> {
         let ctx = &mut self.ctx;
         let unsaid = ctx.vars.completion;

@@ -1,4 +1,4 @@
-//! The engine: what all sessions of one node share, and its life.
+//! The services that all sessions of a node share, including their startup, background tasks and shutdown.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -40,46 +40,49 @@ use crate::variables::Globals;
 use crate::webhook_target::WebhookTarget;
 use crate::written_rows::WrittenRows;
 
-/// How often variables that another node may have set are looked at.
+/// The interval at which stored settings are reloaded, in case another node has changed them.
 const SETTINGS_POLL: Duration = Duration::from_secs(2);
 
-/// Every so often it is looked for temporary tables that nobody has.
+/// The number of settings polls between scans for abandoned temporary tables.
 const ABANDONED_POLLS: u32 = 10;
 
-/// What index builds can do with at least: the least value of `ilmenite_ddl_memory_budget`.
+/// The minimum memory for index builds, which is also the lowest allowed value of
+/// `ilmenite_ddl_memory_budget`.
 const LEAST_BUILD_BYTES: u64 = 64 << 20;
 
-/// At shutdown, how long steps of jobs and subtasks have to stop.
+/// The time that running job steps and subtasks are given to stop at shutdown.
 const HAND_OVER: Duration = Duration::from_secs(2);
 
-/// Something that is set for one node, as people may see it: without secrets.
+/// A node-local setting for display to users, with secrets removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSetting {
     pub name: String,
     pub value: String,
-    /// `flag`, `environment` or `file`; `variable`: a system variable of which each node has its own value.
+    /// The origin of the value: `flag`, `environment`, `file`, or `variable` for a system variable that has a
+    /// separate value on each node.
     pub source: String,
-    /// In words.
+    /// A human-readable description of the default value.
     pub default: Option<String>,
 }
 
-/// What a node is told at its start.
+/// The startup configuration of a node.
 pub struct EngineConfig {
     pub store: StoreRef,
-    /// For sorting without object storage, and for spilling.
+    /// The directory for spill files, and for sort files when no object storage is configured.
     pub data_dir: PathBuf,
-    /// What statements may have spilled at once, all together.
+    /// The maximum total size of the spill files of all running statements.
     pub spill_quota_bytes: Option<u64>,
-    /// What statements may not name, besides `data_dir`: the store's directory, the key of TLS.
+    /// Paths that statements may not access in addition to `data_dir`, such as the store's directory and the
+    /// TLS key.
     pub own_files: Vec<PathBuf>,
-    /// Values of variables that only the start decides, such as `secure_file_priv`.
+    /// The values of system variables that can be set only at startup, such as `secure_file_priv`.
     pub fixed: Vec<(&'static str, String)>,
-    /// What the process was started with, to be shown.
+    /// The startup options of the process, for display to users.
     pub given: Vec<NodeSetting>,
-    /// `host:port` other nodes and people know this node by.
+    /// The `host:port` by which other nodes and users identify this node.
     pub address: String,
     pub service_scope: String,
-    /// Subtasks at once.
+    /// The maximum number of subtasks that this node runs concurrently.
     pub slots: u32,
 }
 
@@ -100,14 +103,14 @@ impl EngineConfig {
     }
 }
 
-/// Has the server read its certificates again.
+/// A callback that makes the server reload its TLS certificates.
 type ReloadTls = Box<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
 
-/// What was read of the stored settings.
+/// The accounts that were last loaded from the store, and the version and time of that load.
 #[derive(Default)]
 struct Known {
     accounts: Arc<Accounts>,
-    /// Taken before the accounts were read.
+    /// The settings version, read before the accounts were loaded.
     mark: SettingsMark,
     as_of: Timestamp,
 }
@@ -125,40 +128,41 @@ pub struct Engine {
     pub(crate) globals: Arc<Globals>,
     pub(crate) parses: ParseCache,
     pub(crate) bindings: arc_swap::ArcSwap<Bindings>,
-    /// Rises when they change: kept plans are made anew.
+    /// Incremented when the plan bindings change, which invalidates cached plans.
     pub(crate) bindings_generation: AtomicU64,
     pub(crate) table_cache: TableCache,
     pub(crate) known_tables: KnownTables,
     pub(crate) written_rows: Arc<WrittenRows>,
     pub(crate) registry: Registry,
     pub(crate) summary: Summary,
-    /// Run since the start.
+    /// The number of statements run since startup.
     pub(crate) statements: AtomicU64,
-    /// By all connections, as long as they are kept.
+    /// The number of prepared statements currently open on all connections.
     pub(crate) prepared_statements: AtomicU64,
-    /// What GET_LOCK took.
+    /// The named locks acquired with GET_LOCK.
     pub(crate) user_locks: Arc<UserLockTable>,
-    /// Temporary ones of sessions.
+    /// The temporary tables in use by this node's sessions.
     pub(crate) own_tables: Arc<Mutex<TablesInUse>>,
-    /// Where statements spill.
+    /// The directory for the spill files of statements.
     pub(crate) spill_dir: Arc<SpillDir>,
     known: Mutex<Known>,
-    /// Rises with every change of the accounts: sessions look whether theirs is as it was.
+    /// Incremented on every account change, so that sessions know when to reload their privileges.
     accounts_generation: AtomicU64,
     fast_auth: Arc<FastAuth>,
     failed_logins: Arc<FailedLogins>,
     pub(crate) guesses: Guesses,
     started: Instant,
-    /// The runtime the engine was opened on: what must not wait for statements runs there.
+    /// The runtime on which these services were started. Tasks that must not wait behind statements run on
+    /// it.
     pub(crate) control: Handle,
     connection_ids: ConnectionIds,
     reload_tls: OnceLock<ReloadTls>,
     stop: CancellationToken,
 }
 
-/// `8.0.36-Ilmenite-0.1.0`
+/// The version string reported to clients, such as `8.0.36-Ilmenite-0.1.0`.
 pub(crate) const SERVER_VERSION: &str = concat!("8.0.36-Ilmenite-", env!("CARGO_PKG_VERSION"));
-/// What `tidb_version()` says.
+/// The result of `tidb_version()`.
 pub(crate) const SERVER_VERSION_DETAIL: &str = concat!(
     "Release Version: 8.0.36-Ilmenite-",
     env!("CARGO_PKG_VERSION"),
@@ -182,7 +186,8 @@ impl Engine {
                 service_scope: config.service_scope,
                 local_id,
                 slots: config.slots,
-                // A process opens one engine, and no other process has the store open.
+                // With an exclusive store this is the only node, because a process starts one node and no
+                // other process can open the store.
                 alone: config.store.exclusive(),
                 ..CatalogConfig::new(config.store.clone())
             };
@@ -255,7 +260,7 @@ impl Engine {
         })
     }
 
-    /// Takes over the variables and accounts that are stored.
+    /// Loads the global variables, accounts and plan bindings from the store and applies them.
     pub(crate) async fn load_settings(&self) -> Result<()> {
         let as_of = self.store.timestamp().await?;
         let mark = self.catalog.settings_mark().await?;
@@ -269,7 +274,7 @@ impl Engine {
         {
             let mut known = self.known.lock();
             if known.as_of > as_of {
-                // Another look began later, and is over already.
+                // A load that started later has already finished, so this data is stale.
                 return Ok(());
             }
             self.globals
@@ -278,7 +283,7 @@ impl Engine {
                 self.bindings.store(Arc::new(bindings));
                 self.bindings_generation.fetch_add(1, Ordering::Release);
             }
-            // What SET let through was readable; what is not names nobody.
+            // SET validates this value. If it still cannot be parsed, there are no mandatory roles.
             let everyones = mandatory_roles(&self.globals.get("mandatory_roles")).unwrap_or_default();
             let accounts = Accounts::new(accounts, everyones);
             if *known.accounts != accounts {
@@ -291,7 +296,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Adds what this node has counted to what the store has of each table.
+    /// Adds this node's counts of modified rows to the per-table totals in the store.
     pub(crate) async fn tell_written_rows(&self) -> Result<()> {
         let view = self.catalog.view();
         let partitioned = view.all_tables().filter(|table| table.partition.is_some());
@@ -302,16 +307,18 @@ impl Engine {
             None => partitions.get(&id).copied(),
         };
         let options = CommitOptions {
-            // A few seconds' count is no loss.
+            // Losing a few seconds of counts in a crash is acceptable.
             durability: Durability::Relaxed,
             ..self.catalog.commit_options()?
         };
         self.written_rows.tell(&self.store, options, table_of).await
     }
 
-    /// Variables that reach below the SQL layer.
+    /// Passes global variables on to the components that do not read them directly: the index build memory
+    /// budget, build throttling and the statement summary.
     fn apply_settings(&self) {
-        // Of the server's memory, builds have half at most, whatever is asked for: the least that a build needs excepted.
+        // Index builds get at most half of the server's memory regardless of the setting, but this cap is
+        // never below the minimum that a build needs.
         let most = memory::limit().map_or(u64::MAX, |limit| (limit / 2).max(LEAST_BUILD_BYTES));
         let wanted = self.globals.number("ilmenite_ddl_memory_budget");
         self.node.memory.set_limit(wanted.min(most));
@@ -343,7 +350,7 @@ impl Engine {
                 tracing::warn!(error = %e, "stored variables and accounts could not be read");
             }
             match engine.user_locks.settle().await {
-                // As in MySQL, a connection learns by its end that it has a lock no more.
+                // As in MySQL, a connection finds out that it has lost a named lock by being closed.
                 Ok(lost) => lost
                     .iter()
                     .filter_map(|id| engine.registry.get(*id))
@@ -367,7 +374,7 @@ impl Engine {
         }
     }
 
-    /// Of the last change of settings that is in force here.
+    /// Returns the version of the latest settings change that this node has applied.
     pub(crate) fn settings_version(&self) -> u64 {
         self.known.lock().mark.version()
     }
@@ -376,7 +383,8 @@ impl Engine {
         self.known.lock().accounts.clone()
     }
 
-    /// Since when the accounts are those that are known.
+    /// Returns the settings version at which the cached accounts were loaded, for detecting concurrent
+    /// changes.
     pub(crate) fn accounts_mark(&self) -> SettingsMark {
         self.known.lock().mark.clone()
     }
@@ -385,13 +393,13 @@ impl Engine {
         self.accounts_generation.load(Ordering::Acquire)
     }
 
-    /// The account of exactly that name and host.
+    /// Returns the account with exactly this user name and host, without wildcard matching.
     pub(crate) fn find_account(&self, user: &str, host: &str) -> Option<Account> {
         self.accounts().find(user, host).cloned()
     }
 
-    /// The account a client of that name and host logs in to, or one like it that cannot be logged in to; 3159 where it
-    /// should use TLS and does not.
+    /// Starts a login to the account that matches `user` and `host`, or to a decoy account if no unlocked
+    /// account matches. Fails with error 3159 if TLS is required and the connection is unencrypted.
     pub(crate) fn login(&self, user: &str, host: &str, tls: bool) -> Result<Login> {
         if !tls && self.globals.flag("require_secure_transport") {
             return Err(Error::secure_transport_required());
@@ -410,7 +418,7 @@ impl Engine {
         })
     }
 
-    /// What ALTER INSTANCE RELOAD TLS does. Said once, by the server.
+    /// Registers the handler for ALTER INSTANCE RELOAD TLS. The server calls this once.
     pub fn on_reload_tls(&self, reload: ReloadTls) {
         if self.reload_tls.set(reload).is_err() {
             tracing::error!("there are two servers for one engine");
@@ -424,17 +432,17 @@ impl Engine {
         }
     }
 
-    /// What the nodes of this cluster know, and nobody else.
+    /// Returns the cluster secret, which only the nodes of this cluster know.
     pub fn secret(&self) -> &str {
         &self.secret
     }
 
-    /// See `ilmenite_node::shuffle_secret`.
+    /// Returns the secret that encrypts shuffle traffic. See `ilmenite_node::shuffle_secret`.
     pub fn shuffle_secret(&self) -> &str {
         &self.shuffle_secret
     }
 
-    /// Where it turned out to take connections: `port` and `bind_address`.
+    /// Sets the `port` and `bind_address` variables to the address that the server actually bound.
     pub fn listens_at(&self, address: SocketAddr) {
         self.globals
             .set_local_by_name("port", &address.port().to_string());
@@ -442,7 +450,7 @@ impl Engine {
             .set_local_by_name("bind_address", &address.ip().to_string());
     }
 
-    /// What is set for this node, and not for the cluster.
+    /// Returns the settings that apply only to this node rather than to the whole cluster.
     pub(crate) fn node_settings(&self) -> Vec<NodeSetting> {
         let own = self.globals.of_node().map(|name| NodeSetting {
             name: name.to_owned(),
@@ -453,13 +461,14 @@ impl Engine {
         self.given.iter().cloned().chain(own).collect()
     }
 
-    /// Who is to be told of schema changes.
+    /// Returns the webhook that receives schema change events, if one is configured.
     pub fn webhook(&self) -> Option<WebhookTarget> {
-        // What SET lets through is a target, or empty.
+        // SET accepts only a valid URL or an empty string, so a parse error means that no webhook is set.
         WebhookTarget::parse(&self.globals.get("ilmenite_ddl_webhook_url")).ok()
     }
 
-    /// Of what a build has object storage do, in the currency of `ilmenite_ddl_price_…`. `None`: these say nothing.
+    /// Returns the price of an index build's object storage usage, in the currency of the
+    /// `ilmenite_ddl_price_…` variables. Returns `None` if no prices are set.
     pub fn price(&self, cost: &BuildCost) -> Option<f64> {
         let of_requests = self.globals.fraction("ilmenite_ddl_price_per_1000_requests");
         let of_bytes = self.globals.fraction("ilmenite_ddl_price_per_gib");
@@ -471,17 +480,17 @@ impl Engine {
         SERVER_VERSION
     }
 
-    /// How long a client may take to log in.
+    /// Returns the time limit for a client to log in.
     pub fn connect_timeout(&self) -> Duration {
         Duration::from_secs(self.globals.number("connect_timeout"))
     }
 
-    /// No other connection has it, on any node.
+    /// Returns a connection ID that is unique across the cluster.
     pub fn next_connection_id(&self) -> u64 {
         self.connection_ids.next(|id| self.registry.get(id).is_some())
     }
 
-    /// Ends the statement of a connection whose client has gone.
+    /// Interrupts the statement of a connection whose client has disconnected.
     pub fn client_gone(&self, connection_id: u64) {
         if let Some(session) = self.registry.get(connection_id) {
             session.stop_statement(StopReason::ClientGone);
@@ -492,19 +501,19 @@ impl Engine {
         self.started.elapsed()
     }
 
-    /// Every session, for SHOW PROCESSLIST.
+    /// Returns all sessions of this node, for SHOW PROCESSLIST.
     pub(crate) fn sessions(&self) -> Vec<Arc<SessionEntry>> {
         self.registry.all()
     }
 
-    /// Tells every running statement to end.
+    /// Interrupts every running statement.
     pub fn interrupt_all(&self) {
         for session in self.registry.all() {
             session.stop_statement(StopReason::ClientGone);
         }
     }
 
-    /// What the status port answers under /status.
+    /// Returns the body of the status port's `/status` response.
     pub async fn status_json(&self) -> serde_json::Value {
         let node = self.catalog.node_info();
         let (owner, problem) = match self.catalog.owner().await {
@@ -526,7 +535,7 @@ impl Engine {
         })
     }
 
-    /// Hands over what runs here and leaves the cluster.
+    /// Hands this node's jobs and subtasks over to other nodes and leaves the cluster.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.stop.cancel();
@@ -542,7 +551,8 @@ impl Drop for Engine {
     }
 }
 
-/// What `SYSTEM` stands for; drivers convert times by it. A name as in TiDB, since MySQL's abbreviations mean several zones each.
+/// Returns the name of the `SYSTEM` time zone, which drivers use to convert times. As in TiDB, the IANA name
+/// is preferred, because the abbreviations that MySQL reports are ambiguous.
 fn system_time_zone() -> String {
     let zone = jiff::tz::TimeZone::system();
     let now = jiff::Timestamp::from_millisecond(clock::wall_ms() as i64).unwrap_or_default();
@@ -553,7 +563,7 @@ fn system_time_zone() -> String {
     }
 }
 
-/// Variables whose value this process knows best.
+/// Returns the system variables whose values come from this process's configuration and host.
 fn fixed_variables(config: &EngineConfig, local_id: &str, spill_dir: &Path) -> Vec<(&'static str, String)> {
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
         .unwrap_or_default()
@@ -573,7 +583,7 @@ fn fixed_variables(config: &EngineConfig, local_id: &str, spill_dir: &Path) -> V
         ("version_compile_machine", std::env::consts::ARCH.to_owned()),
         ("version_compile_os", std::env::consts::OS.to_owned()),
     ];
-    // As in MySQL it stays with the directory.
+    // As in MySQL, `server_uuid` is tied to the data directory.
     let uuid = uuid::Uuid::try_parse(directory_of(local_id));
     fixed.extend(uuid.map(|uuid| ("server_uuid", uuid.to_string())));
     fixed.extend(config.fixed.iter().cloned());

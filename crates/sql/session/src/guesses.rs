@@ -1,8 +1,9 @@
-//! Guessing passwords is made slow: the more logins from one address have failed, the longer the next one from there waits.
+//! Login throttling, which slows down password guessing. The more logins from an address have failed, the
+//! longer the next login from that address waits.
 //!
-//! A login waits before its password is looked at, so that hanging up early tells nothing. Nobody is locked out, and nobody
-//! waits for what others did: what counts are failures of the same user from the same address; and, for users that have
-//! not logged in from there before, all failures from that address.
+//! The wait comes before the password check, so that disconnecting early reveals nothing. No account is
+//! locked out. A login is delayed by earlier failures of the same user from the same address. If that user
+//! has not logged in successfully from the address before, all failures from the address also count.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -11,32 +12,36 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Failures that cost nothing: of one user, and of all from an address.
+/// The number of failures allowed without a delay for one user at one address. `FREE_OF_ADDRESS` is the
+/// allowance for all users at one address.
 const FREE_OF_USER: u32 = 3;
 const FREE_OF_ADDRESS: u32 = 30;
-/// The first wait; each failure doubles it. A handshake has time for the longest.
+/// The initial delay. Each further failure doubles it up to `WAIT_MAX`, which fits within the handshake
+/// timeout.
 const WAIT: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(4);
-/// Nobody waits longer behind others.
+/// The maximum time that a login waits behind other throttled logins.
 const PATIENCE: Duration = Duration::from_secs(8);
 const LOOK: Duration = Duration::from_millis(250);
-/// After so long without another, failures are forgotten.
+/// Failures are forgotten after this long without a new failure.
 const MEMORY: Duration = Duration::from_secs(600);
-/// Records of each of the two generations.
+/// The maximum number of records in each of the two generations.
 const GENERATION: usize = 4096;
 
-/// An address, and a user who logs in from there; `None`: all of them.
+/// The key of a failure record: a client address and a user name. `None` stands for all users at that
+/// address.
 type Who = (IpAddr, Option<String>);
 
 #[derive(Debug, Clone, Copy)]
 struct Record {
-    /// Since the last login that worked.
+    /// The number of failures since the last successful login.
     failures: u32,
-    /// The last failure, or the last turn that was given out.
+    /// The time of the last failure or the last permitted attempt.
     last: Instant,
 }
 
-/// Two generations: what is touched moves to the younger one, and when that is full the older is forgotten.
+/// A bounded map of failure records with two generations. Updates go to the young generation. When that is
+/// full, it replaces the old generation, whose records are dropped.
 #[derive(Default)]
 struct Records {
     young: HashMap<Who, Record>,
@@ -62,7 +67,7 @@ impl Records {
         self.young.insert(who, Record { failures, last });
     }
 
-    /// The records that make this login wait, each with the time between two turns.
+    /// Returns the records that throttle this login, each with its required interval between attempts.
     fn brakes(&self, address: IpAddr, user: &str) -> Vec<(Who, Record, Duration)> {
         let own = (address, Some(user.to_string()));
         if self.get(&own).is_some_and(|record| record.failures == 0) {
@@ -76,7 +81,8 @@ impl Records {
         both.into_iter().filter_map(brake).collect()
     }
 
-    /// How long until the next turn. If that is now, it is taken.
+    /// Returns the time until the next attempt is permitted. If that time is zero, the attempt is claimed for
+    /// the caller.
     fn take_turn(&mut self, address: IpAddr, user: &str) -> Duration {
         let wait = self.wait(address, user, Instant::now());
         if wait.is_zero() {
@@ -104,8 +110,9 @@ fn wait_after(failures: u32, free: u32) -> Duration {
 }
 
 impl Guesses {
-    /// Waits until the password may be looked at. Of many logins at once one has each turn, or they would wait no longer than one; when
-    /// one succeeds the others go on. `false`: others had all turns for too long.
+    /// Waits until the password may be checked. Concurrent logins proceed one per interval, because parallel
+    /// guessing would otherwise defeat the delay. A successful login releases all the waiting ones. Returns
+    /// `false` if the caller was not admitted within `PATIENCE`.
     pub(crate) async fn take_turn(&self, address: IpAddr, user: &str) -> bool {
         let began = Instant::now();
         loop {
@@ -128,7 +135,7 @@ impl Guesses {
     pub(crate) fn succeeded(&self, address: IpAddr, user: &str) {
         let who = (address, Some(user.to_string()));
         let mut records = self.records.lock();
-        // Most logins are of who is known already: they are not written down each time.
+        // Skip the update if the user has a recent successful login on record, which is the common case.
         let known = records.young.get(&who);
         if known.is_none_or(|r| r.failures != 0 || r.last.elapsed() > MEMORY / 2) {
             records.set(who, 0);
@@ -166,7 +173,7 @@ mod tests {
         let mut turns = futures::future::join_all([false; 4].map(login)).await;
         turns.sort_unstable();
         assert_eq!(turns, [None, None, Some(4), Some(8)]);
-        // A pool whose password was put right.
+        // This simulates a connection pool whose password has been corrected.
         assert_eq!(
             futures::future::join_all([true; 20].map(login)).await,
             [Some(12); 20]
@@ -193,7 +200,8 @@ mod tests {
         assert_eq!(guesses.wait(HERE, "ann"), Duration::ZERO);
     }
 
-    /// F477.
+    /// Trying many user names from one address is throttled and uses bounded memory, and a user with a
+    /// successful login from there is not delayed.
     #[tokio::test(start_paused = true)]
     async fn trying_many_names_is_slow_and_those_who_belong_there_come_in() {
         let guesses = Guesses::default();

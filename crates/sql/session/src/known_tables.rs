@@ -1,4 +1,4 @@
-//! What planning is told of tables' rows: about how many there are, and the statistics of their values.
+//! A cache of the row count estimates and column statistics that the planner uses for each table.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 #[derive(Debug, Clone)]
 pub(crate) struct KnownTable {
     pub rows: f64,
-    /// Of each partition, as the store counts them.
+    /// The store's approximate row count for each partition.
     pub partition_rows: Option<Arc<[f64]>>,
     pub statistics: Option<Arc<TableStatistics>>,
 }
 
-/// Asked of the store now and then.
+/// The node's cache of table statistics, whose entries are reloaded from the store when they expire.
 #[derive(Default)]
 pub(crate) struct KnownTables {
     tables: Mutex<AHashMap<TableId, Entry>>,
@@ -27,16 +27,18 @@ pub(crate) struct KnownTables {
 
 struct Entry {
     known: KnownTable,
-    /// Of the table's definition: with a new index there are new statistics.
+    /// The version of the table's definition. A new version invalidates the entry, because a new index comes
+    /// with new statistics.
     version: u64,
     counted: Instant,
-    /// How long counting took.
+    /// The time taken to fetch the row counts.
     took: Duration,
     read: Instant,
 }
 
 impl Entry {
-    /// How long its count is good for. Thousands of partitions take a while to count: no more than a hundredth of the time goes there.
+    /// Returns how long the row count remains valid. Counting thousands of partitions is slow, so the
+    /// lifetime is extended to keep counting below 1% of the time.
     fn age(&self) -> Duration {
         let age = match self.known.rows < SMALL_ROWS {
             true => AGE_SMALL,
@@ -56,13 +58,13 @@ impl std::fmt::Debug for KnownTables {
 }
 
 const AGE: Duration = Duration::from_secs(10);
-/// A new table grows fast.
+/// The lifetime of a small table's row count. It is short because a new table can grow quickly.
 const AGE_SMALL: Duration = Duration::from_millis(500);
 const SMALL_ROWS: f64 = 10_000.0;
-/// Tables known at most: beyond it all are forgotten, and asked for again.
+/// The maximum number of cached tables. The whole cache is cleared when it is full.
 const MAX_TABLES: usize = 10_000;
 
-/// Partitions asked for at once: each is a round trip where the store is elsewhere.
+/// The number of partitions counted concurrently. Each count is a round trip to a remote store.
 const AT_ONCE: usize = 64;
 
 async fn stored_rows(store: &StoreRef, physical: TableId) -> Result<f64> {
@@ -121,7 +123,7 @@ impl KnownTables {
         Ok(known)
     }
 
-    /// Its statistics have changed.
+    /// Invalidates a table's entry after its statistics have changed.
     pub(crate) fn forget(&self, table: TableId) {
         self.tables.lock().remove(&table);
     }

@@ -1,17 +1,25 @@
-//! Sessions: from a statement's text to its results.
+//! SQL sessions: this crate takes a statement from its text to its results.
 //!
-//! A packet's text comes in at [`Session`] (`session`); `dispatch` runs one statement after another and knows what every one
-//! has around it. Queries and DML go to `statement`, in the transaction of `txn`; schema changes through `ddl_translate` to
-//! the DDL worker; SET to `variables`; GRANT and its kin to `privilege` and `account`
-//! (`login` lets them in, `guesses` slowly who guesses, `decoy` stands in for accounts that are not there); ADMIN and SHOW to the modules of that
-//! name, and what `information_schema` shows is `infoschema`; BACKUP and RESTORE are `backup`, EXPORT is `export`, IMPORT INTO is `import`; which files
-//! and object stores statements may name, `server_files` and `storage` say. KILL reaches connections of all nodes by `steering`.
-//! What the log says of statements is `logged`, their sums by digest are `summary`, where they write is `written_keys`. What all sessions of a node share is [`Engine`];
-//! when memory runs out, `memory` ends who holds the most of it.
+//! - The server passes SQL text to a [`Session`] (`session`). `dispatch` runs the statements one at a time
+//!   and does the setup and accounting that they share.
+//! - `statement` runs queries and DML in the transaction managed by `txn`.
+//! - `ddl_translate` turns schema changes into jobs for the DDL worker.
+//! - `variables` implements system variables and SET.
+//! - `privilege` and `account` implement accounts, GRANT and related statements. `login` authenticates users,
+//!   `guesses` throttles password guessing, and `decoy` hides which accounts exist.
+//! - `admin` and `show` implement ADMIN and SHOW, and `infoschema` provides `information_schema`.
+//! - `backup` implements BACKUP and RESTORE, `export` implements EXPORT, and `import` implements IMPORT INTO.
+//!   `server_files` and `storage` restrict the files and object stores that statements may access.
+//! - `steering` sends KILL and other requests to all nodes.
+//! - `logged` writes the slow query and audit logs, `summary` aggregates statements by digest, and
+//!   `written_keys` samples the keys that they write.
+//! - [`Engine`] holds the services that all sessions of a node share.
+//! - `memory` stops the largest consumer when the process is close to its memory limit.
 //!
-//! Knows nothing of sockets: the server hands text in and takes rows out through `ResultSink`.
+//! The crate does no network I/O for clients: the server passes text in and receives rows through
+//! `ResultSink`.
 
-// The future of a statement is nested deeper than the compiler looks by itself.
+// A statement's future type is nested more deeply than the compiler's default recursion limit allows.
 #![recursion_limit = "256"]
 #![warn(unreachable_pub)]
 

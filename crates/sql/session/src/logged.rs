@@ -1,4 +1,5 @@
-//! What the log says of statements: which were slow, and who changed the schema, accounts, settings, or what others do.
+//! The slow query log and the audit log. The audit log records statements that change the schema, accounts or
+//! global settings, or that affect other sessions.
 
 use std::borrow::Cow;
 
@@ -8,7 +9,8 @@ use ilmenite_parser::{Admin, SetItem, SetScope, Statement};
 use crate::context::SessionContext;
 use crate::summary::{Execution, digest_hex};
 
-/// Of a longer statement, the log has so much, and how long it is.
+/// The maximum number of bytes of a statement to log. Longer statements are truncated and logged with their
+/// full length.
 const LOGGED_BYTES: usize = 4 << 10;
 
 pub(crate) fn shortened(text: &str) -> Cow<'_, str> {
@@ -33,7 +35,7 @@ pub(crate) fn slow(ctx: &SessionContext, execution: &Execution<'_>) {
     );
 }
 
-/// Whether it is to be known afterwards who ran the statement.
+/// Returns whether the statement must be recorded in the audit log.
 pub(crate) fn is_audited(statement: &Statement) -> bool {
     match statement {
         Statement::Ddl(_)
@@ -44,7 +46,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         | Statement::Export(_)
         | Statement::Kill { .. }
         | Statement::ReloadTls => true,
-        // It has the server read files, or ask an address.
+        // EXPLAIN of an import is audited because it makes the server read files or contact a remote address.
         Statement::Explain(explain) => explain.is_of_load(),
         Statement::Admin(admin) => !matches!(
             admin,
@@ -71,7 +73,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
     }
 }
 
-/// One line, to be found and filtered by its target.
+/// Writes one audit log line, with the tracing target `audit` so that it can be filtered.
 pub(crate) fn audit<T>(ctx: &SessionContext, text: &str, result: &Result<T>) {
     let outcome = match result {
         Ok(_) => Cow::from("done"),

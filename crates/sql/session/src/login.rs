@@ -1,5 +1,6 @@
-//! Logging in, by whichever door: what all of them have in common around the proof itself. The MySQL protocol has its own ways
-//! to prove a password; where it comes in clear, as from a web page, `login_by_password` is the whole of it.
+//! The login steps that all entry points share before and after the password check. The MySQL protocol runs
+//! its own challenge-response exchange between those steps. Entry points that receive a plain-text password,
+//! such as the web console, only need `login_by_password`.
 
 use std::net::IpAddr;
 
@@ -9,20 +10,20 @@ use crate::account::{Login, USER_CHARS_MAX};
 use crate::engine::Engine;
 use crate::tls::TlsClient;
 
-/// Who asks to be let in.
+/// The client that is attempting to log in.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller<'a> {
     pub user: &'a str,
     pub address: IpAddr,
-    /// None: the connection is in clear.
+    /// The connection's TLS properties, or `None` if the connection is unencrypted.
     pub tls: Option<&'a TlsClient>,
 }
 
 impl Engine {
-    /// The account to prove oneself to. Who has guessed before waits; an unknown user goes through the same motions, so that
-    /// names cannot be probed for.
+    /// Starts a login and returns the account to authenticate against. A client with earlier failures is
+    /// delayed first. An unknown user gets a decoy account, so that user names cannot be probed.
     pub async fn begin_login(&self, caller: Caller<'_>) -> Result<Login> {
-        // Nothing is noted of a name that no account can have.
+        // A name that is too long for any account is rejected without creating a throttling record.
         if let Some((end, _)) = caller.user.char_indices().nth(USER_CHARS_MAX) {
             return Err(Error::access_denied(&caller.user[..end], caller.address, "YES"));
         }
@@ -32,7 +33,8 @@ impl Engine {
         self.login(caller.user, &caller.address.to_string(), caller.tls.is_some())
     }
 
-    /// What the proof came to. `with_password`: one was shown, right or wrong.
+    /// Finishes a login with the result of the password check. `with_password` is whether the client supplied
+    /// a password, correct or not.
     pub fn end_login(
         &self,
         caller: Caller<'_>,
@@ -61,7 +63,7 @@ impl Engine {
         }
     }
 
-    /// For doors where the password itself comes in.
+    /// Performs a complete login for an entry point that receives a plain-text password.
     pub async fn login_by_password(&self, caller: Caller<'_>, password: &str) -> Result<Login> {
         let login = self.begin_login(caller).await?;
         let proved = match password {
@@ -72,7 +74,8 @@ impl Engine {
         Ok(login)
     }
 
-    /// The login as its account is now. `None`: the caller would not be let in to that account with the same password any more.
+    /// Revalidates an earlier login against the current accounts and returns the updated login. Returns
+    /// `None` if the caller could no longer log in to the same account with the same password.
     pub fn renewed(&self, login: &Login, caller: Caller<'_>) -> Option<Login> {
         let Caller { user, address, tls } = caller;
         let renewed = self.login(user, &address.to_string(), tls.is_some()).ok()?;

@@ -1,7 +1,8 @@
-//! Keeps the process within its memory: near the limit, who holds the most ends, and not the process.
+//! The memory watchdog. When the process is close to its memory limit, the watchdog stops the session that
+//! uses the most memory, so that the process itself is not killed.
 //!
-//! What is resident is looked at here and not only where memory is taken: most of what grows, grows in small steps, and the one
-//! who takes the last piece is seldom the one who has the others.
+//! The watchdog polls resident memory instead of relying only on checks at allocation time. Memory mostly
+//! grows in small steps, and the session that allocates the last bytes is rarely the largest consumer.
 
 use std::cmp::Reverse;
 use std::sync::{Arc, LazyLock, Weak};
@@ -34,19 +35,22 @@ static STOPPED: LazyLock<IntCounter> = LazyLock::new(|| {
     )
 });
 
-/// Someone has to end once so much of the limit is taken: the rest is for what grows until then.
+/// The percentage of the memory limit at which a session is stopped. The remainder is headroom for growth
+/// until that session has released its memory.
 const FULL_PERCENT: u64 = 85;
-/// Memory grows no faster: what it could fill in the meantime says when to look again.
+/// The assumed maximum rate of memory growth. The next poll is scheduled before the remaining memory could
+/// fill at this rate.
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
 const LOOK_MS: std::ops::RangeInclusive<u64> = 5..=200;
-/// Who was told to end has so long before it is looked again who holds the most.
+/// The time that a stopped session has to release memory before the largest consumer is chosen again.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Who still holds its memory so long after it was told to end is not counted on: the next ends too.
+/// If a stopped session still holds its memory after this long, the next largest consumer is stopped too.
 const LAST_PATIENCE: Duration = Duration::from_secs(2);
-/// Who does nothing, or still sends what it is to do, has so long before its connection ends.
+/// The grace period before the connection of an idle session, or of one that is still sending a command, is
+/// closed to free its memory.
 const IDLE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Who was told to end, and has not yet.
+/// A session that was told to stop and has not yet released its memory.
 struct Ending {
     session: Arc<SessionEntry>,
     held_bytes: u64,
@@ -55,7 +59,8 @@ struct Ending {
 }
 
 impl Ending {
-    /// One that was not told again for long is forgotten: memory has sufficed meanwhile.
+    /// Returns whether this record is still relevant. It expires when the session has released half of its
+    /// memory, or has not been stopped again for a while because memory pressure has eased.
     fn lasts(&self) -> bool {
         self.session.memory.used_bytes() > self.held_bytes / 2 && self.told_again.elapsed() < IDLE_PATIENCE
     }
@@ -69,7 +74,7 @@ impl Ending {
     }
 }
 
-/// Until the engine ends.
+/// Runs the memory watchdog until the node shuts down.
 pub(crate) async fn watch(engine: Weak<Engine>, stop: CancellationToken) {
     let Some(limit) = memory::limit() else { return };
     LIMIT.set(limit as i64);
@@ -97,8 +102,9 @@ pub(crate) async fn watch(engine: Weak<Engine>, stop: CancellationToken) {
     }
 }
 
-/// Ends what the client does that holds the most and, if that is overdue, what the next does, and so on. Nobody's where nobody
-/// holds much: then it is the store's and the builds', which have bounds of their own.
+/// Stops the session that holds the most memory. If that session is overdue in releasing it, also stops the
+/// next largest, and so on. No session is stopped if all are small, because the memory then belongs to the
+/// store and to index builds, which have their own limits.
 fn end_largest(
     mut sessions: Vec<Arc<SessionEntry>>,
     before: &[Ending],
@@ -107,7 +113,7 @@ fn end_largest(
     limit: u64,
 ) -> Vec<Ending> {
     sessions.retain(|session| session.memory.used_bytes() > SMALL_HOLDER_BYTES);
-    // What they hold changes meanwhile.
+    // The sort key is cached because memory usage changes during the sort.
     sessions.sort_by_cached_key(|session| Reverse(session.memory.used_bytes()));
     let mut endings = Vec::new();
     for session in sessions {
@@ -122,7 +128,8 @@ fn end_largest(
     endings
 }
 
-/// Ends what the client does; if that has long been of no use, since it does nothing, its connection.
+/// Interrupts the session's statement. If the session is idle and has kept its memory beyond the grace
+/// period, also closes its connection.
 fn end(
     session: Arc<SessionEntry>,
     before: Option<&Ending>,
@@ -131,7 +138,7 @@ fn end(
     limit: u64,
 ) -> Ending {
     let held_bytes = session.memory.used_bytes();
-    // What it is about to send or to have read gets no more memory, either.
+    // Also deny further allocations, such as buffers for packets that the session is about to read or send.
     session.memory.stop();
     session.stop_statement(StopReason::Memory);
     let since = before.map_or(now, |before| before.since);
@@ -165,7 +172,8 @@ mod tests {
 
     use super::*;
 
-    /// Against F460 of docs/faults.md.
+    /// A session that does not release its memory must not keep the watchdog from stopping the next largest
+    /// session.
     #[test]
     fn who_does_not_end_is_waited_for_only_so_long() {
         let (mut sessions, mut held) = (Vec::new(), Vec::new());
@@ -174,7 +182,7 @@ mod tests {
             held.push(memory.hold(SMALL_HOLDER_BYTES + more).unwrap());
             sessions.push(Arc::new(SessionEntry::new("u".into(), "h".into(), memory)));
         }
-        // Its connection is ended first.
+        // This session is idle, so the watchdog closes its connection before moving on to the next session.
         sessions[3].set_awaits_command(true);
         let (began, mut endings) = (Instant::now(), Vec::new());
         let stopped_at: [(u64, &[u64]); 6] = [

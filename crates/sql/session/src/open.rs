@@ -1,4 +1,5 @@
-//! How a node begins: its engine, and what the engine does for other nodes by way of statements.
+//! Node startup: opens the shared services and registers the SQL-level work that this node does for other
+//! nodes.
 
 use std::sync::{Arc, Weak};
 
@@ -11,7 +12,8 @@ use ilmenite_error::Result;
 use crate::engine::{Engine, EngineConfig};
 use crate::statement::{Wanted, make_rows};
 
-/// Opens the engine that all sessions of a node share. From then on the node makes rows of files that are imported, too.
+/// Opens the services that all sessions of a node share, and registers the converter that turns imported
+/// files into rows.
 pub fn open(config: EngineConfig) -> BoxFuture<'static, Result<Arc<Engine>>> {
     Box::pin(async move {
         let engine = Engine::open(config).await?;

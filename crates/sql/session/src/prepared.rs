@@ -1,4 +1,5 @@
-//! Prepared statements: those of the binary protocol, by number, and those of PREPARE, by name.
+//! Prepared statements. Those of the binary protocol are identified by number, and those of the PREPARE
+//! statement by name.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,16 +18,17 @@ use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Parsed, Statement, Statements};
 use ilmenite_planner::ResultColumn;
 
-/// What the protocol tells the client about a statement it prepared.
+/// The description of a prepared statement that is returned to the client.
 #[derive(Debug, Clone)]
 pub struct PreparedInfo {
     pub id: u32,
     pub params: Vec<ResultColumn>,
-    /// Empty for statements without a result set.
+    /// The result columns. Empty for statements without a result set.
     pub columns: Arc<[ResultColumn]>,
 }
 
-/// What a prepared statement takes, about: at least, and for each byte of its text, as far as that is not counted by itself.
+/// The estimated base memory cost of a prepared statement. `PLAN_BYTES_A_BYTE` is added for each byte of SQL
+/// text up to `SMALL_TEXT_BYTES`; longer texts are accounted for separately.
 const PLAN_BYTES: u64 = 4 << 10;
 const PLAN_BYTES_A_BYTE: u64 = 50;
 const SMALL_TEXT_BYTES: usize = 4 << 10;
@@ -38,26 +40,28 @@ pub(crate) fn plan_bytes(text: &[u8]) -> u64 {
 struct Prepared {
     _counted: Counted,
     statements: Arc<Statements>,
-    /// The current one when it was prepared: its names mean tables of that, whatever USE says later.
+    /// The current database at prepare time. Unqualified table names resolve against it even after a later
+    /// USE.
     database: Option<String>,
-    /// Its plan and its small text's tree: there may be many.
+    /// The memory reserved for the plan and, for a short statement, its syntax tree. This is tracked because
+    /// a session can prepare many statements.
     _held: Held,
-    /// The plan of a query or DML, kept from one execution to the next.
+    /// The plan of a query or DML statement, cached across executions.
     plan: Option<PreparedPlan>,
 }
 
 impl Prepared {
     fn parsed(&self) -> &Parsed {
-        // `prepare` lets only texts of exactly one statement through.
+        // `prepare` accepts only text that contains exactly one statement.
         &self.statements[0]
     }
 }
 
-/// A place among the prepared statements of the server, until it is dropped.
+/// A guard that counts one prepared statement against `max_prepared_stmt_count` until it is dropped.
 struct Counted(Arc<Engine>);
 
 impl Counted {
-    /// 1461 when all places are taken.
+    /// Counts a new prepared statement. Fails with error 1461 if the limit is reached.
     fn new(engine: &Arc<Engine>) -> Result<Counted> {
         let max = engine.globals.number("max_prepared_stmt_count");
         let before = engine.prepared_statements.fetch_add(1, Ordering::Relaxed);
@@ -83,7 +87,7 @@ pub(crate) struct PreparedStatements {
 }
 
 impl PreparedStatements {
-    /// What EXECUTE of that name runs.
+    /// Returns the statement that was prepared under `name`.
     pub(crate) fn named(&self, name: &str) -> Option<&Parsed> {
         self.by_name.get(name).map(Prepared::parsed)
     }
@@ -123,7 +127,7 @@ impl Session {
         self.ctx.renew_statement(Arc::default());
         let prepared = self.make(text).await?;
         let parsed = prepared.parsed();
-        // Describing pins tables, too.
+        // Describing the result columns also pins tables, so record which statement holds the pins.
         self.ctx.txn.set_statement(parsed.text.clone());
         let columns = match &parsed.statement {
             Statement::Query(query) => describe(&mut self.ctx, query).await?,
@@ -138,9 +142,12 @@ impl Session {
         Ok(PreparedInfo { id, params, columns })
     }
 
-    /// For the next `execute_prepared`: parameters that were sent as texts of the client's character set become texts as they are
-    /// kept. That they were is remembered: a BLOB gets the bytes that were sent. What was sent as a BLOB is bytes, unless it
-    /// reads as a text: drivers send long texts so. What was sent as a text and is none stays bytes.
+    /// Decodes the parameters for the next `execute_prepared`.
+    ///
+    /// - A string in the client's character set is converted to the storage encoding. Its collation is
+    ///   recorded, so that a BLOB column can still receive the original bytes.
+    /// - A BLOB parameter is binary unless it is valid text, because drivers send long strings as BLOBs.
+    /// - A string that is invalid in the client's character set is treated as binary.
     pub fn decode_params(&mut self, params: &mut [Datum], is_text: impl Fn(usize) -> bool) {
         let charset = self.client_charset();
         self.ctx.param_collations.clear();
@@ -217,7 +224,8 @@ impl Session {
         Ok(StatementOutcome::default())
     }
 
-    /// EXECUTE name USING @a, …: part of the EXECUTE statement, whose OK is sent by who runs that.
+    /// Runs `EXECUTE name USING @a, …`. The prepared statement runs as part of the EXECUTE statement, so the
+    /// caller sends the OK packet.
     pub(crate) async fn execute_named(
         &mut self,
         name: &str,
@@ -265,7 +273,7 @@ impl Session {
         result
     }
 
-    /// From the session's database to the statement's, and back.
+    /// Swaps the session's current database with that of the prepared statement. A second call restores both.
     fn swap_database(&mut self, prepared: &mut Prepared) {
         std::mem::swap(&mut self.ctx.database, &mut prepared.database);
     }

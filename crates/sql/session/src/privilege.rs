@@ -1,7 +1,10 @@
-//! Privileges: what a user may do, globally, to a database, to a table, to columns.
+//! Privilege checks at global, database, table and column level. A session's privileges are the union of its
+//! account's grants and those of its active roles.
 //!
-//! `set` and `grants` are what one account was granted; `grant` gives and takes it. `roles` are accounts that others have:
-//! what a session may do is its account's grants and those of its active roles. `accounts` creates, changes and drops.
+//! - `set` and `grants` represent the privileges granted to one account.
+//! - `grant` implements GRANT and REVOKE of privileges.
+//! - `roles` implements roles, which are accounts granted to other accounts.
+//! - `accounts` creates, alters and drops accounts.
 
 mod accounts;
 mod grant;
@@ -18,7 +21,7 @@ use ilmenite_planner::{Extent, Privilege, virtual_schema};
 pub(crate) use roles::{first_roles, reset_roles, roles_named, set_role};
 pub(crate) use set::PrivilegeSet;
 
-/// What an account and some roles have together.
+/// The combined privileges of an account and a set of roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Rights(Vec<Grants>);
 
@@ -29,19 +32,20 @@ impl FromIterator<Grants> for Rights {
 }
 
 impl Rights {
-    /// Granted for this object by any level that covers it. `table` empty: the database as a whole.
+    /// Returns whether `privilege` is granted on the object at any level that covers it. An empty `table`
+    /// means the whole database.
     pub(crate) fn has(&self, privilege: Privilege, database: &str, table: &str) -> bool {
         self.0.iter().any(|grants| grants.has(privilege, database, table))
     }
 
-    /// Granted on every database that a pattern stands for.
+    /// Returns whether `privilege` is granted on every database that matches the pattern `databases`.
     pub(crate) fn has_on_all(&self, privilege: Privilege, databases: &str) -> bool {
         self.0
             .iter()
             .any(|grants| grants.has_on_all(privilege, databases))
     }
 
-    /// Granted for this column of a table, or for all of them.
+    /// Returns whether `privilege` is granted on this column or on the whole table.
     pub(crate) fn has_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> bool {
         let column = column.to_lowercase();
         self.has(privilege, database, table)
@@ -51,7 +55,7 @@ impl Rights {
             })
     }
 
-    /// Granted for some of the table's columns at least.
+    /// Returns whether `privilege` is granted at column level on at least one of the table's columns.
     pub(crate) fn has_some_column(&self, privilege: Privilege, database: &str, table: &str) -> bool {
         self.0.iter().any(|grants| {
             let columns = grants.on_columns(database, table);
@@ -59,7 +63,7 @@ impl Rights {
         })
     }
 
-    /// Whether a dynamic privilege may be granted to others.
+    /// Returns whether the dynamic privilege may be granted to other accounts.
     pub(crate) fn passes_on(&self, privilege: Privilege) -> bool {
         self.0.iter().any(|grants| grants.passes_on(privilege))
     }
@@ -68,24 +72,26 @@ impl Rights {
         self.0.iter().any(|grants| grants.sees_database(database))
     }
 
-    /// Any privilege on the table or a column of it: is it visible?
+    /// Returns whether the table is visible, which requires any privilege on the table or on one of its
+    /// columns.
     pub(crate) fn sees_table(&self, database: &str, table: &str) -> bool {
         self.sees_all_of(database, table) || self.has_columns_of(database, table)
     }
 
-    /// Any privilege on the table as a whole: are all of its columns visible?
+    /// Returns whether all of the table's columns are visible, which requires any privilege on the whole
+    /// table.
     pub(crate) fn sees_all_of(&self, database: &str, table: &str) -> bool {
         self.0.iter().any(|grants| grants.sees_all_of(database, table))
     }
 
-    /// Whether there are grants on single columns of the table.
+    /// Returns whether the table has any column-level grants.
     pub(crate) fn has_columns_of(&self, database: &str, table: &str) -> bool {
         self.0
             .iter()
             .any(|grants| grants.on_columns(database, table).is_some())
     }
 
-    /// Whether whoever has these rights may do everything that one with the `others` may.
+    /// Returns whether these privileges are a superset of `others`.
     pub(crate) fn cover(&self, others: &Rights) -> bool {
         let all = |set: PrivilegeSet, database: &str, table: &str| {
             set.iter().all(|privilege| self.has(privilege, database, table))
@@ -107,7 +113,8 @@ impl Rights {
         })
     }
 
-    /// Whether accounts and their rights can be administered with these.
+    /// Returns whether these privileges suffice to administer all accounts: ALL PRIVILEGES on `*.*` with
+    /// GRANT OPTION.
     pub(crate) fn administer(&self) -> bool {
         let needed = PrivilegeSet::all_global();
         let mut needed = needed.iter().chain([Privilege::GrantOption]);
@@ -115,22 +122,22 @@ impl Rights {
     }
 }
 
-/// The account a session acts as, and what it may do.
+/// The account that a session uses, and its effective privileges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UserPrivileges {
     pub user: String,
-    /// The host part of the account that matched, e.g. `%`.
+    /// The host pattern of the matched account, such as `%`.
     pub account_host: String,
-    /// Where the client connects from: what messages name.
+    /// The client's address, as shown in error messages.
     pub host: String,
-    /// The roles that are active.
+    /// The active roles.
     pub roles: Vec<AccountKey>,
-    /// Those of the account itself and of its active roles.
+    /// The privileges of the account and of its active roles.
     pub grants: Rights,
 }
 
 impl UserPrivileges {
-    /// Of an account that is gone.
+    /// Returns an empty set of privileges, for an account that no longer exists.
     pub(crate) fn none() -> Self {
         UserPrivileges {
             grants: Rights::default(),
@@ -138,7 +145,7 @@ impl UserPrivileges {
         }
     }
 
-    /// Those of a client from `host` that was let in as `account`.
+    /// Returns the privileges of a client from `host` that logged in as `account`.
     pub(crate) fn new(accounts: &Accounts, account: &Account, host: &str, roles: Vec<AccountKey>) -> Self {
         UserPrivileges {
             user: account.user.clone(),
@@ -149,7 +156,7 @@ impl UserPrivileges {
         }
     }
 
-    /// An account that may do everything: for work of the server's own.
+    /// Returns all privileges, for the server's internal work.
     pub(crate) fn internal() -> Self {
         UserPrivileges {
             user: "root".into(),
@@ -160,7 +167,8 @@ impl UserPrivileges {
         }
     }
 
-    /// 1142, 1044 or 1227 when the privilege is missing.
+    /// Checks a privilege. If it is missing, fails with error 1142 for a table, 1044 for a database, or 1227
+    /// at global level.
     pub(crate) fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         if self.grants.has(privilege, database, table) {
             return Ok(());
@@ -184,7 +192,7 @@ impl UserPrivileges {
         Err(Error::table_access_denied(command, &self.user, &self.host, table))
     }
 
-    /// 1143 when the privilege is missing for the column.
+    /// Checks a privilege on a column. Fails with error 1143 if it is missing.
     pub(crate) fn check_column(
         &self,
         privilege: Privilege,
@@ -207,7 +215,7 @@ impl UserPrivileges {
         self.check(Privilege::ConnectionAdmin, "", "").is_ok()
     }
 
-    /// 1290 while the server is read-only.
+    /// Fails with error 1290 if the server is read-only for this user.
     pub(crate) fn check_may_write(&self, read_only: ReadOnly) -> Result<()> {
         match read_only {
             ReadOnly::Off => Ok(()),
@@ -218,11 +226,12 @@ impl UserPrivileges {
     }
 }
 
-/// Of the database `mysql`.
+/// The tables of the `mysql` database that every user may read.
 const OPEN_TABLES: [&str; 3] = ["help_topic", "tidb_import_jobs", "time_zone_name"];
 
 impl ilmenite_planner::Rights for UserPrivileges {
-    /// What the server makes up may be read by anybody, but for accounts and their rights.
+    /// Checks a privilege. Every user may read the virtual system tables, except the `mysql` tables that are
+    /// not in `OPEN_TABLES`, such as those with accounts and grants.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         let is_open = match virtual_schema(database) {
             Some("mysql") => OPEN_TABLES.iter().any(|open| open.eq_ignore_ascii_case(table)),

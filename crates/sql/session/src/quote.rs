@@ -1,9 +1,9 @@
-//! Names and texts as SQL writes them.
+//! Quotes identifiers, strings and account names for use in SQL, and formats storage keys for display.
 
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::{TableKey, decode_table_key};
 
-/// The text as a string literal.
+/// Quotes `text` as an SQL string literal.
 pub fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('\'');
@@ -21,22 +21,23 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// The name as an identifier.
+/// Quotes `name` as an SQL identifier.
 pub fn identifier(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-/// `'user'@'host'`
+/// Formats an account name as `'user'@'host'`.
 pub(crate) fn grantee(user: &str, host: &str) -> String {
     format!("'{}'@'{}'", user.replace('\'', "''"), host.replace('\'', "''"))
 }
 
-/// `` `user`@`host` ``
+/// Formats an account name with backticks around the user and the host, as SHOW GRANTS does.
 pub(crate) fn authorization(user: &str, host: &str) -> String {
     format!("{}@{}", identifier(user), identifier(host))
 }
 
-/// `t_5_r_100`, `t_5_i_1_038000…`, or the bytes in hexadecimal digits.
+/// Formats a storage key as `t_5_r_100` for a row or `t_5_i_1_038000…` for an index entry. Other keys are
+/// shown in hexadecimal.
 pub(crate) fn key_text(key: &[u8]) -> String {
     match decode_table_key(key) {
         Ok(TableKey::Record { table_id, handle }) => match handle {

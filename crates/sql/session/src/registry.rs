@@ -1,4 +1,4 @@
-//! All sessions of a node: for SHOW PROCESSLIST, and for KILL.
+//! The registry of a node's sessions, used by SHOW PROCESSLIST and KILL.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use ilmenite_executor::{StatementContext, StopReason};
 
-/// What others may know of a session, and do to it.
+/// The part of a session that other sessions can inspect, interrupt or kill.
 pub(crate) struct SessionEntry {
     pub id: u64,
     pub user: String,
     pub host: String,
-    /// What it holds.
+    /// The session's memory tracker.
     pub memory: Arc<Tracker>,
     awaits_command: AtomicBool,
     state: Mutex<State>,
@@ -27,7 +27,7 @@ pub(crate) struct SessionEntry {
 
 struct State {
     database: Option<String>,
-    /// The running statement.
+    /// The running statement, if any.
     statement: Option<Arc<StatementContext>>,
     since: Instant,
 }
@@ -39,12 +39,12 @@ pub(crate) struct Process {
     pub user: String,
     pub host: String,
     pub database: Option<String>,
-    /// `Query` or `Sleep`.
+    /// Either `Query` or `Sleep`.
     pub command: Cow<'static, str>,
     pub seconds: u64,
     pub memory_bytes: u64,
     pub statement: Option<String>,
-    /// What it does; empty while none runs.
+    /// The progress of the running statement. Empty while the session is idle.
     pub state: String,
 }
 
@@ -92,7 +92,7 @@ impl SessionEntry {
         self.state.lock().statement.clone()
     }
 
-    /// A statement begins.
+    /// Records the start of a statement.
     pub(crate) fn begin(&self, statement: Arc<StatementContext>, database: &Option<String>) {
         let mut state = self.state.lock();
         if state.database != *database {
@@ -102,14 +102,14 @@ impl SessionEntry {
         state.statement = Some(statement);
     }
 
-    /// The statement has ended, at `now`.
+    /// Records that the statement ended at `now`.
     pub(crate) fn end(&self, now: Instant) {
         let mut state = self.state.lock();
         state.statement = None;
         state.since = now;
     }
 
-    /// Whether its client has to send something before anything can happen here.
+    /// Returns whether the session is waiting for its client to send a command.
     pub(crate) fn awaits_command(&self) -> bool {
         self.awaits_command.load(Ordering::Relaxed)
     }
@@ -118,14 +118,14 @@ impl SessionEntry {
         self.awaits_command.store(awaits, Ordering::Relaxed);
     }
 
-    /// Ends the statement, if one runs.
+    /// Interrupts the running statement, if any.
     pub(crate) fn stop_statement(&self, reason: StopReason) {
         if let Some(statement) = &self.state.lock().statement {
             statement.stop(reason);
         }
     }
 
-    /// KILL: ends the connection.
+    /// Interrupts the running statement and closes the connection, as KILL does.
     pub(crate) fn kill(&self) {
         self.killed.cancel();
         self.stop_statement(StopReason::Killed);
@@ -142,7 +142,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Whether there was room: its user has at most `max_of_user` sessions, where that is not 0.
+    /// Registers a session. Returns `false` if its user already has `max_of_user` sessions; 0 means
+    /// unlimited.
     pub(crate) fn insert(&self, entry: Arc<SessionEntry>, max_of_user: u64) -> bool {
         let mut sessions = self.sessions.lock();
         if max_of_user > 0 {
@@ -163,7 +164,7 @@ impl Registry {
         self.sessions.lock().get(&id).cloned()
     }
 
-    /// By connection id.
+    /// Returns all sessions, ordered by connection ID.
     pub(crate) fn all(&self) -> Vec<Arc<SessionEntry>> {
         let mut all: Vec<_> = self.sessions.lock().values().cloned().collect();
         all.sort_by_key(|s| s.id);

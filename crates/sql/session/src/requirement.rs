@@ -1,4 +1,4 @@
-//! REQUIRE: what an account asks of the connections of those who log in to it.
+//! The REQUIRE clause: the TLS requirements that a connection must meet to log in to an account.
 
 use ilmenite_parser::TlsRequirement;
 use serde::{Deserialize, Serialize};
@@ -6,15 +6,16 @@ use serde::{Deserialize, Serialize};
 use crate::quote::quoted;
 use crate::tls::TlsClient;
 
-/// Kept in the account's row.
+/// An account's TLS requirement, stored in the account's row.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) enum Requirement {
     #[default]
     None,
     Ssl,
-    /// A certificate by one of the server's authorities (`--tls-ca`).
+    /// Requires a client certificate issued by one of the server's certificate authorities (`--tls-ca`).
     X509,
-    /// TLS with these; of a certificate, names as OpenSSL writes them.
+    /// Requires TLS with the given certificate subject, certificate issuer and cipher. The names are in
+    /// OpenSSL's format.
     Specified {
         subject: Option<String>,
         issuer: Option<String>,
@@ -72,7 +73,7 @@ impl Requirement {
         }
     }
 
-    /// What follows REQUIRE.
+    /// Returns the SQL text that follows the REQUIRE keyword.
     pub(crate) fn text(&self) -> String {
         match self {
             Requirement::None => "NONE".into(),
@@ -95,7 +96,8 @@ impl Requirement {
         }
     }
 
-    /// `ssl_type`, `ssl_cipher`, `x509_issuer` and `x509_subject` of mysql.user.
+    /// Returns the values of the `mysql.user` columns `ssl_type`, `ssl_cipher`, `x509_issuer` and
+    /// `x509_subject`.
     pub(crate) fn columns(&self) -> [&str; 4] {
         match self {
             Requirement::None => [""; 4],

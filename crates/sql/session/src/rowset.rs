@@ -1,4 +1,4 @@
-//! Small results made in memory: columns, rows, a WHERE over them, and their way to the client.
+//! Small in-memory result sets, which can be filtered with a WHERE condition and sent to the client.
 
 use ilmenite_store::Timestamp;
 use ilmenite_types::{Datum, FieldFlags, FieldType, Time, TimeKind, TypeCode};
@@ -17,7 +17,7 @@ pub(crate) struct RowSet {
     pub rows: Vec<Row>,
 }
 
-/// A text column of up to `chars` characters.
+/// Returns a text column of up to `chars` characters.
 pub(crate) fn text_column(name: &str, chars: i32) -> ResultColumn {
     let mut field_type = FieldType::new(TypeCode::Varchar);
     field_type.flen = chars;
@@ -37,7 +37,7 @@ pub(crate) fn uint_column(name: &str) -> ResultColumn {
     column
 }
 
-/// A DATETIME with microseconds.
+/// Returns a DATETIME(6) column.
 pub(crate) fn datetime_column(name: &str) -> ResultColumn {
     let mut field_type = FieldType::new(TypeCode::DateTime);
     field_type.flen = 26;
@@ -45,7 +45,7 @@ pub(crate) fn datetime_column(name: &str) -> ResultColumn {
     ResultColumn::computed(name, field_type)
 }
 
-/// A store timestamp as DATETIME(6) in the session's time zone.
+/// Converts a store timestamp to DATETIME(6) in the given time zone.
 pub(crate) fn datetime(ts: Timestamp, zone: &TimeZone) -> Result<Datum> {
     let micros = i64::try_from(ts.millis().saturating_mul(1000)).unwrap_or(i64::MAX);
     Ok(Datum::Time(Time::from_unix_micros(
@@ -56,7 +56,7 @@ pub(crate) fn datetime(ts: Timestamp, zone: &TimeZone) -> Result<Datum> {
     )?))
 }
 
-/// NULL for what has not happened yet.
+/// Converts an optional store timestamp to DATETIME(6), or to NULL if it is absent.
 pub(crate) fn maybe_datetime(ts: Option<Timestamp>, zone: &TimeZone) -> Result<Datum> {
     ts.map_or(Ok(Datum::Null), |ts| datetime(ts, zone))
 }
@@ -81,7 +81,7 @@ impl RowSet {
         }
     }
 
-    /// Keeps the rows for which the condition holds; columns are called as the client sees them.
+    /// Retains the rows that satisfy `condition`, which refers to columns by their result names.
     pub(crate) fn filter(&mut self, ctx: &SessionContext, condition: &sql::Expr) -> Result<()> {
         let options = BuildOptions {
             sql_mode: ctx.vars.sql_mode,
@@ -112,7 +112,7 @@ impl RowSet {
         Ok(())
     }
 
-    /// Sends all of it; the final OK is the session's.
+    /// Sends the columns and rows to `sink`. The session sends the final OK packet.
     pub(crate) async fn send(self, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
         sink.columns(&self.columns.into()).await?;
         if !self.rows.is_empty() {

@@ -1,4 +1,4 @@
-//! Directories of this node in which a statement has files for as long as it runs.
+//! Temporary local directories that hold a statement's files while the statement runs.
 
 use std::path::Path;
 
@@ -8,10 +8,10 @@ use ilmenite_executor::SpillDir;
 
 const PREFIX: &str = "statement-";
 
-/// Removed when it is dropped.
+/// A statement's temporary directory, which is removed on drop.
 pub(crate) struct Scratch {
     directory: tempfile::TempDir,
-    /// It ends with a slash.
+    /// The directory's `file://` URI, with a trailing slash.
     pub uri: String,
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn no_room(error: std::io::Error) -> Error {
     )
 }
 
-/// Those that a process which was killed has left in `spill_dir`.
+/// Removes the temporary directories that a killed process left in `spill_dir`.
 pub(crate) fn remove_left(spill_dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(spill_dir)? {
         let entry = entry?;

@@ -1,4 +1,4 @@
-//! What a session does with sequences: NEXTVAL, LASTVAL and SETVAL.
+//! A session's access to sequences: NEXTVAL, LASTVAL and SETVAL.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::privilege::UserPrivileges;
 pub(crate) struct SessionSequences {
     catalog: Arc<Catalog>,
     privileges: Mutex<Arc<UserPrivileges>>,
-    /// Of each sequence, the last value that the session was given.
+    /// The last value that this session obtained from each sequence.
     last: Mutex<HashMap<TableId, i64>>,
 }
 

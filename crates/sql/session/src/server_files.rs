@@ -1,4 +1,4 @@
-//! Files and directories of the server's own machine that statements name.
+//! Access control for files and directories on the server's host that statements refer to.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,8 @@ use ilmenite_planner::Privilege;
 
 use crate::context::SessionContext;
 
-/// May the statement have the server use it? It takes the privilege FILE, and nothing outside of `--secure-file-priv` is used: 1290.
+/// Checks that a statement may access `path`. This requires the FILE privilege, and fails with error 1290 for
+/// a forbidden path, such as one outside `--secure-file-priv`.
 pub(crate) fn check_file(ctx: &SessionContext, path: &Path) -> Result<()> {
     ctx.check(Privilege::File, "", "")?;
     match barred(ctx, path) {
@@ -16,10 +17,11 @@ pub(crate) fn check_file(ctx: &SessionContext, path: &Path) -> Result<()> {
     }
 }
 
-/// Why the path may not be used. The server's own files have everybody's rows: of them only what `--secure-file-priv` leads into is.
+/// Returns the reason why `path` is forbidden, or `None` if it is allowed. The server's own directories are
+/// forbidden because they contain all users' data, except for a `--secure-file-priv` directory inside them.
 pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<String> {
     let allowed = ctx.engine.globals.get("secure_file_priv");
-    // Every path begins with the empty one.
+    // An empty `secure_file_priv` is a prefix of every path, so it allows all paths.
     let Some(real) = real_path(path).filter(|real| real.starts_with(&*allowed)) else {
         return Some(match &*allowed {
             "" => "the path leads nowhere".into(),
@@ -35,7 +37,7 @@ pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<String> {
     is_own.then(|| "the server's own files and directories are not for statements".into())
 }
 
-/// Where the path leads, once links are followed as far as there is something.
+/// Resolves symbolic links in the existing part of `path`, and appends the components that do not exist yet.
 fn real_path(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     let (mut at, mut missing) = (&*path, Vec::new());
@@ -43,7 +45,7 @@ fn real_path(path: &Path) -> Option<PathBuf> {
         if let Ok(real) = at.canonicalize() {
             return Some(missing.iter().rev().fold(real, |path, name| path.join(name)));
         }
-        // `..` after something that is not there has no name.
+        // A `..` after a missing component has no file name, so such a path is rejected.
         missing.push(at.file_name()?);
         at = at.parent()?;
     }

@@ -1,4 +1,4 @@
-//! One connection's session: from a statement's text to its results.
+//! The session of one client connection, which parses SQL text, runs it and produces the results.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -29,23 +29,26 @@ use ilmenite_parser::Template;
 use ilmenite_parser::{Statement, Statements};
 use ilmenite_planner::{Privilege, ResultColumn};
 
-/// What the protocol knows of a client once it has proved who it is.
+/// The properties of an authenticated client, collected during the handshake.
 pub struct ConnectionInfo {
     pub id: u64,
     pub user: String,
     pub host: String,
     pub account: Login,
     pub database: Option<String>,
-    /// MySQL's number of the collation the client asked for.
+    /// The MySQL collation ID that the client requested.
     pub collation: u16,
-    /// CLIENT_FOUND_ROWS.
+    /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
+    /// rows.
     pub found_rows: bool,
-    /// CLIENT_INTERACTIVE: `interactive_timeout` is its `wait_timeout`.
+    /// Whether the client set `CLIENT_INTERACTIVE`, which initializes `wait_timeout` from
+    /// `interactive_timeout`.
     pub interactive: bool,
     pub attributes: Vec<(String, String)>,
-    /// None: the connection is in clear.
+    /// The connection's TLS properties, or `None` if the connection is unencrypted.
     pub tls: Option<TlsClient>,
-    /// CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS: it will change one before anything else.
+    /// Whether the client set `CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS`, so that it may connect with an expired
+    /// password in order to change it.
     pub changes_expired_password: bool,
 }
 
@@ -54,25 +57,29 @@ pub struct Session {
     pub(crate) entry: Arc<SessionEntry>,
     pub(crate) prepared: PreparedStatements,
     pub(crate) templates: Templates,
-    /// `None`: its statements are no application's, and are not counted as such.
+    /// The statement summary recorder. `None` for internal and monitoring sessions, whose statements do not
+    /// count as application load.
     pub(crate) recorder: Option<Recorder>,
-    /// Of the accounts, when its own was looked up. `None`: it works for the server, and no account limits it.
+    /// The accounts generation at which the session's privileges were loaded. `None` for an internal session,
+    /// which has no account.
     accounts_generation: Option<u64>,
-    /// The password it logged in with has expired: when that was set. Until there is another one, nothing else is done.
+    /// If the session logged in with an expired password, the time when that password was set. Other
+    /// statements are rejected until the password changes.
     expired_password: Option<u64>,
-    /// Of the account that it logged in with.
+    /// The ID of the account that the session logged in to.
     account_id: u64,
-    /// Another session may have its connection's id.
+    /// Whether the session has released its connection ID, which another session may then be using.
     is_closed: bool,
-    /// How the session began, for COM_RESET_CONNECTION.
+    /// The collation from the handshake. `COM_RESET_CONNECTION` applies it and `interactive` again.
     collation: u16,
     interactive: bool,
 }
 
 impl Session {
-    /// A session of an authenticated client; its database, if it names one, must exist (1049).
+    /// Opens a session for an authenticated client. Fails with error 1049 if the requested database does not
+    /// exist.
     pub async fn open(engine: &Arc<Engine>, info: ConnectionInfo) -> Result<Session> {
-        // Taken first: what changes from here on is seen by the first statement.
+        // Read the generation before the accounts, so that the first statement notices any later change.
         let accounts_generation = Some(engine.accounts_generation());
         let accounts = engine.accounts();
         let account = &info.account.account;
@@ -125,8 +132,8 @@ impl Session {
         Ok(session)
     }
 
-    /// Runs the statements of `text` as one who may do everything, until one fails: before anyone can log in, it is the way
-    /// back for those who no longer can.
+    /// Runs the statements in `text` with all privileges, and stops at the first error. This runs before
+    /// clients can connect, so that locked-out administrators can regain access.
     pub async fn run_unchecked(engine: &Arc<Engine>, text: &[u8]) -> Result<()> {
         let mut session = Session::internal(engine);
         let result = session.execute(text, true, &mut Discard).await;
@@ -134,7 +141,7 @@ impl Session {
         result
     }
 
-    /// What `init_connect` says, for all but administrators: one that fails locks nobody out who can mend it.
+    /// Runs `init_connect`. Administrators are exempt, so that they can still log in and fix a failing value.
     async fn run_init_connect(&mut self) -> Result<()> {
         let text = self.ctx.engine.globals.get("init_connect");
         if text.trim().is_empty() || self.is_administrator() {
@@ -145,7 +152,7 @@ impl Session {
         result.map_err(|e| Error::init_connect_failed(id, user, host, e.message))
     }
 
-    /// One that may do everything, without a login.
+    /// Creates a session for internal use, which has all privileges and needs no login.
     pub(crate) fn internal(engine: &Arc<Engine>) -> Session {
         let ctx = SessionContext::internal(engine);
         let entry = SessionEntry::new("root".into(), "localhost".into(), ctx.memory.clone());
@@ -164,7 +171,7 @@ impl Session {
         }
     }
 
-    /// Variables that follow from the handshake. 0 is no collation: it leaves what the server says.
+    /// Initializes session variables from the handshake. Collation ID 0 keeps the server's defaults.
     fn greet(&mut self) -> Result<()> {
         if self.collation != 0 {
             let number = self.collation;
@@ -188,18 +195,19 @@ impl Session {
         Ok(())
     }
 
-    /// How many connections there may be; with one more for a `session` of an administrator.
+    /// Returns the connection limit, which is one higher if `session` belongs to an administrator.
     pub fn max_connections(engine: &Engine, session: Option<&Session>) -> usize {
         let kept = usize::from(session.is_some_and(Session::is_administrator));
         engine.globals.number("max_connections") as usize + kept
     }
 
-    /// Whether the last connection is kept for the likes of it.
+    /// Returns whether the session's user may use the connection slot reserved for administrators.
     fn is_administrator(&self) -> bool {
         self.ctx.is_administrator()
     }
 
-    /// For who only watches: its statements stay out of the summary, and no build is held back for them.
+    /// Marks this as a monitoring session. Its statements are left out of the statement summary and do not
+    /// cause index builds to be throttled.
     pub fn leave_uncounted(&mut self) {
         self.recorder = None;
     }
@@ -208,7 +216,7 @@ impl Session {
         self.ctx.connection_id
     }
 
-    /// Whether its account has the privilege everywhere.
+    /// Returns whether the session has `privilege` at global level.
     pub fn may(&self, privilege: Privilege) -> bool {
         self.ctx.check(privilege, "", "").is_ok()
     }
@@ -221,18 +229,19 @@ impl Session {
         }
     }
 
-    /// What the client's texts are written in.
+    /// Returns the character set in which the client sends text.
     pub fn client_charset(&self) -> &'static Charset {
         self.ctx.vars.client_charset
     }
 
-    /// Statements as the client sent them, made ready to be run or prepared.
+    /// Converts SQL text from the client's character set, so that it can be run or prepared.
     pub fn decode_statement<'t>(&self, sent: &'t [u8]) -> Cow<'t, [u8]> {
         let has_escapes = !self.ctx.lex_mode().no_backslash_escapes;
         self.client_charset().decode_statement(sent, has_escapes)
     }
 
-    /// What results are converted to, and labelled with; `None`: each column's own.
+    /// Returns the collation that results are converted to and labelled with. `None` means that each column
+    /// keeps its own.
     pub fn results_collation(&self) -> Option<Collation> {
         let charset = self.ctx.vars.results_charset?;
         let connection = self.ctx.vars.collation_connection;
@@ -246,23 +255,24 @@ impl Session {
         self.ctx.vars.max_allowed_packet as usize
     }
 
-    /// How long the connection may idle.
+    /// Returns how long the connection may stay idle.
     pub fn wait_timeout(&self) -> Duration {
         self.ctx.vars.wait_timeout
     }
 
-    /// How long the client may take from one part of a packet to the next, and to take what it is sent.
+    /// Returns `net_read_timeout` and `net_write_timeout`.
     pub fn net_timeouts(&self) -> (Duration, Duration) {
         (self.ctx.vars.net_read_timeout, self.ctx.vars.net_write_timeout)
     }
 
-    /// Fires when the connection is to end.
+    /// Returns a token that is cancelled when the connection is killed.
     pub fn killed(&self) -> CancellationToken {
         self.entry.killed()
     }
 
-    /// What a statement may do is what its account may do when it begins. An account that is gone or locked may do nothing
-    /// any more, and the connection ends.
+    /// Reloads the session's privileges if any account has changed, so that each statement uses the
+    /// privileges in effect at its start. If the session's account was dropped or locked, this fails and
+    /// closes the connection.
     pub(crate) fn refresh_privileges(&mut self) -> Result<()> {
         let generation = self.ctx.engine.accounts_generation();
         if self.accounts_generation.is_none_or(|known| known == generation) {
@@ -288,7 +298,8 @@ impl Session {
         Ok(())
     }
 
-    /// Before anything but a change of one's own password: 1820 while that has expired.
+    /// Refreshes the privileges, and fails with error 1820 if the password has expired. This check precedes
+    /// every command except a change of the user's own password.
     pub(crate) fn check_may_go_on(&mut self) -> Result<()> {
         self.refresh_privileges()?;
         match self.expired_password {
@@ -297,13 +308,13 @@ impl Session {
         }
     }
 
-    /// COM_INIT_DB and USE.
+    /// Sets the current database, for `COM_INIT_DB` and USE.
     pub async fn init_db(&mut self, name: &str) -> Result<()> {
         self.check_may_go_on()?;
         self.ctx.use_database(name)
     }
 
-    /// COM_FIELD_LIST: the columns of a table.
+    /// Returns the columns of a table, for `COM_FIELD_LIST`.
     pub async fn field_list(&mut self, table: &str) -> Result<Vec<ResultColumn>> {
         self.check_may_go_on()?;
         let database = self.ctx.current_database()?.to_string();
@@ -327,12 +338,12 @@ impl Session {
             .collect())
     }
 
-    /// What its client holds.
+    /// Returns the connection's memory tracker.
     pub fn memory(&self) -> &Arc<Tracker> {
         &self.ctx.memory
     }
 
-    /// Where goes what does not fit there.
+    /// Returns the directory for data that does not fit in memory.
     pub fn spill_dir(&self) -> &Arc<SpillDir> {
         &self.ctx.engine.spill_dir
     }
@@ -341,13 +352,14 @@ impl Session {
         self.entry.set_awaits_command(false);
     }
 
-    /// A command is awaited: what the client had to end before is over.
+    /// Marks the session as waiting for a command. This also restores its memory quota, in case the memory
+    /// watchdog stopped the previous command.
     pub fn await_command(&self) {
         self.entry.set_awaits_command(true);
         self.ctx.memory.set_quota(self.ctx.vars.mem_quota_query_bytes);
     }
 
-    /// COM_STATISTICS.
+    /// Returns the response to `COM_STATISTICS`.
     pub fn statistics(&self) -> String {
         let engine = &self.ctx.engine;
         format!(
@@ -358,7 +370,7 @@ impl Session {
         )
     }
 
-    /// COM_RESET_CONNECTION: as after connecting, without logging in again.
+    /// Resets the session to its initial state without authenticating again, for `COM_RESET_CONNECTION`.
     pub async fn reset(&mut self) -> Result<()> {
         self.ctx.renew_statement(Arc::default());
         self.ctx.txn.rollback().await?;
@@ -374,7 +386,8 @@ impl Session {
         self.greet()
     }
 
-    /// Rolls back what is open. The session is of no more use afterwards.
+    /// Rolls back any open transaction, and releases the session's locks and temporary tables. The session
+    /// cannot be used afterwards.
     pub async fn close(&mut self) {
         self.ctx.renew_statement(Arc::default());
         self.ctx.engine.registry.remove(self.ctx.connection_id);
@@ -387,7 +400,7 @@ impl Session {
         self.leave();
     }
 
-    /// Takes back what is known by the connection's id, once.
+    /// Releases the resources that are registered under the connection ID. Only the first call has an effect.
     fn leave(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             self.ctx.engine.user_locks.abandon_all(self.ctx.connection_id);
@@ -395,8 +408,8 @@ impl Session {
         }
     }
 
-    /// The statements of a text. Reading takes no turns: a long one is read aside, and left to itself when the connection is to
-    /// end.
+    /// Parses `text` into statements. The parser never yields, so a long text is parsed on a separate thread,
+    /// and the result is abandoned if the connection is killed.
     pub(crate) async fn parse(&self, text: &[u8]) -> Result<Arc<Statements>> {
         let (engine, mode) = (self.ctx.engine.clone(), self.ctx.lex_mode());
         if text.len() <= LONG_BYTES {
@@ -411,7 +424,8 @@ impl Session {
         }
     }
 
-    /// Runs the statements of `text`, one after another until one fails. `multi`: more than one is allowed.
+    /// Runs the statements in `text` in order, and stops at the first error. `multi` allows more than one
+    /// statement.
     pub async fn execute(&mut self, mut text: &[u8], multi: bool, sink: &mut dyn ResultSink) -> Result<()> {
         while let Some(rest_at) = Box::pin(self.execute_part(text, multi, sink)).await? {
             text = &text[rest_at..];
@@ -419,8 +433,9 @@ impl Session {
         Ok(())
     }
 
-    /// The same, until a statement has changed how texts are read or results are sent (`SET NAMES`, `sql_mode`). Returns where the
-    /// rest begins then, behind a semicolon.
+    /// Runs statements as `execute` does, but stops after one that changes how text is parsed or results are
+    /// encoded, such as `SET NAMES` or a change of `sql_mode`. In that case it returns the offset of the
+    /// remaining text, which starts after a semicolon.
     pub async fn execute_part(
         &mut self,
         text: &[u8],
@@ -428,7 +443,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Option<usize>> {
         let (mode, vars) = (self.ctx.lex_mode(), &self.ctx.vars);
-        // In other character sets a literal is converted, and a parameter is not.
+        // Replacing literals with parameters is only safe if the character sets need no conversion, because
+        // literals are converted and parameters are not.
         let may_keep =
             vars.keeps_text_plans && mode.charset.is_none() && vars.collation_connection.charset().is_kept();
         let Some(Template {
@@ -499,7 +515,8 @@ impl Session {
             if i > 0 {
                 let own = text.get(at..statement.next_at).unwrap_or(&text[at..]);
                 let mut now = self.ctx.lex_mode();
-                // Dumps change the character set around each table: the rest is not read again for what is alike in all.
+                // Dumps switch the character set around every table. ASCII text is the same in all character
+                // sets, so it does not need to be parsed again.
                 if own.is_ascii() {
                     now.charset = mode.charset;
                 }
@@ -514,8 +531,8 @@ impl Session {
     }
 }
 
-/// The collation that a client names by MySQL's number. Of those that are not there only the character set counts: clients mean
-/// no more by it.
+/// Returns the collation for a MySQL collation ID. An unsupported collation maps to its character set's
+/// default collation, because clients use the ID only to select a character set.
 fn collation_numbered(number: u16) -> Option<Collation> {
     let known = Collation::by_id(number);
     let charset = match number {
@@ -539,7 +556,7 @@ fn clients_name_a_character_set_by_any_of_its_collations() {
     ]
     .map(Some);
     assert_eq!(named, expected);
-    // Shift-JIS.
+    // Collation 13 belongs to Shift-JIS, which is not supported.
     assert_eq!(charset(13), None);
 }
 

@@ -1,4 +1,5 @@
-//! Connections of all nodes: KILL from anywhere, and the process lists and summaries of the others.
+//! Cluster-wide requests between nodes: KILL of a connection on any node, collection of process lists and
+//! statement summaries, and propagation of settings.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,30 +18,34 @@ use crate::context::SessionContext;
 use crate::engine::Engine;
 use crate::registry::Process;
 
-/// Room for the statements of one node's list in an answer.
+/// The maximum total size of SQL text in one node's response.
 const STATEMENTS_BYTES: usize = 2 << 20;
-/// A node that runs has looked at the settings by then, woken or not; and it is less than an answer is waited for.
+/// The time limit for a settings change to reach all nodes. A live node has polled the settings by then even
+/// without a wake-up. The limit is shorter than the response timeout `ANSWER`.
 const SPREAD: std::time::Duration = std::time::Duration::from_secs(4);
-/// How long other questions wait behind one that has this node write its counts.
+/// The maximum time that a request to flush modified row counts can delay other requests to this node.
 const TELLING: std::time::Duration = std::time::Duration::from_secs(2);
-/// How long answers are waited for. A node gives its own within milliseconds, unless all its processors are busy.
+/// The timeout for responses from other nodes. A node responds within milliseconds unless all of its CPUs are
+/// busy.
 const ANSWER: std::time::Duration = std::time::Duration::from_secs(10);
-/// The same of a node that seems to have died, where its silence leaves nothing undecided.
+/// The shorter timeout for a node that appears to be dead. It applies only to requests for which a missing
+/// response is harmless.
 const ANSWER_OVERDUE: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
     Kill(Kill),
-    /// The connections of a user; `None`: of all.
+    /// Requests the connections of one user, or of all users if `None`.
     Processes(Option<String>),
-    /// Likewise.
+    /// Requests the statement summary of one user, or of all users if `None`.
     Statements(Option<String>),
     SlowStatements(Option<String>),
     IndexUses,
-    /// The open transactions that have used one of these tables.
+    /// Requests the open transactions that have used any of these tables.
     UsersOf(Vec<TableId>),
     WrittenKeys,
-    /// It is to store its counts of rows, and says whether it has. They never travel themselves: an answer may get lost.
+    /// Asks the node to flush its modified row counts to the store and to confirm that it has. The counts are
+    /// not sent in the response, because a response can be lost.
     TellWrittenRows,
     SettingsVersion,
     NodeSettings,
@@ -50,7 +55,7 @@ pub(crate) enum Question {
 pub(crate) struct Kill {
     id: u64,
     query_only: bool,
-    /// Only if it is this user's connection; `None`: whoever's.
+    /// Restricts the KILL to a connection of this user. `None` allows any user's connection.
     only_of: Option<String>,
 }
 
@@ -70,7 +75,7 @@ pub(crate) struct TableUser {
 }
 
 impl Engine {
-    /// What this node answers when another one asks.
+    /// Returns the handler for requests from other nodes.
     pub(crate) fn answerer(this: Weak<Engine>) -> Answerer {
         Arc::new(move |question: String| -> Answer {
             let engine = this.upgrade();
@@ -83,7 +88,8 @@ impl Engine {
         })
     }
 
-    /// `None`, and so an answer that nobody understands, to what this program does not understand.
+    /// Handles one request. Returns `None` for a request that this version does not understand, which the
+    /// sender receives as an unparsable response.
     async fn answer(self: Arc<Self>, question: &str) -> Option<String> {
         let question: Question = serde_json::from_str(question).ok()?;
         match question {
@@ -99,7 +105,7 @@ impl Engine {
             Question::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
             Question::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
             Question::TellWrittenRows => {
-                // A task, which goes on to its end though nobody waits any more.
+                // Run the flush as a separate task, so that it completes even after the timeout.
                 let telling = tokio::spawn(async move { self.tell_written_rows().await });
                 let told = tokio::time::timeout(TELLING, telling).await;
                 serde_json::to_string(&matches!(told, Ok(Ok(Ok(())))))
@@ -137,7 +143,8 @@ impl Engine {
         Killed::Done
     }
 
-    /// This node's connections as other nodes show them: long statements are cut, so that all have room.
+    /// Returns this node's process list for a cluster-wide listing. Long statements are truncated so that the
+    /// response stays within its size limit.
     fn processes(&self, user: Option<&str>) -> Vec<Process> {
         let sessions = self.sessions();
         let each = STATEMENTS_BYTES / sessions.len().max(1);
@@ -162,13 +169,15 @@ impl Engine {
 }
 
 impl SessionContext {
-    /// Whose connections and statements the user sees; `None`: everybody's.
+    /// Returns the user whose connections and statements this session may see, or `None` if it may see those
+    /// of all users.
     pub(crate) fn only_of(&self) -> Option<&str> {
         let sees_all = self.privileges.grants.has(Privilege::Process, "", "");
         (!sees_all).then_some(&self.user)
     }
 
-    /// KILL, whichever node the connection is on. 1094, 1095.
+    /// Runs KILL for a connection on any node. Fails with error 1094 if the connection does not exist, or
+    /// 1095 if the user may not kill it.
     pub(crate) async fn kill(&self, id: u64, query_only: bool) -> Result<()> {
         let may_kill_all = self.check(Privilege::ConnectionAdmin, "", "").is_ok();
         let kill = Kill {
@@ -207,8 +216,8 @@ impl SessionContext {
         })
     }
 
-    /// The connections of a user, or of all, on all nodes, with the address of each one's node. `None`: the node did not
-    /// answer.
+    /// Returns the connections of one user, or of all users, on all nodes, each with its node's address. A
+    /// node that did not respond has a single entry with `None`.
     pub(crate) async fn cluster_processes(
         &self,
         user: Option<&str>,
@@ -224,7 +233,8 @@ impl SessionContext {
         Ok(all)
     }
 
-    /// This node's `own` answer and those of all others, by their addresses. `None`: the node did not answer.
+    /// Sends a request to all other nodes, and returns their responses and this node's `own` response, each
+    /// with the node's address. `None` means that the node did not respond.
     pub(crate) async fn ask_all<T: DeserializeOwned>(
         &self,
         own: T,
@@ -249,14 +259,15 @@ impl SessionContext {
         Ok(all)
     }
 
-    /// After accounts, variables or bindings were written: returns when they are in force on all nodes, or warns.
+    /// Waits until a stored change to accounts, variables or bindings is in effect on all nodes. Adds a
+    /// warning if that takes too long.
     pub(crate) async fn spread_settings(&mut self) -> Result<()> {
         self.engine.load_settings().await?;
         let version = self.engine.settings_version();
         let everywhere = async {
             loop {
                 let all = self.ask_all(version, Question::SettingsVersion).await?;
-                // Who gives no answer that is understood is an older program.
+                // A node whose response cannot be parsed is running an older version, so do not wait for it.
                 if all
                     .iter()
                     .all(|(_, known)| known.is_none_or(|known| known >= version))
@@ -273,7 +284,7 @@ impl SessionContext {
         Ok(())
     }
 
-    /// Ends the wait when the statement is to end.
+    /// Runs `work` until it completes or the statement is interrupted.
     async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         match self.statement.cancel.run_until_cancelled(work).await {
             Some(result) => result,

@@ -1,4 +1,4 @@
-//! Object storage that a user names.
+//! Opens object storage from a user-supplied URI, with access checks.
 
 use std::path::Path;
 
@@ -13,11 +13,12 @@ use crate::server_files::barred;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Read,
-    /// All that it will be asked for is tried first.
+    /// Read and write access. All required operations are probed when the storage is opened.
     ReadAndWrite,
 }
 
-/// Opens it, if the user may use it. `refused` makes an error of the reason, in which there is no secret.
+/// Opens the object storage at `uri` if the user may access it. `refused` converts a failure reason, which
+/// contains no secrets, into an error.
 pub(crate) async fn open_storage(
     ctx: &SessionContext,
     uri: &str,

@@ -1,5 +1,6 @@
-//! Locks of whole tables, as sessions ask for them: LOCK TABLES, FLUSH TABLES WITH READ LOCK, `read_only`. They hold on all
-//! nodes, since they are of the schema: each is a job like a schema change, and waits for transactions as one does.
+//! Table-level locks: LOCK TABLES, FLUSH TABLES WITH READ LOCK and `read_only`. The locks apply on all nodes
+//! because they are stored in the schema. Each is acquired by a job that waits for open transactions, like a
+//! schema change.
 
 mod held;
 mod release;
@@ -21,12 +22,12 @@ pub(crate) use held::{TableLocks, renames_of};
 use release::release;
 pub(crate) use release::release_abandoned;
 
-/// How long the end of a connection waits for its locks to go.
+/// The maximum time that a closing connection waits for its table locks to be released.
 const RELEASE_TIME: Duration = Duration::from_secs(5);
 
 impl SessionContext {
-    /// May the session use a table so, for what it has locked itself? 1100 also when it holds nothing any more: its node was
-    /// taken for dead, and others went on.
+    /// Checks that the session's own table locks allow this access. Also fails with error 1100 if the session
+    /// has lost its locks because its node was considered dead.
     pub(crate) fn check_own_locks(
         &self,
         view: &SchemaView,
@@ -52,7 +53,7 @@ impl SessionContext {
     }
 }
 
-/// FLUSH TABLES … WITH READ LOCK.
+/// Runs FLUSH TABLES … WITH READ LOCK, with or without a list of tables.
 pub(crate) async fn flush(ctx: &mut SessionContext, tables: &[ParsedName]) -> Result<()> {
     if tables.is_empty() {
         return lock_all_tables(ctx).await;
@@ -62,13 +63,14 @@ pub(crate) async fn flush(ctx: &mut SessionContext, tables: &[ParsedName]) -> Re
     lock_tables(ctx, &tables).await
 }
 
-/// LOCK TABLES, FLUSH TABLES … WITH READ LOCK: lets go of what was locked before.
+/// Locks tables for LOCK TABLES or FLUSH TABLES … WITH READ LOCK, after releasing the session's previous
+/// table locks.
 pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName, bool)]) -> Result<()> {
     let mut named = Vec::with_capacity(tables.len());
     for (table, write) in tables {
         let database = ctx.database_of(table)?;
         if ctx.own_tables.find(database, &table.name).is_some() {
-            // Nobody else has it.
+            // A temporary table needs no lock, because no other session can access it.
             continue;
         }
         ctx.check(Privilege::LockTables, database, "")?;
@@ -82,7 +84,7 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
     }
     ctx.txn.commit().await?;
     unlock(ctx, false).await?;
-    // Tables that the server makes up change under nobody's hands.
+    // Virtual tables need no lock, because no session can modify them.
     let stored = named
         .iter()
         .filter(|(database, ..)| virtual_schema(database).is_none());
@@ -97,7 +99,8 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
     Ok(())
 }
 
-/// The tables whose rows change with those of one that is locked for writing: nobody else may count on them meanwhile.
+/// Returns the tables that foreign key cascades from write-locked tables can modify. They must be
+/// write-locked too, so that no other session relies on their being unchanged.
 fn cascaded(view: &SchemaView, tables: &[(TableName, LockMode)]) -> Vec<(TableName, LockMode)> {
     let written = tables.iter().filter(|(_, mode)| *mode == LockMode::Write);
     let mut open =
@@ -121,7 +124,7 @@ fn cascaded(view: &SchemaView, tables: &[(TableName, LockMode)]) -> Vec<(TableNa
     found
 }
 
-/// What a view reads is locked with it.
+/// Returns the tables that a view reads, recursively. They are locked together with the view.
 fn behind(
     ctx: &SessionContext,
     database: &str,
@@ -155,7 +158,7 @@ fn behind(
     Ok(found)
 }
 
-/// FLUSH TABLES WITH READ LOCK.
+/// Acquires the global read lock (FLUSH TABLES WITH READ LOCK).
 async fn lock_all_tables(ctx: &mut SessionContext) -> Result<()> {
     ctx.check(Privilege::Reload, "", "")?;
     if ctx.table_locks.tables.is_some() {
@@ -169,7 +172,7 @@ async fn lock_all_tables(ctx: &mut SessionContext) -> Result<()> {
     Ok(())
 }
 
-/// UNLOCK TABLES. It commits only what ran under locks.
+/// Runs UNLOCK TABLES. It commits the open transaction only if LOCK TABLES is in effect.
 pub(crate) async fn unlock_tables(ctx: &mut SessionContext) -> Result<()> {
     if ctx.table_locks.tables.is_some() {
         ctx.txn.commit().await?;
@@ -177,7 +180,7 @@ pub(crate) async fn unlock_tables(ctx: &mut SessionContext) -> Result<()> {
     unlock(ctx, true).await
 }
 
-/// Lets go of what LOCK TABLES took; `all`: of FLUSH TABLES WITH READ LOCK, too.
+/// Releases the locks taken by LOCK TABLES. If `all` is set, also releases the global read lock.
 pub(crate) async fn unlock(ctx: &mut SessionContext, all: bool) -> Result<()> {
     let held = &ctx.table_locks;
     if held.tables.is_none() && !(all && held.all) {
@@ -190,7 +193,8 @@ pub(crate) async fn unlock(ctx: &mut SessionContext, all: bool) -> Result<()> {
     Ok(())
 }
 
-/// The session ends, and what it held is free: soon after, should this fail.
+/// Releases the table locks of a closing session. If this fails, a background task releases them soon
+/// afterwards.
 pub(crate) async fn abandon(ctx: &mut SessionContext) {
     let held = std::mem::take(&mut ctx.table_locks);
     if held.tables.is_none() && !held.all {
@@ -199,7 +203,7 @@ pub(crate) async fn abandon(ctx: &mut SessionContext) {
     let engine = &ctx.engine;
     let released = async {
         let job = release(engine, ctx.txn.session_id()).await?;
-        // Another session may have the same connection next.
+        // Wait for the release, because a new session may take over the same connection and its ID.
         let stop = CancellationToken::new();
         drop(tokio::time::timeout(RELEASE_TIME, engine.ddl.wait(job, &stop)).await);
         Ok::<_, Error>(())
@@ -209,14 +213,16 @@ pub(crate) async fn abandon(ctx: &mut SessionContext) {
     }
 }
 
-/// SET GLOBAL read_only, super_read_only: waits for whoever writes, and from then on nobody may on any node.
+/// Sets `read_only`, or `super_read_only` if `of_everybody` is set. Enabling either waits for transactions
+/// that are writing, and then rejects writes on all nodes.
 pub(crate) async fn set_read_only(ctx: &mut SessionContext, of_everybody: bool, on: bool) -> Result<()> {
     if ctx.table_locks.tables.is_some() || ctx.txn.in_transaction() {
         return Err(Error::lock_or_active_transaction());
     }
     ctx.engine.catalog.refresh().await?;
     let now = ctx.engine.catalog.view().read_only();
-    // The one brings the other along.
+    // Enabling `super_read_only` also enables `read_only`, and disabling `read_only` also disables
+    // `super_read_only`.
     let read_only = match (of_everybody, on) {
         (true, true) => ReadOnly::Everybody,
         (true, false) => now.min(ReadOnly::Users),

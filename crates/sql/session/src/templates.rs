@@ -1,6 +1,8 @@
-//! Plans for statements that come as texts, each with other values: most drivers prepare nothing.
+//! The plan cache for non-prepared statements. Most drivers send each statement as text with different
+//! literals instead of preparing it.
 //!
-//! A text whose plan has turned out to suit any values is from then on run as the prepared statement that it could have been.
+//! A statement's template is its text with the literals replaced by parameters. After a statement's plan has
+//! proved suitable for any values, later statements with the same template run as if they had been prepared.
 
 use std::sync::Arc;
 
@@ -11,7 +13,8 @@ use ilmenite_planner::Planned;
 
 use crate::statement::PreparedPlan;
 
-/// Of one session, and at most this share of its quota; with more they are all forgotten.
+/// The maximum cache size for one session, which is also limited to `1 / QUOTA_SHARE` of its memory quota.
+/// The whole cache is cleared when the limit is exceeded.
 const MAX_BYTES: u64 = 512 << 10;
 const QUOTA_SHARE: u64 = 64;
 
@@ -23,15 +26,17 @@ pub(crate) struct Kept {
 
 #[derive(Default)]
 pub(crate) struct Templates {
-    /// `None`: with parameters its plan is another.
+    /// The cached statements by template. `None` marks a template whose parameterized plan turned out not to
+    /// suit all values.
     kept: AHashMap<(LexMode, Vec<u8>), Option<Box<Kept>>>,
     bytes: u64,
-    /// While a text runs that has a template: whether its plan suits any values.
+    /// Whether the running statement's plan suits any literal values. `Some` only while a statement that has
+    /// a template is running.
     pub suits: Option<bool>,
 }
 
 impl Templates {
-    /// A statement has run by this plan.
+    /// Records whether the plan that has just run suits any literal values.
     pub(crate) fn note(&mut self, plan: Option<&Planned>) {
         if let Some(suits) = &mut self.suits {
             *suits = plan.is_some_and(Planned::suits_any_values);

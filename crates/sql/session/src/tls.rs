@@ -1,17 +1,17 @@
-//! What is known of a client that uses TLS.
+//! The TLS properties of a client connection.
 
-/// TLS as it was agreed on.
+/// The negotiated TLS parameters of a client connection.
 #[derive(Debug, Clone, Default)]
 pub struct TlsClient {
-    /// `TLSv1.3`
+    /// The protocol version, such as `TLSv1.3`.
     pub version: &'static str,
-    /// By OpenSSL's name.
+    /// The cipher suite's OpenSSL name.
     pub cipher: String,
-    /// What it showed, and proved to be its own.
+    /// The verified client certificate, if the client presented one.
     pub certificate: Option<ClientCertificate>,
 }
 
-/// Names as OpenSSL writes them: `/C=SE/O=Example/CN=client`.
+/// The subject and issuer of a client certificate, in OpenSSL's format: `/C=SE/O=Example/CN=client`.
 #[derive(Debug, Clone)]
 pub struct ClientCertificate {
     pub subject: String,

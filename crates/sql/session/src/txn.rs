@@ -1,12 +1,13 @@
-//! A connection's transaction: when it begins, what it reads at, how a statement in it fails or is tried again, and which
-//! versions of tables it goes by.
+//! A connection's transaction: when it begins, which snapshot it reads, how its statements fail or are
+//! retried, and which table versions it pins.
 //!
-//! - REPEATABLE READ: plain reads see the snapshot of the first of them that reads a table; what writes (and FOR UPDATE) reads the newest, at a
-//!   `for_update_ts` of its own, and locks what it read.
-//! - READ COMMITTED (and READ UNCOMMITTED, which is the same here): every statement has a snapshot of its own.
-//! - SERIALIZABLE runs as REPEATABLE READ. A transaction that only read what another changed meanwhile is not refused
-//!   ("write skew"); one that writes a row it read without locking it overwrites the newest version, not the one it saw,
-//!   as in MySQL: read with FOR UPDATE what a write depends on.
+//! - REPEATABLE READ: plain reads use the snapshot taken by the first plain read of a table. Writes and FOR
+//!   UPDATE read the latest committed data at their own `for_update_ts`, and lock the rows that they read.
+//! - READ COMMITTED: every statement takes a new snapshot. READ UNCOMMITTED behaves the same.
+//! - SERIALIZABLE runs as REPEATABLE READ, so write skew is possible: a transaction is not aborted when rows
+//!   that it only read are changed concurrently. As in MySQL, writing a row that was read without a lock
+//!   overwrites the latest version, not the version that was read. Use FOR UPDATE for the reads that a write
+//!   depends on.
 
 mod statement;
 
@@ -25,33 +26,34 @@ use ilmenite_executor::PinnedTables;
 pub(crate) use statement::{Access, StatementTxn};
 use statement::{Home, Slot};
 
-/// One per connection, in its context.
+/// The transaction state of one connection, owned by its session context.
 pub(crate) struct SessionTxn {
     store: StoreRef,
     catalog: Arc<Catalog>,
     pins: Mutex<TransactionPins>,
     open: Option<OpenTxn>,
     next: Characteristics,
-    /// What the connection holds.
+    /// The connection's memory tracker.
     memory: Arc<Tracker>,
     written_rows: Arc<WrittenRows>,
 }
 
-/// What SET TRANSACTION, without SESSION or GLOBAL, asked of the next transaction to begin, and of no other.
+/// The characteristics that SET TRANSACTION without SESSION or GLOBAL specifies for the next transaction
+/// only.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Characteristics {
     pub isolation: Option<Isolation>,
     pub read_only: Option<bool>,
 }
 
-/// A transaction of several statements.
+/// An open multi-statement transaction.
 struct OpenTxn {
-    /// Begun at the first statement that needs it.
+    /// The store transaction, which is started lazily by the first statement that needs it.
     txn: Slot,
     mode: TxnMode,
     isolation: Isolation,
     read_only: bool,
-    /// By lower-cased name, oldest first.
+    /// The savepoints with their lowercase names, oldest first.
     savepoints: Vec<(String, Savepoint)>,
 }
 
@@ -75,23 +77,24 @@ impl SessionTxn {
         }
     }
 
-    /// Between BEGIN (or the first statement without autocommit) and its end.
+    /// Returns whether a transaction is open, after BEGIN or after a statement with autocommit off.
     pub(crate) fn in_transaction(&self) -> bool {
         self.open.is_some()
     }
 
-    /// SET TRANSACTION: adds to what the next transaction is to be.
+    /// Merges the characteristics from SET TRANSACTION into those of the next transaction.
     pub(crate) fn set_next(&mut self, asked: Characteristics) {
         self.next.isolation = asked.isolation.or(self.next.isolation);
         self.next.read_only = asked.read_only.or(self.next.read_only);
     }
 
-    /// COMMIT and ROLLBACK end it though it has not begun.
+    /// Discards the characteristics set for the next transaction. COMMIT and ROLLBACK do this even if that
+    /// transaction has not begun.
     pub(crate) fn forget_next(&mut self) {
         self.next = Characteristics::default();
     }
 
-    /// Of the open transaction, for another like it.
+    /// Returns the open transaction's characteristics, for starting a chained transaction.
     pub(crate) fn characteristics(&self) -> Characteristics {
         self.open
             .as_ref()
@@ -101,13 +104,13 @@ impl SessionTxn {
             })
     }
 
-    /// The timestamp that names the transaction, once it has one: `@@tidb_current_ts`.
+    /// Returns the transaction's start timestamp (`@@tidb_current_ts`), if it has one yet.
     pub(crate) fn start_ts(&self) -> Option<Timestamp> {
         let txn = self.open.as_ref()?.txn.lock();
         txn.as_ref().map(Transaction::start_ts)
     }
 
-    /// Of the open transaction, or of the next.
+    /// Returns the mode of the open transaction, or else the mode that the next transaction would have.
     pub(crate) fn mode(&self, vars: &TypedVars) -> TxnMode {
         let open = self.open.as_ref();
         open.map_or_else(|| mode_of(vars, None), |open| open.mode)
@@ -117,19 +120,21 @@ impl SessionTxn {
         self.open.as_ref().is_some_and(|open| open.read_only)
     }
 
-    /// Is the next statement a transaction by itself, which may write, and of which SET TRANSACTION has said nothing?
+    /// Returns whether the next statement runs in its own autocommit transaction that may write and has no
+    /// SET TRANSACTION characteristics.
     pub(crate) fn next_is_plain(&self, vars: &TypedVars) -> bool {
         let is_said = self.next.isolation.is_some() || self.next.read_only.is_some();
         self.open.is_none() && vars.autocommit && !is_said && !vars.transaction_read_only
     }
 
-    /// For whoever has to wait for this transaction: what it runs now, and for whom.
+    /// Records the current statement's text, which is shown when a schema change is blocked by this
+    /// transaction.
     pub(crate) fn set_statement(&self, statement: Arc<str>) {
         self.pins.lock().set_statement(statement);
     }
 
-    /// Goes by `table` as it is in `view` until the transaction ends; `writes`: to write to it.
-    /// Errors: 8200 where the table has what this version lacks, or cannot be read.
+    /// Pins the definition of `table` in `view` until the transaction ends, for writing if `writes` is set.
+    /// Fails with error 8200 if the table is unreadable or uses a feature that this version does not support.
     pub(crate) fn pin(&self, view: &SchemaView, table: TableId, writes: bool) -> Result<Pinned> {
         if let Some(table) = view.table_by_id(table) {
             view.check_usable(table)?;
@@ -142,18 +147,19 @@ impl SessionTxn {
         Ok(pinned)
     }
 
-    /// The connection, as locks of tables name it.
+    /// Returns the ID that identifies this connection as a holder of table locks.
     pub(crate) fn session_id(&self) -> SessionId {
         self.pins.lock().session().clone()
     }
 
-    /// Does an open transaction, or a statement by itself, go by any table yet?
+    /// Returns whether the current transaction or autocommit statement has pinned any table.
     pub(crate) fn uses_tables(&self) -> bool {
         self.pins.lock().any()
     }
 
-    /// After something was read, or looked for in vain, as of `ts`: once the node's lease has ended others go on without it, and
-    /// an index that it read may have been dropped and emptied by then, or a table divided anew.
+    /// Checks that the node's schema lease covered a read at `ts`, including a read that found nothing. After
+    /// the lease expires, schema changes proceed without this node, so an index that was read may have been
+    /// dropped and emptied, or a table repartitioned.
     pub(crate) fn confirm_read(&self, ts: Timestamp) -> Result<()> {
         let pins = self.pins.lock();
         if !pins.any() || pins.lasted_until(ts) {
@@ -163,7 +169,7 @@ impl SessionTxn {
         Err(Error::lease_lost())
     }
 
-    /// What a commit must carry, so that it fails once the node's lease has ended.
+    /// Returns the commit options that make the commit fail if the node's schema lease has expired.
     fn commit_options(&self) -> Result<CommitOptions> {
         let options = self.catalog.commit_options()?;
         if self.pins.lock().lease_was_lost() {
@@ -176,7 +182,7 @@ impl SessionTxn {
         self.pins.lock().clear();
     }
 
-    /// Lets go of tables when the statement was a transaction by itself.
+    /// Unpins the statement's tables, unless a multi-statement transaction is open.
     pub(crate) fn statement_done(&mut self) {
         if self.open.is_none() {
             self.release_pins();
@@ -205,7 +211,7 @@ fn mode_of(vars: &TypedVars, pessimistic: Option<bool>) -> TxnMode {
 }
 
 impl OpenTxn {
-    /// Takes the transaction out of its slot, begun if it was not yet.
+    /// Takes the store transaction out of its slot, starting it if necessary.
     async fn take(&self, store: &StoreRef) -> Result<Transaction> {
         let kept = self.txn.lock().take();
         match kept {
@@ -214,7 +220,8 @@ impl OpenTxn {
         }
     }
 
-    /// Its plain reads go by one snapshot, and what it writes by the newest rows.
+    /// Returns whether plain reads use one fixed snapshot while writes use the latest rows, as in pessimistic
+    /// REPEATABLE READ.
     fn has_own_snapshot(&self) -> bool {
         self.mode == TxnMode::Pessimistic && !self.reads_committed()
     }
@@ -226,7 +233,8 @@ impl OpenTxn {
         )
     }
 
-    /// `take`, for a transaction that has not begun and whose snapshot is to be of now.
+    /// Starts the store transaction as `take` does, and establishes its snapshot immediately. The transaction
+    /// must not have started yet.
     async fn take_with_snapshot(&self, store: &StoreRef) -> Result<Transaction> {
         let mut txn = self.take(store).await?;
         if self.has_own_snapshot() {
@@ -253,7 +261,7 @@ impl SessionTxn {
         }
     }
 
-    /// START TRANSACTION: what is open is committed first.
+    /// Runs START TRANSACTION, which first commits any open transaction.
     pub(crate) async fn begin(
         &mut self,
         vars: &TypedVars,
@@ -270,8 +278,8 @@ impl SessionTxn {
         Ok(())
     }
 
-    /// COMMIT, also before statements that commit by themselves. Without a transaction, nothing. On any error the
-    /// transaction is rolled back (or, with a network store, its outcome is unknown): it is over in every case.
+    /// Commits the open transaction, if any, for COMMIT or an implicit commit. The transaction always ends:
+    /// on an error it is rolled back, although with a remote store its outcome may be unknown.
     pub(crate) async fn commit(&mut self) -> Result<()> {
         let Some(open) = self.open.take() else {
             self.release_pins();
@@ -286,7 +294,7 @@ impl SessionTxn {
         result
     }
 
-    /// ROLLBACK.
+    /// Rolls back the open transaction, if any.
     pub(crate) async fn rollback(&mut self) -> Result<()> {
         let open = self.open.take();
         let txn = open.and_then(|open| open.txn.lock().take());
@@ -298,7 +306,8 @@ impl SessionTxn {
         result
     }
 
-    /// SAVEPOINT name: one of the same name before it goes. Outside of a transaction, nothing.
+    /// Runs SAVEPOINT, replacing any savepoint of the same name. Does nothing outside a transaction in
+    /// autocommit mode.
     pub(crate) async fn savepoint(&mut self, vars: &TypedVars, name: &str) -> Result<()> {
         if self.open.is_none() {
             if vars.autocommit {
@@ -318,7 +327,8 @@ impl SessionTxn {
         Ok(())
     }
 
-    /// ROLLBACK TO SAVEPOINT name: what was written since is undone, and later savepoints go; locks stay.
+    /// Runs ROLLBACK TO SAVEPOINT, which undoes later writes and removes later savepoints. Row locks are
+    /// retained.
     pub(crate) fn rollback_to(&mut self, name: &str) -> Result<()> {
         let missing = || Error::does_not_exist("SAVEPOINT", name);
         let open = self.open.as_mut().ok_or_else(missing)?;
@@ -335,7 +345,7 @@ impl SessionTxn {
         Ok(())
     }
 
-    /// RELEASE SAVEPOINT name: it and later ones go.
+    /// Runs RELEASE SAVEPOINT, which removes the savepoint and all later ones.
     pub(crate) fn release_savepoint(&mut self, name: &str) -> Result<()> {
         let missing = || Error::does_not_exist("SAVEPOINT", name);
         let open = self.open.as_mut().ok_or_else(missing)?;
@@ -349,7 +359,7 @@ impl SessionTxn {
         Ok(())
     }
 
-    /// The transaction a statement works in.
+    /// Returns the transaction in which a statement runs, starting one if necessary.
     pub(crate) async fn statement(&mut self, vars: &TypedVars, access: Access) -> Result<StatementTxn> {
         if access == Access::Nothing {
             return Ok(StatementTxn {
@@ -396,12 +406,13 @@ impl SessionTxn {
         if open.reads_committed() {
             work.read_ts = store.timestamp().await?;
         }
-        // It would not read its own writes: as a deadlock's victim it is rolled back.
+        // A transaction that has lost some of its buffered writes could not read them back, so the statement
+        // fails and the transaction is rolled back like a deadlock victim.
         whole?;
         Ok(work)
     }
 
-    /// A transaction of one statement.
+    /// Starts a single-statement transaction.
     async fn begin_own(&self, mode: TxnMode) -> Result<Transaction> {
         let mut txn = Transaction::begin(&self.store, mode).await?;
         txn.count_memory(&self.memory);
@@ -420,7 +431,8 @@ impl SessionTxn {
         }
         let txn = match access {
             Access::Nothing | Access::Read => None,
-            // First without locks: what nobody disturbs needs only the commit.
+            // The first attempt is optimistic, because an uncontended statement then needs no locking before
+            // its commit.
             Access::Write => Some(self.begin_own(TxnMode::Optimistic).await?),
             Access::Share | Access::Lock => Some(self.begin_own(TxnMode::Pessimistic).await?),
         };
@@ -436,13 +448,15 @@ impl SessionTxn {
         })
     }
 
-    /// A statement's error, as it may be told. That a key is taken was read by the schemas as this node knows them: should
-    /// its lease have ended before, the index may be gone by now, or another.
+    /// Returns the error to report for a failed statement. A duplicate key error is valid only if the node's
+    /// schema lease still holds. Otherwise the index may have been dropped or replaced, so the lost lease is
+    /// reported instead.
     pub(crate) async fn confirmed(&self, error: Error) -> Error {
         if error.code != code::duplicate_entry {
             return error;
         }
-        // A node that has joined again since has a lease, but not the one by which the statement went.
+        // A node that has rejoined the cluster has a valid lease, but not the lease under which the statement
+        // ran.
         if self.catalog.confirm_lease().await.is_err() || self.pins.lock().lease_was_lost() {
             return Error::lease_lost();
         }
@@ -456,7 +470,7 @@ impl SessionTxn {
         let start = txn.start_ts();
         let written = self.written_rows.before_commit(&txn);
         let failed = |error| match error {
-            // An optimistic transaction found the key free, and another took it since.
+            // An optimistic transaction saw the key as free, but another transaction has inserted it since.
             ilmenite_store::Error::KeyExists { .. } => Error::write_conflict(start, "unknown"),
             error => error.into(),
         };

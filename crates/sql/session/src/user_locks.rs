@@ -1,5 +1,6 @@
-//! Named locks of users: GET_LOCK and its kin. They belong to connections, and hold on all nodes: who has one among this node's
-//! connections goes on to take its row in the store, where there may be other nodes.
+//! Named user locks: GET_LOCK and related functions. A lock belongs to a connection and applies across all
+//! nodes. A connection first claims the lock within its node. If the store is shared with other nodes, it
+//! then acquires the lock's row in the store.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,25 +15,27 @@ use ilmenite_catalog::{Catalog, SessionId, UserLock};
 use ilmenite_error::Result;
 use ilmenite_expr::{LockWait, UserLocks};
 
-/// Between looks at a lock of another node: the first, and at most.
+/// The initial interval for polling a lock that another node holds. The interval doubles up to `LOOK_MAX`.
 const LOOK: Duration = Duration::from_millis(5);
 const LOOK_MAX: Duration = Duration::from_millis(200);
 
 struct Held {
     lock: UserLock,
-    /// A connection may take a lock it has again; it is free when given back as often. 0: it waits for another node.
+    /// The re-entrancy count: the lock is free after it has been released as often as it was acquired. 0
+    /// means that the connection is still waiting for another node.
     times: u32,
 }
 
 pub(crate) struct UserLockTable {
-    /// `None`: the store is this node's alone.
+    /// The catalog through which locks are shared with other nodes. `None` if this node has exclusive access
+    /// to the store.
     shared: Option<Arc<Catalog>>,
     held: Mutex<HashMap<String, Held>>,
     released: Notifier,
     tickets: AtomicU64,
 }
 
-/// A connection's place before all others of its node, which it leaves unless it gets the lock.
+/// A connection's node-local claim on a lock. Dropping the claim withdraws it unless the lock was acquired.
 struct Claim<'t>(&'t UserLockTable, &'t UserLock);
 
 impl Drop for Claim<'_> {
@@ -51,19 +54,21 @@ impl UserLockTable {
         }
     }
 
-    /// Frees all locks of a connection; returns how many times it had taken any.
+    /// Releases all locks of a connection, and returns the sum of their re-entrancy counts.
     pub(crate) async fn release_all(&self, connection: u64) -> u64 {
         let gone = self.remove(|held| held.lock.session.connection_id == connection);
         self.give_back(&gone).await;
         gone.iter().map(|held| u64::from(held.times)).sum()
     }
 
-    /// The same without waiting: other nodes get them after the next `settle`.
+    /// Releases all locks of a connection on this node only. Other nodes can acquire them after the next
+    /// `settle`.
     pub(crate) fn abandon_all(&self, connection: u64) {
         self.remove(|held| held.lock.session.connection_id == connection);
     }
 
-    /// Removes the rows of locks that nobody has any more. Returns the connections that have lost one: their node was taken for dead.
+    /// Deletes the stored rows of locks that are no longer held. Returns the connections that have lost a
+    /// lock because this node was considered dead.
     pub(crate) async fn settle(&self) -> Result<Vec<u64>> {
         let has_taken_any = self.tickets.load(Ordering::Relaxed) > 0;
         let Some(catalog) = self.shared.as_ref().filter(|_| has_taken_any) else {
@@ -117,7 +122,8 @@ impl UserLockTable {
         }
     }
 
-    /// The connection's place among those of this node, and whether it has the lock already. `None`: another one is there.
+    /// Claims the lock for a connection within this node. Returns the lock and whether the connection already
+    /// holds it, or `None` if another local connection has claimed it.
     fn claim(&self, name: &str, connection_id: u64) -> Option<(UserLock, bool)> {
         let mut all = self.held.lock();
         let held = all.entry(name.to_owned()).or_insert_with(|| {
@@ -179,7 +185,8 @@ impl UserLockTable {
         }
     }
 
-    /// Once less. `None`: it is not the connection's; else the lock, if it is free now.
+    /// Decrements the lock's re-entrancy count. Returns `None` if the connection does not hold the lock.
+    /// Otherwise the inner option contains the lock if it has become free.
     fn let_go(&self, name: &str, connection: u64) -> Option<Option<Held>> {
         let mut all = self.held.lock();
         let held = all

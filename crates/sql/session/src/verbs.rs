@@ -1,6 +1,7 @@
-//! For those who put EXPLAIN before somebody's text.
+//! Identifies schema change statements for callers that prepend EXPLAIN to user-supplied SQL.
 
-/// How changes of schemas begin. EXPLAIN runs what begins otherwise, if it is told to.
+/// The keywords with which a schema change starts. Other text may actually be executed when it follows
+/// EXPLAIN, for example text that starts with ANALYZE.
 pub const SCHEMA_CHANGE_VERBS: [&str; 7] = [
     "ALTER",
     "CREATE",

@@ -1,22 +1,23 @@
-//! Whom `ilmenite_ddl_webhook_url` names, and whom it may not name.
+//! Parses and validates `ilmenite_ddl_webhook_url`, and defines the addresses that a webhook may not target.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ilmenite_base::redact::REDACTED;
 use url::{Host, Url};
 
-/// The parameter with which messages are signed. It is not sent.
+/// The URL query parameter that holds the key for signing messages. It is removed from the URL before
+/// requests are sent.
 const KEY_PARAMETER: &str = "signing-key=";
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct WebhookTarget {
     pub url: Url,
-    /// As it stands in the URL.
+    /// The signing key exactly as it appears in the URL, without percent-decoding.
     pub signing_key: Option<String>,
 }
 
 impl WebhookTarget {
-    /// The error says why not, and has nothing of the text.
+    /// Parses a webhook URL. The error gives the reason but never quotes the URL, which may contain secrets.
     pub(crate) fn parse(text: &str) -> Result<WebhookTarget, String> {
         let mut url = Url::parse(text).map_err(|e| e.to_string())?;
         if !matches!(url.scheme(), "http" | "https") {
@@ -38,7 +39,9 @@ impl WebhookTarget {
         Ok(WebhookTarget { url, signing_key })
     }
 
-    /// Not where a cloud hands out credentials. Private addresses may be: receivers mostly have one, and only administrators name them.
+    /// Returns whether a webhook may connect to `address`. Cloud metadata endpoints are forbidden because
+    /// they hand out credentials. Private addresses are allowed, because most receivers have one and only
+    /// administrators can set the URL.
     pub fn may_be(address: IpAddr) -> bool {
         let address = address.to_canonical();
         let is_metadata = match address {
@@ -50,7 +53,8 @@ impl WebhookTarget {
         !(is_metadata || address.is_unspecified() || address.is_multicast())
     }
 
-    /// No more than the host: with many services the path is the secret.
+    /// Returns the URL with everything after the origin redacted, because many webhook services use the path
+    /// as the secret.
     pub(crate) fn shown(text: &str) -> String {
         match Url::parse(text).map(|url| url.origin()) {
             Ok(origin) if origin.is_tuple() => format!("{}/{REDACTED}", origin.ascii_serialization()),

@@ -1,20 +1,23 @@
-//! Names with wildcards, as accounts and grants have them: `%` is any text, `_` any character, each for itself after `\`.
+//! Wildcard patterns for account hosts and database grants. `%` matches any string, `_` matches any single
+//! character, and a backslash escapes either wildcard.
 
-/// Whether `text` is one of those that `pattern` stands for. Letters are compared as they are. The time it takes is bounded
-/// by the product of both lengths.
+/// Returns whether `text` matches `pattern`, case-sensitively. The running time is bounded by the product of
+/// the two lengths.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let text: Vec<Part> = text.chars().map(Part::Literal).collect();
     stands_for(&parse(pattern), &text)
 }
 
-/// Whether `pattern` stands for every text that `other` does. Where that is not plain to see, as of `_%` and `%_`, it does not.
+/// Returns whether `pattern` matches every string that the pattern `other` matches. The check is conservative
+/// and can return `false` for equivalent patterns, such as `_%` and `%_`.
 pub(crate) fn covers(pattern: &str, other: &str) -> bool {
     stands_for(&parse(pattern), &parse(other))
 }
 
 fn stands_for(pattern: &[Part], text: &[Part]) -> bool {
     let (mut at, mut here) = (0, 0);
-    // Where the last `%` stands, and how much of the text it has taken.
+    // The backtracking point: the position of the last `%` in the pattern, and how far into the text it has
+    // matched.
     let mut last = None;
     while here < text.len() {
         match pattern.get(at) {
@@ -39,7 +42,8 @@ fn stands_for(pattern: &[Part], text: &[Part]) -> bool {
     pattern[at..].iter().all(|part| matches!(part, Part::Any))
 }
 
-/// How many characters stand before the first wildcard: the more, the more specific. `None`: there is none.
+/// Returns the number of characters before the first wildcard, which measures how specific the pattern is.
+/// Returns `None` if there is no wildcard.
 pub(crate) fn literal_chars(pattern: &str) -> Option<usize> {
     parse(pattern)
         .iter()

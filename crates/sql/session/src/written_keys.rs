@@ -1,4 +1,5 @@
-//! Where this node's transactions write: a sample of their rows' keys, minute by minute, in memory and bounded.
+//! Samples the row keys that this node's transactions write, for detecting hot key ranges. Samples are
+//! grouped by minute and held in bounded memory.
 
 use std::collections::VecDeque;
 
@@ -6,18 +7,18 @@ use ilmenite_base::rng;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// So many are kept.
+/// The number of minutes of samples to retain.
 pub(crate) const MINUTES: u64 = 30;
-/// Of a minute, at most.
+/// The maximum number of sampled keys for one minute.
 const KEYS_MAX: usize = 256;
-/// Enough to tell in which range it lies.
+/// Sampled keys are truncated to this length, which is enough to identify their key range.
 const KEY_BYTES_MAX: usize = 48;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Minute {
-    /// Since 1970.
+    /// The number of minutes since the Unix epoch.
     pub number: u64,
-    /// Each key stands for so many rows that were written.
+    /// The number of written rows that each sampled key represents.
     pub rows_each: u64,
     pub keys: Vec<Vec<u8>>,
 }
@@ -28,15 +29,16 @@ pub(crate) struct WrittenKeys(Mutex<State>);
 #[derive(Default)]
 struct State {
     minutes: VecDeque<Minute>,
-    /// Before the next one is taken.
+    /// The number of keys to skip before the next sample.
     to_pass: u64,
 }
 
 impl WrittenKeys {
-    /// Rows are written under these keys.
+    /// Samples the keys of written rows.
     pub(crate) fn note<'k>(&self, now_ms: u64, keys: impl IntoIterator<Item = &'k [u8]>) {
         let mut keys = keys.into_iter().peekable();
-        // Each transaction comes by here: the lock is taken once for most, and not for long by a large one.
+        // Every write transaction passes through here. With batching, most take the lock only once, and a
+        // large transaction never holds it for long.
         while keys.peek().is_some() {
             let mut state = self.0.lock();
             keys.by_ref()
@@ -71,7 +73,8 @@ impl State {
         }
         minute.keys.push(key[..key.len().min(KEY_BYTES_MAX)].to_vec());
         if minute.keys.len() == KEYS_MAX {
-            // Of each two one, by lot: applications write to their tables in turn.
+            // Halve the sample by keeping a random key from each pair. A fixed choice would be biased,
+            // because applications write to their tables in a repeating order.
             let one = |two: &mut [Vec<u8>]| std::mem::take(&mut two[usize::from(rng::fraction() < 0.5)]);
             minute.keys = minute.keys.chunks_exact_mut(2).map(one).collect();
             minute.rows_each *= 2;

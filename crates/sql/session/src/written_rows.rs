@@ -1,5 +1,6 @@
-//! Each node counts the rows that its commits write, and adds them every few seconds to what the store has of the table. A node that
-//! dies takes no more with it than it had not told yet.
+//! Counts modified rows per table, for auto-analyze. Each node counts the rows that its commits write, and
+//! adds the counts to the totals in the store every few seconds. A crash loses only the counts that were not
+//! yet flushed.
 
 use ahash::AHashMap;
 use ilmenite_catalog::TableId;
@@ -11,24 +12,26 @@ use parking_lot::Mutex;
 
 use crate::written_keys::WrittenKeys;
 
-/// What this node has counted and not told yet.
+/// This node's modified row counts that have not yet been flushed to the store.
 #[derive(Default)]
 pub(crate) struct WrittenRows {
     tables: Mutex<AHashMap<TableId, u64>>,
-    /// Who has told them can count on it, also where another had taken them a moment before.
+    /// Serializes flushes, so that a completed flush guarantees that all earlier counts are stored, even
+    /// those that a concurrent flush had taken.
     telling: tokio::sync::Mutex<()>,
     pub keys: WrittenKeys,
 }
 
 impl WrittenRows {
-    /// What a transaction is about to write, by table. Its keys are noted now: a commit that is refused makes a range hot, too.
+    /// Returns the number of rows that a transaction is about to write to each table. Its keys are sampled
+    /// before the commit, because a failed commit also makes a key range hot.
     pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
         let mut tables: Vec<(TableId, u64)> = Vec::new();
         let of_rows = txn.buffered_writes().filter_map(|(key, _)| {
             let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {
                 return None;
             };
-            // In the order of the keys: those of a table come one after the other.
+            // Writes are in key order, so the rows of one table are adjacent.
             match tables.last_mut() {
                 Some((last, rows)) if *last == table_id => *rows += 1,
                 _ => tables.push((table_id, 1)),
@@ -44,7 +47,7 @@ impl WrittenRows {
         tables
     }
 
-    /// A transaction with these has committed.
+    /// Adds the row counts of a committed transaction.
     pub(crate) fn add(&self, tables: &[(TableId, u64)]) {
         if tables.is_empty() {
             return;
@@ -55,7 +58,8 @@ impl WrittenRows {
         }
     }
 
-    /// Adds them to those of all nodes. `table_of`: the table of a partition; of tables that others do not know nothing is kept.
+    /// Flushes the counts to the cluster-wide totals in the store. `table_of` maps a partition to its table,
+    /// and returns `None` for tables that other nodes do not know, whose counts are discarded.
     pub(crate) async fn tell(
         &self,
         store: &StoreRef,

@@ -1,4 +1,4 @@
-//! All accounts as of one moment: who has which roles, and what that lets them do.
+//! A snapshot of all accounts, which resolves their roles and effective privileges.
 
 use std::ops::Deref;
 
@@ -10,7 +10,7 @@ use ilmenite_parser::parse_roles;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Accounts {
     accounts: Vec<Account>,
-    /// Roles that everyone has: `mandatory_roles`.
+    /// The roles that every account has, from `mandatory_roles`.
     mandatory: Vec<AccountKey>,
 }
 
@@ -27,14 +27,15 @@ impl Accounts {
         Accounts { accounts, mandatory }
     }
 
-    /// The account of exactly that name and host.
+    /// Returns the account with exactly this user name and host, without wildcard matching.
     pub(crate) fn find(&self, user: &str, host: &str) -> Option<&Account> {
         let mut accounts = self.iter();
         accounts.find(|a| a.user == user && a.host.eq_ignore_ascii_case(host))
     }
 
-    /// Whose rights count where a definer is named: the account itself, or else the one that such a user gets who logs in from
-    /// there. Dumps of other servers name 'root'@'localhost'.
+    /// Returns the account whose privileges apply for a DEFINER clause: the exact account, or else the
+    /// account that `user` would log in to from `host`. The fallback exists because dumps from other servers
+    /// name `'root'@'localhost'`.
     pub(crate) fn definer(&self, user: &str, host: &str) -> Option<&Account> {
         self.find(user, host).or_else(|| choose(self, user, host))
     }
@@ -47,12 +48,12 @@ impl Accounts {
         self.mandatory.contains(role)
     }
 
-    /// Whether anyone has the account as a role.
+    /// Returns whether the account is a mandatory role or is granted to any account as a role.
     pub(crate) fn is_role(&self, key: &AccountKey) -> bool {
         self.is_mandatory(key) || self.iter().any(|account| account.granted_role(key).is_some())
     }
 
-    /// The roles an account may activate: its own and everyone's.
+    /// Returns the roles that an account may activate: its granted roles and the mandatory roles.
     pub(crate) fn roles_of(&self, account: &Account) -> Vec<AccountKey> {
         let own = account.roles.iter().map(|granted| &granted.role);
         let also = self.mandatory.iter();
@@ -61,7 +62,7 @@ impl Accounts {
         there.cloned().collect()
     }
 
-    /// The accounts of `roles`, of the roles granted to those, and so on: each once, and without those that are gone.
+    /// Returns the transitive closure of `roles`, without duplicates and without dropped roles.
     pub(crate) fn reach(&self, roles: &[AccountKey]) -> Vec<&Account> {
         let mut found: Vec<&Account> = Vec::new();
         let mut next: Vec<&AccountKey> = roles.iter().collect();
@@ -75,7 +76,7 @@ impl Accounts {
         found
     }
 
-    /// What the account may do while `roles` are active.
+    /// Returns the account's effective privileges while `roles` are active.
     pub(crate) fn rights(&self, account: &Account, roles: &[AccountKey]) -> Rights {
         let others = self.reach(roles).into_iter();
         let others = others.filter(|role| role.key() != account.key());
@@ -83,13 +84,13 @@ impl Accounts {
         grants.map(|account| account.grants.clone()).collect()
     }
 
-    /// What the account may do at most: with all roles that were granted to it.
+    /// Returns the account's privileges with all of its granted roles active.
     pub(crate) fn most_rights(&self, account: &Account) -> Rights {
         let roles: Vec<AccountKey> = account.roles.iter().map(|granted| granted.role.clone()).collect();
         self.rights(account, &roles)
     }
 
-    /// As they will be after the changes.
+    /// Returns the accounts that would result from applying `changes`.
     pub(crate) fn after(&self, changes: &[Change]) -> Accounts {
         let is_among = |account: &Account, changes: &[Change]| {
             let is =
@@ -97,7 +98,7 @@ impl Accounts {
             changes.iter().any(is)
         };
         let kept = self.iter().filter(|account| !is_among(account, changes));
-        // The last change of each counts.
+        // If an account is changed several times, the last change wins.
         let made = changes.iter().zip(1..).filter_map(|((.., account), next)| {
             account
                 .as_ref()
@@ -107,7 +108,7 @@ impl Accounts {
     }
 }
 
-/// What the text of `mandatory_roles` names.
+/// Parses the value of `mandatory_roles` into a list of roles.
 pub(crate) fn mandatory_roles(text: &str) -> Result<Vec<AccountKey>> {
     let names = parse_roles(text)?.into_iter();
     Ok(names.map(|name| (name.user, name.host)).collect())

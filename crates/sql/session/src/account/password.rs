@@ -1,4 +1,4 @@
-//! How long an account's password holds, and how often it may be guessed before the account is locked for some days.
+//! Password expiration, and temporary account locking after failed logins.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -13,21 +13,25 @@ use ilmenite_store::StoreRef;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Kept in the account's row. Times are the store's, in milliseconds since 1970: all nodes have the same.
+/// An account's password policy, stored in the account's row. Times are in milliseconds since the Unix epoch
+/// and come from the store's clock, which all nodes share.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct PasswordRules {
-    /// It must be changed before anything else.
+    /// Whether the password was marked as expired, so that the user must change it before running other
+    /// statements.
     pub expired: bool,
-    /// When it was set; 0 in rows of a time when that was not kept.
+    /// The time when the password was set, or 0 in rows written by versions that did not record it.
     pub changed_ms: u64,
-    /// How many days it holds, 0 for ever; `None`: as `default_password_lifetime` says.
+    /// The password's lifetime in days. 0 means unlimited, and `None` means that `default_password_lifetime`
+    /// applies.
     pub lifetime_days: Option<u16>,
-    /// So many wrong ones in a row lock the account; 0: any number is borne.
+    /// The number of consecutive failed logins that lock the account. 0 disables locking.
     pub attempts: u16,
-    /// For so many days; -1: until it is unlocked, 0: not at all.
+    /// The duration of the lock in days. -1 means until the account is unlocked, and 0 disables locking.
     pub lock_days: i16,
-    /// When it was last said how often may be failed, or ACCOUNT UNLOCK: what failed before counts no more.
+    /// The time of the last change to the lockout policy or the last ACCOUNT UNLOCK. Earlier failures are not
+    /// counted.
     pub counts_since_ms: u64,
 }
 
@@ -51,7 +55,7 @@ impl PasswordRules {
         }
     }
 
-    /// A new password was set.
+    /// Records that a new password was set.
     pub(crate) fn changed(&mut self, now_ms: u64) {
         self.expired = false;
         self.changed_ms = now_ms;
@@ -63,9 +67,9 @@ impl PasswordRules {
         days > 0 && self.changed_ms > 0 && now_ms >= self.changed_ms + holds
     }
 
-    /// `default_days`: `default_password_lifetime`.
+    /// Returns whether the password has expired. `default_days` is the value of `default_password_lifetime`.
     pub(crate) async fn is_expired(&self, default_days: u64, store: &StoreRef) -> Result<bool> {
-        // Most hold for ever: there is no need to ask for the time.
+        // Most passwords never expire, which avoids fetching a timestamp from the store.
         if self.expired || !self.is_over(default_days, u64::MAX) {
             return Ok(self.expired);
         }
@@ -74,21 +78,22 @@ impl PasswordRules {
     }
 }
 
-/// Logins that failed on this node since the last one that did not.
+/// The number of consecutive failed logins of each account on this node.
 #[derive(Default)]
 pub(crate) struct FailedLogins {
     accounts: Mutex<HashMap<AccountKey, Failures>>,
 }
 
 struct Failures {
-    /// Of the account's rules, when they were counted.
+    /// The account's `counts_since_ms` at the time when these failures were counted.
     since_ms: u64,
     count: u16,
     last: Instant,
 }
 
 impl FailedLogins {
-    /// A login ended, with the right password or not: 3955 while the account is locked, whichever it was.
+    /// Records the outcome of a login. Fails with error 3955 while the account is locked, even if the
+    /// password was correct.
     pub(crate) fn settle(&self, account: &Account, host: &str, proved: bool) -> Result<()> {
         let rules = &account.password;
         if rules.attempts == 0 || rules.lock_days == 0 {

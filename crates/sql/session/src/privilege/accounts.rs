@@ -1,4 +1,5 @@
-//! CREATE, ALTER, DROP and RENAME USER, SET PASSWORD; and what all changes of accounts have in common.
+//! CREATE USER, ALTER USER, DROP USER, RENAME USER and SET PASSWORD, and the logic shared by all account
+//! changes.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{Account as Statement, AccountName, AuthSpec, RoleChoice, UserAttribute, UserOptions};
 use serde_json::{Map, Value, json};
 
-/// How often changes are worked out again because others made some meanwhile.
+/// The retry policy for an account change that conflicts with a concurrent change.
 const CHANGE: RetryPolicy = RetryPolicy {
     max_attempts: 20,
     max_elapsed: Duration::from_secs(30),
@@ -29,7 +30,8 @@ pub(crate) async fn run_account(ctx: &mut SessionContext, statement: &Statement)
     Ok(StatementOutcome::default())
 }
 
-/// Writes what `compute` makes of the accounts. It follows from all of them, so that none may change before it is written.
+/// Stores the account changes that `compute` returns. The changes depend on the state of all accounts, so
+/// they are recomputed if any account changes before they are written.
 async fn change(
     ctx: &mut SessionContext,
     mut compute: impl FnMut(&mut SessionContext, u64) -> Result<(&'static str, Vec<Change>)>,
@@ -39,7 +41,8 @@ async fn change(
     let now_ms = engine.store.timestamp().await?.millis();
     let mut attempts = CHANGE.begin();
     loop {
-        // Also "there is nothing to do" and a refusal must follow from what another node has written just now.
+        // Always reload first, because even a no-op or an error must reflect changes that another node has
+        // just made.
         engine.load_settings().await?;
         let mark = engine.accounts_mark();
         let (operation, changes) = compute(ctx, now_ms)?;
@@ -134,7 +137,7 @@ fn changes_of(
     })
 }
 
-/// SET PASSWORD; `None`: one's own.
+/// Runs SET PASSWORD. An `account` of `None` means the session's own account.
 pub(crate) async fn set_password(
     ctx: &mut SessionContext,
     account: Option<&AccountName>,
@@ -161,7 +164,8 @@ pub(crate) async fn set_password(
     .await
 }
 
-/// Whether the session's user may change or remove `account`: never one that may do what the user may not.
+/// Checks that the session's user may alter or drop `account`. This is never allowed if the account has a
+/// privilege that the user lacks.
 pub(super) fn check_may_change(ctx: &SessionContext, account: &Account) -> Result<()> {
     let rights = ctx.engine.accounts().most_rights(account);
     if !ctx.privileges.grants.cover(&rights) {
@@ -170,7 +174,7 @@ pub(super) fn check_may_change(ctx: &SessionContext, account: &Account) -> Resul
     Ok(())
 }
 
-/// Whether the session's user may give something to `account`, take something from it, or give it to others.
+/// Checks that the session's user may grant to `account`, revoke from it, or grant it as a role.
 pub(super) fn check_may_grant(ctx: &SessionContext, account: &Account) -> Result<()> {
     let rights = ctx.engine.accounts().most_rights(account);
     if rights.has(Privilege::SystemUser, "", "") {
@@ -179,7 +183,7 @@ pub(super) fn check_may_grant(ctx: &SessionContext, account: &Account) -> Result
     Ok(())
 }
 
-/// Refuses changes after which nobody could administer accounts any more.
+/// Rejects changes that would leave no unlocked account able to administer accounts.
 fn check_administrator_left(ctx: &SessionContext, operation: &str, changes: &[Change]) -> Result<()> {
     let administered = |accounts: &Accounts| {
         let mut unlocked = accounts.iter().filter(|account| !account.locked);
@@ -196,7 +200,7 @@ fn check_administrator_left(ctx: &SessionContext, operation: &str, changes: &[Ch
     Ok(())
 }
 
-/// The account the session acts as.
+/// Returns the key of the session's own account.
 pub(super) fn own(ctx: &SessionContext) -> AccountKey {
     (ctx.privileges.user.clone(), ctx.privileges.account_host.clone())
 }
@@ -209,7 +213,8 @@ pub(super) fn resolve(ctx: &SessionContext, name: &AccountName) -> AccountKey {
     }
 }
 
-/// 1396, which names everyone the operation failed for: nothing is done for anyone.
+/// Returns error 1396, which lists every account that the operation failed for. The statement then changes no
+/// account at all.
 pub(super) fn failed(operation: &str, names: &[String]) -> Error {
     Error::cannot_user(operation, names.join(","))
 }
@@ -227,7 +232,7 @@ fn credential(ctx: &SessionContext, auth: &AuthSpec, before: Option<&Credential>
     }
 }
 
-/// What `mysql.user.authentication_string` shows, read back.
+/// Parses a password hash in the format of `mysql.user.authentication_string`.
 fn credential_of_hash(plugin: &str, hash: &str) -> Result<Credential> {
     let wrong = || Error::password_format();
     match plugin {
@@ -263,7 +268,8 @@ fn credential_of_hash(plugin: &str, hash: &str) -> Result<Credential> {
     }
 }
 
-/// What REQUIRE says, where it says something; refused where nobody could log in with it.
+/// Returns the statement's REQUIRE clause, if any. A clause that needs a client certificate is rejected if no
+/// CA is configured, because no client could satisfy it.
 fn requirement(ctx: &SessionContext, options: &UserOptions) -> Result<Option<Requirement>> {
     let required = options.required.as_ref().map(Requirement::from);
     let needs_certificate = required.as_ref().is_some_and(Requirement::needs_certificate);
@@ -301,7 +307,7 @@ fn create(
         account.password.changed(now_ms);
         account.required = required.clone();
         apply(&mut account, options, now_ms)?;
-        // Roles that a new user is to begin with are granted, too.
+        // The default roles of a new user are also granted to that user.
         account.gain_roles(&roles, false);
         account.default_roles.clone_from(&roles);
         changes.push(account.written());
@@ -310,13 +316,13 @@ fn create(
     Ok(changes)
 }
 
-/// Is there such an account, or does the statement make one already?
+/// Returns whether the account exists or is created earlier in the same statement.
 pub(super) fn is_taken(ctx: &SessionContext, made: &[Change], user: &str, host: &str) -> bool {
     let is = |(of, at, _): &Change| of == user && at.eq_ignore_ascii_case(host);
     ctx.engine.find_account(user, host).is_some() || made.iter().any(is)
 }
 
-/// What a statement says of an account beside its password, which was set before.
+/// Applies a statement's account options. The caller must already have set the password.
 fn apply(account: &mut Account, options: &UserOptions, now_ms: u64) -> Result<()> {
     account.password.apply(&options.password, now_ms);
     if let Some(locked) = options.locked {
@@ -335,7 +341,7 @@ fn apply(account: &mut Account, options: &UserOptions, now_ms: u64) -> Result<()
     Ok(())
 }
 
-/// As JSON_MERGE_PATCH: members that become NULL go.
+/// Merges `patch` into `object` as JSON_MERGE_PATCH does: a null value removes the member.
 fn merge(object: &mut Map<String, Value>, patch: Map<String, Value>) {
     for (name, value) in patch {
         match value {
@@ -391,7 +397,7 @@ fn alter(
     let (mut changes, mut missing) = (Vec::new(), Vec::new());
     for (name, auth) in users {
         let (user, host) = resolve(ctx, name);
-        // IDENTIFIED WITH and no more.
+        // IDENTIFIED WITH without a password or a hash clears the password.
         let loses_password = auth.plugin.is_some() && auth.password.is_none() && auth.hash.is_none();
         let only_own_password =
             (user.clone(), host.clone()) == own(ctx) && *options == UserOptions::default() && !loses_password;
@@ -438,7 +444,7 @@ pub(super) fn missing_users(
     Ok(())
 }
 
-/// Removes accounts, and takes them from whoever has them as roles.
+/// Drops accounts, and revokes them from every account that has them as a role.
 fn drop_accounts(
     ctx: &mut SessionContext,
     operation: &str,
@@ -454,7 +460,7 @@ fn drop_accounts(
             continue;
         };
         if !account.locked {
-            // DROP ROLE is no right to drop who can log in.
+            // The DROP ROLE privilege is not sufficient to drop an account that can log in.
             ctx.check(Privilege::CreateUser, "", "")?;
         }
         roles::check_not_mandatory(&accounts, &account.key())?;

@@ -8,7 +8,7 @@ use crate::context::SessionContext;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::{AccountName, GrantLevel, PrivilegeName};
 
-/// A level with its names filled in, lower case as grants are kept.
+/// A grant level with the current database resolved, and with names in lowercase as grants store them.
 enum Level {
     Global,
     Database(String),
@@ -31,19 +31,19 @@ fn level_of(ctx: &SessionContext, level: &GrantLevel) -> Result<Level> {
     })
 }
 
-/// What a GRANT or REVOKE names.
+/// The privileges listed in a GRANT or REVOKE statement.
 #[derive(Default)]
 struct Named {
-    /// Of the object as a whole.
+    /// The privileges on the whole object.
     whole: PrivilegeSet,
-    /// Of these columns only.
+    /// The privileges on individual columns.
     columns: ColumnGrants,
-    /// ALL PRIVILEGES is among it.
+    /// Whether the list includes ALL PRIVILEGES.
     all: bool,
 }
 
 impl Named {
-    /// The privileges named, as far as the level knows them.
+    /// Resolves privilege names, and rejects privileges that are invalid at `level`.
     fn read(names: &[PrivilegeName], level: &Level) -> Result<Named> {
         let mut named = Named::default();
         for PrivilegeName { name, columns } in names {
@@ -89,7 +89,7 @@ fn one(name: &str, level: &Level) -> Result<Privilege> {
     }
 }
 
-/// Whoever hands out a right must have it, and GRANT OPTION, on that level.
+/// Checks that the user holds each named privilege, and GRANT OPTION, at `level`.
 fn check_granter(ctx: &SessionContext, level: &Level, named: &Named) -> Result<()> {
     let (database, table) = match level {
         Level::Global => ("", ""),
@@ -124,7 +124,8 @@ fn check_granter(ctx: &SessionContext, level: &Level, named: &Named) -> Result<(
     })
 }
 
-/// 1146 and 1054 for a table, or columns of it, that are not there. CREATE may be granted before its table.
+/// Checks that the table (error 1146) and its named columns (error 1054) exist. CREATE may be granted on a
+/// table that does not exist yet.
 fn check_objects(ctx: &SessionContext, level: &Level, named: &Named) -> Result<()> {
     let Level::Table(database, table) = level else {
         return Ok(());
@@ -229,10 +230,11 @@ fn is_missing(error: &Error) -> bool {
     error.code == code::no_such_grant || error.code == code::no_such_table_grant
 }
 
-/// Takes what is named from one account's grants; 1141 or 1147 where nothing was granted on the object.
+/// Revokes the named privileges from one account's grants. Fails with error 1141 or 1147 if the account has
+/// no grant on the object.
 fn take(grants: &mut Grants, level: &Level, named: &Named, (user, host): (&str, &str)) -> Result<()> {
     match level {
-        // As in MySQL 8: of all levels.
+        // As in MySQL 8, a global REVOKE ALL removes the grants at every level.
         Level::Global if named.all => *grants = Grants::default(),
         Level::Global => {
             let dynamic = named.whole.dynamic();
@@ -260,7 +262,7 @@ fn take(grants: &mut Grants, level: &Level, named: &Named, (user, host): (&str, 
             if let Some(held) = set {
                 *held = held.minus(named.whole);
             }
-            // What is taken of the whole table is taken of each column.
+            // Revoking a privilege on the whole table also revokes it on each column.
             for (column, held) in columns.into_iter().flatten() {
                 let also = named.columns.get(column).copied().unwrap_or_default();
                 *held = held.minus(named.whole).minus(also);

@@ -1,4 +1,4 @@
-//! What one account was granted, by level: everything, databases, tables, columns.
+//! The privileges granted to one account at each level: global, database, table and column.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,21 +9,22 @@ use super::set::PrivilegeSet;
 use crate::quote::{authorization, identifier};
 use crate::wildcard;
 
-/// Kept in the account's row.
+/// An account's grants, stored in the account's row.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Grants {
     #[serde(default)]
     pub global: PrivilegeSet,
-    /// Those of the dynamic privileges that may be passed on: for them GRANT OPTION is each one's own.
+    /// The dynamic privileges that the account may grant to others. Each dynamic privilege has its own GRANT
+    /// OPTION.
     #[serde(default)]
     pub passed_on: PrivilegeSet,
-    /// By database name, lower case, with `%` and `_` as wildcards.
+    /// Database-level grants, keyed by lowercase name pattern with `%` and `_` wildcards.
     #[serde(default)]
     pub databases: BTreeMap<String, PrivilegeSet>,
-    /// By database, then table, both lower case.
+    /// Table-level grants, keyed by lowercase database and table name.
     #[serde(default)]
     pub tables: BTreeMap<String, BTreeMap<String, PrivilegeSet>>,
-    /// By database, table and column, all lower case.
+    /// Column-level grants, keyed by lowercase database, table and column name.
     #[serde(default)]
     pub columns: BTreeMap<String, BTreeMap<String, ColumnGrants>>,
 }
@@ -38,7 +39,8 @@ impl Grants {
         }
     }
 
-    /// Granted for this object by any level that covers it. `table` empty: the database as a whole.
+    /// Returns whether `privilege` is granted on the object at any level that covers it. An empty `table`
+    /// means the whole database.
     pub(crate) fn has(&self, privilege: Privilege, database: &str, table: &str) -> bool {
         if self.global.has(privilege) || (privilege.is_dynamic() && self.global.has(Privilege::Super)) {
             return true;
@@ -58,13 +60,13 @@ impl Grants {
                 .is_some_and(|set| set.has(privilege))
     }
 
-    /// Whether a dynamic privilege may be granted to others.
+    /// Returns whether the dynamic privilege may be granted to other accounts.
     pub(crate) fn passes_on(&self, privilege: Privilege) -> bool {
         self.passed_on.has(privilege)
             || (self.global.has(Privilege::Super) && self.global.has(Privilege::GrantOption))
     }
 
-    /// What is granted on columns of the table, and on no more than them.
+    /// Returns only the column-level grants of the table.
     pub(crate) fn on_columns(&self, database: &str, table: &str) -> Option<&ColumnGrants> {
         if self.columns.is_empty() {
             return None;
@@ -74,7 +76,7 @@ impl Grants {
             .get(&table.to_lowercase())
     }
 
-    /// Database, table and column of everything that is granted on columns.
+    /// Iterates over all column-level grants as (database, table, column, privileges).
     pub(crate) fn each_column(&self) -> impl Iterator<Item = (&str, &str, &str, PrivilegeSet)> {
         self.columns.iter().flat_map(|(database, tables)| {
             tables.iter().flat_map(move |(table, columns)| {
@@ -84,13 +86,13 @@ impl Grants {
         })
     }
 
-    /// What is granted on a database, its name in lower case, as a whole. Where several patterns match, the most specific
-    /// one counts, as in MySQL.
+    /// Returns the database-level privileges on `database`, whose name must be in lowercase. As in MySQL,
+    /// only the most specific matching pattern applies.
     fn on_database(&self, database: &str) -> PrivilegeSet {
         self.most_specific(|pattern| wildcard::matches(pattern, database))
     }
 
-    /// Granted on every database that a pattern stands for.
+    /// Returns whether `privilege` is granted on every database that matches the pattern `databases`.
     pub(crate) fn has_on_all(&self, privilege: Privilege, databases: &str) -> bool {
         let databases = databases.to_lowercase();
         let held = self.most_specific(|pattern| wildcard::covers(pattern, &databases));
@@ -105,7 +107,7 @@ impl Grants {
             .map_or(PrivilegeSet::NONE, |(_, set)| *set)
     }
 
-    /// Any privilege at all on the database or something in it: is it visible?
+    /// Returns whether the database is visible, which requires any privilege on it or on an object in it.
     pub(crate) fn sees_database(&self, database: &str) -> bool {
         let database = database.to_lowercase();
         self.global.has(Privilege::ShowDatabases)
@@ -115,13 +117,13 @@ impl Grants {
             || self.columns.contains_key(&database)
     }
 
-    /// Any privilege on the table as a whole?
+    /// Returns whether any privilege is granted on the whole table.
     pub(crate) fn sees_all_of(&self, database: &str, table: &str) -> bool {
         let mut all = Privilege::ALL.iter();
         all.any(|p| p.applies_to_table() && self.has(*p, database, table))
     }
 
-    /// Adds what a role has, to be shown.
+    /// Merges a role's grants into these grants, for display.
     pub(crate) fn add(&mut self, other: &Grants) {
         let add = |held: &mut PrivilegeSet, set: PrivilegeSet| *held = held.union(set);
         add(&mut self.global, other.global);
@@ -146,7 +148,7 @@ impl Grants {
         }
     }
 
-    /// Forgets objects on which nothing is left.
+    /// Removes the entries that have no privileges left.
     pub(crate) fn tidy(&mut self) {
         self.databases.retain(|_, set| !set.is_empty());
         for tables in self.tables.values_mut() {
@@ -162,7 +164,7 @@ impl Grants {
         self.columns.retain(|_, tables| !tables.is_empty());
     }
 
-    /// The statements that would grant all this, as SHOW GRANTS lists them.
+    /// Returns the GRANT statements that reproduce these grants, as SHOW GRANTS lists them.
     pub(crate) fn statements(&self, user: &str, host: &str) -> Vec<String> {
         let to = authorization(user, host);
         let option = PrivilegeSet::of([Privilege::GrantOption]);
@@ -212,13 +214,13 @@ impl Grants {
         lines
     }
 
-    /// What is granted on a table itself, its names in lower case: as a whole, and on columns.
+    /// Returns the table-level and the column-level grants of a table. The names must be in lowercase.
     pub(crate) fn on_table(&self, database: &str, table: &str) -> (PrivilegeSet, Option<&ColumnGrants>) {
         let set = self.tables.get(database).and_then(|tables| tables.get(table));
         (set.copied().unwrap_or_default(), self.on_columns(database, table))
     }
 
-    /// Tables of which something is granted, or of their columns.
+    /// Returns the tables that have table-level or column-level grants.
     pub(crate) fn named_tables(&self) -> BTreeSet<(&str, &str)> {
         fn of<T>(map: &BTreeMap<String, BTreeMap<String, T>>) -> impl Iterator<Item = (&str, &str)> {
             map.iter().flat_map(|(database, tables)| {
@@ -234,7 +236,7 @@ fn names(set: PrivilegeSet) -> Vec<&'static str> {
     set.iter().map(Privilege::as_str).collect()
 }
 
-/// `` SELECT, INSERT (`a`, `b`) ``
+/// Formats a privilege list that includes column grants, such as `` SELECT, INSERT (`a`, `b`) ``.
 fn with_columns(set: PrivilegeSet, columns: &ColumnGrants) -> String {
     let mut parts = Vec::new();
     for privilege in Privilege::ALL {

@@ -1,4 +1,5 @@
-//! Roles: accounts that others have. CREATE ROLE, GRANT and REVOKE of roles, SET ROLE, SET DEFAULT ROLE.
+//! Roles, which are accounts granted to other accounts. Implements CREATE ROLE, GRANT and REVOKE of roles,
+//! SET ROLE and SET DEFAULT ROLE.
 
 use super::accounts::{check_may_grant, check_name, existing_accounts, missing_users, own, resolve};
 use super::{Privilege, UserPrivileges};
@@ -10,7 +11,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};
 
 impl UserPrivileges {
-    /// Of an account in whose name something is done without a session of its own.
+    /// Returns the privileges of a definer: an account on whose behalf something runs without the account
+    /// being logged in.
     pub(crate) fn of_definer(engine: &Engine, user: &str, host: &str) -> Option<Self> {
         let accounts = engine.accounts();
         let account = accounts.definer(user, host)?;
@@ -19,7 +21,7 @@ impl UserPrivileges {
     }
 }
 
-/// The roles that are active after a login.
+/// Returns the roles that are active immediately after login.
 pub(crate) fn first_roles(engine: &Engine, accounts: &Accounts, account: &Account) -> Vec<AccountKey> {
     let mut roles = accounts.roles_of(account);
     if !engine.globals.flag("activate_all_roles_on_login") {
@@ -28,12 +30,12 @@ pub(crate) fn first_roles(engine: &Engine, accounts: &Accounts, account: &Accoun
     roles
 }
 
-/// SET ROLE.
+/// Runs SET ROLE.
 pub(crate) fn set_role(ctx: &mut SessionContext, choice: &RoleChoice) -> Result<()> {
     activate(ctx, |accounts, account| roles_named(accounts, account, choice))
 }
 
-/// Back to the roles of a login.
+/// Resets the active roles to those of a fresh login.
 pub(crate) fn reset_roles(ctx: &mut SessionContext) -> Result<()> {
     let engine = ctx.engine.clone();
     activate(ctx, |accounts, account| {
@@ -54,7 +56,8 @@ fn activate(
     Ok(())
 }
 
-/// Of the account's roles those that are meant; 3530 for one that it does not have.
+/// Returns the account's roles that `choice` selects. Fails with error 3530 if it names a role that the
+/// account does not have.
 pub(crate) fn roles_named(
     accounts: &Accounts,
     account: &Account,
@@ -80,7 +83,7 @@ pub(crate) fn roles_named(
     Ok(own)
 }
 
-/// CREATE USER, or the privilege that is for roles alone.
+/// Checks that the user has either the role-specific `privilege` or CREATE USER.
 pub(super) fn check_either(ctx: &SessionContext, privilege: Privilege) -> Result<()> {
     if ctx.check(privilege, "", "").is_ok() || ctx.check(Privilege::CreateUser, "", "").is_ok() {
         return Ok(());
@@ -89,7 +92,7 @@ pub(super) fn check_either(ctx: &SessionContext, privilege: Privilege) -> Result
     Err(Error::specific_access_denied(names))
 }
 
-/// 3628 for a role that everyone has.
+/// Fails with error 3628 if the role is in `mandatory_roles`.
 pub(super) fn check_not_mandatory(accounts: &Accounts, role: &AccountKey) -> Result<()> {
     if accounts.is_mandatory(role) {
         return Err(Error::mandatory_role(authorization(&role.0, &role.1)));
@@ -97,7 +100,7 @@ pub(super) fn check_not_mandatory(accounts: &Accounts, role: &AccountKey) -> Res
     Ok(())
 }
 
-/// CREATE ROLE: accounts that nobody can log in to.
+/// Runs CREATE ROLE. A role is a locked account, so it cannot be used to log in.
 pub(super) fn create(
     ctx: &mut SessionContext,
     names: &[AccountName],
@@ -121,7 +124,7 @@ pub(super) fn create(
     Ok(changes)
 }
 
-/// Roles that the session's user may grant, and take back.
+/// Resolves role names, and checks that the session's user may grant and revoke each role.
 pub(super) fn grantable(ctx: &SessionContext, names: &[AccountName]) -> Result<Vec<AccountKey>> {
     let accounts = ctx.engine.accounts();
     let (user, host) = own(ctx);
@@ -142,14 +145,14 @@ pub(super) fn grantable(ctx: &SessionContext, names: &[AccountName]) -> Result<V
     Ok(roles)
 }
 
-/// The account, or 3523.
+/// Returns the named account, or error 3523 if it does not exist.
 fn find<'a>(accounts: &'a Accounts, name: &AccountName) -> Result<&'a Account> {
     accounts
         .find(&name.user, &name.host)
         .ok_or_else(|| Error::unknown_authorization(authorization(&name.user, &name.host)))
 }
 
-/// GRANT role TO user. No account may come to have itself.
+/// Runs `GRANT role TO user`. A grant that would create a cycle of roles is rejected.
 pub(super) fn grant(
     ctx: &SessionContext,
     names: &[AccountName],
@@ -164,7 +167,7 @@ pub(super) fn grant(
         let missing = || Error::unknown_authorization(authorization(&user, &host));
         let account = accounts.find(&user, &host).ok_or_else(missing)?;
         check_may_grant(ctx, account)?;
-        // With what the statement gives to users before this one.
+        // The cycle check includes this statement's grants to earlier users.
         let accounts = accounts.after(&changes);
         for role in &roles {
             let reached = accounts.reach(std::slice::from_ref(role));
@@ -182,7 +185,7 @@ pub(super) fn grant(
     Ok(changes)
 }
 
-/// REVOKE role FROM user. A role that the user does not have is no error.
+/// Runs `REVOKE role FROM user`. Revoking a role that the user does not have is not an error.
 pub(super) fn revoke(
     ctx: &mut SessionContext,
     names: &[AccountName],
@@ -214,7 +217,7 @@ pub(super) fn revoke(
     Ok(changes)
 }
 
-/// SET DEFAULT ROLE. Whoever has a role may choose it for itself.
+/// Runs SET DEFAULT ROLE. Users need no privilege to choose their own default roles.
 pub(super) fn set_default(
     ctx: &mut SessionContext,
     choice: &RoleChoice,

@@ -1,4 +1,4 @@
-//! A set of privileges.
+//! A set of privileges, represented as a bitmask.
 
 use ilmenite_planner::Privilege;
 use serde::{Deserialize, Serialize};
@@ -19,22 +19,23 @@ impl PrivilegeSet {
         PrivilegeSet::of(all.filter(|p| *p != Privilege::GrantOption && which(*p)))
     }
 
-    /// What ALL PRIVILEGES on `*.*` means. SUPER is among them, and has what is dynamic.
+    /// Returns the privileges that ALL PRIVILEGES grants on `*.*`. They include SUPER, which implies every
+    /// dynamic privilege.
     pub(crate) fn all_global() -> Self {
         PrivilegeSet::all(|p| !p.is_dynamic())
     }
 
-    /// What ALL PRIVILEGES on a database means.
+    /// Returns the privileges that ALL PRIVILEGES grants on a database.
     pub(crate) fn all_database() -> Self {
         PrivilegeSet::all(|p| !p.is_administrative())
     }
 
-    /// What ALL PRIVILEGES on a table means.
+    /// Returns the privileges that ALL PRIVILEGES grants on a table.
     pub(crate) fn all_table() -> Self {
         PrivilegeSet::all(Privilege::applies_to_table)
     }
 
-    /// The dynamic ones of the set.
+    /// Returns the dynamic privileges in this set.
     pub(crate) fn dynamic(self) -> Self {
         PrivilegeSet::of(self.iter().filter(|p| p.is_dynamic()))
     }

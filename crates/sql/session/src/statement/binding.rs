@@ -1,4 +1,4 @@
-//! CREATE, DROP and SHOW of bindings.
+//! The statements that create, drop and show plan bindings.
 
 use ilmenite_catalog::Settings;
 use ilmenite_error::{Error, Result};
@@ -13,7 +13,7 @@ use crate::bindings::{Binding, name};
 use crate::context::SessionContext;
 use crate::rowset::{RowSet, text_column};
 
-/// Every node has all of them in memory.
+/// The maximum number of bindings. It is limited because every node keeps all bindings in memory.
 const MAX_BINDINGS: usize = 1024;
 const MAX_TEXT_BYTES: usize = 16 << 10;
 

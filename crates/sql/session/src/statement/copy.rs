@@ -1,8 +1,10 @@
-//! INSERT … SELECT that puts many rows of other tables into an empty one is tried as an import, as LOAD DATA is (`load`). So is the one
-//! that CREATE TABLE … SELECT stands for: then the import creates the table, too.
+//! Runs a large INSERT … SELECT into an empty table as a bulk import, as `load` does for LOAD DATA. The same
+//! applies to CREATE TABLE … SELECT, where the import also creates the table.
 //!
-//! The rows become a dump, and that is loaded. Where the import is given up the statement begins anew, in a transaction: so its query has to be
-//! one of which nobody can tell how often it was run, and its values such that their literals mean to their columns what they do themselves.
+//! The query's rows are written to a temporary SQL dump, which is then imported. If the import is abandoned,
+//! the statement runs again as an ordinary transaction. The query must therefore be deterministic and free of
+//! side effects, and each value must be stored identically whether it is inserted directly or as an SQL
+//! literal.
 
 use std::fs::File;
 use std::io::Write;
@@ -38,14 +40,16 @@ use crate::scratch::{Scratch, no_room};
 use crate::summary::DigestedPlan;
 use crate::txn::StatementTxn;
 
-/// Each is read by one core.
+/// The target size of a dump file. Each file is imported by one thread.
 const FILE_BYTES: u64 = 32 << 20;
-/// So much of a file is in memory.
+/// The number of bytes buffered in memory before they are appended to the dump file.
 const PIECE_BYTES: usize = 1 << 20;
-/// No value is expected to be longer, whatever its column would take.
+/// The maximum value size assumed when estimating the size of a result, regardless of the column's declared
+/// width.
 const USUAL_BYTES: u32 = 64;
 
-/// Is it an INSERT … SELECT that may read tables, and a transaction by itself? Only the plans of such are looked at to see whether they can be imports.
+/// Returns whether the statement is an INSERT … SELECT that may read tables and runs in its own transaction.
+/// Only the plans of such statements are considered for a bulk import.
 pub(super) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) -> bool {
     let Ast::Insert(insert) = statement else {
         return false;
@@ -57,14 +61,14 @@ pub(super) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) 
     reads && params.is_empty() && ctx.txn.next_is_plain(&ctx.vars)
 }
 
-/// [`run_query_or_dml`] of a statement that a client has sent.
+/// Runs a client's statement as a bulk import if possible, and otherwise with [`run_query_or_dml`].
 pub(crate) async fn run_or_copy(
     ctx: &mut SessionContext,
     statement: &Ast,
     params: &[Datum],
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    // On the heap: few statements get so far.
+    // The future is boxed because few statements take this path.
     if may_copy(ctx, statement, params)
         && let Some(outcome) = try_copy(ctx, statement, None, sink).boxed().await?
     {
@@ -73,7 +77,8 @@ pub(crate) async fn run_or_copy(
     run_query_or_dml(ctx, statement, params, sink).await
 }
 
-/// The same for a schema change. The transaction before it has been committed.
+/// Runs a schema change, as a bulk import if it is a suitable CREATE TABLE … SELECT. The caller has already
+/// committed the previous transaction.
 pub(crate) async fn change_or_copy(
     ctx: &mut SessionContext,
     ddl: &Ddl,
@@ -88,13 +93,14 @@ pub(crate) async fn change_or_copy(
         {
             return Ok(outcome);
         }
-        // The table is defined anew: those that the query reads may be others by now.
+        // Discard the warnings of the attempt. The fallback derives the table definition again, because the
+        // source tables may have changed.
         ctx.warnings = warnings;
     }
     ddl_translate::run(ctx, ddl, sink).boxed().await
 }
 
-/// Is it a CREATE TABLE … SELECT that would be tried as an import?
+/// Returns whether `ddl` is a CREATE TABLE … SELECT that would be attempted as a bulk import.
 pub(super) async fn creates_by_import(ctx: &mut SessionContext, ddl: &Ddl) -> Result<bool> {
     let warnings = ctx.warnings.clone();
     let new = as_insert(ctx, ddl).await;
@@ -115,7 +121,9 @@ async fn tables_with(ctx: &SessionContext, new: &NewTable) -> Result<StatementTa
     Ok(tables)
 }
 
-/// Runs it as its plan allows; into a `new` table, as an import or not at all. `None`: nothing was done.
+/// Plans the statement and runs it as a bulk import if the plan allows, or else normally. With a `new` table,
+/// it runs only as an import. `None` means that nothing was done and the caller must run the statement
+/// normally.
 async fn try_copy(
     ctx: &mut SessionContext,
     statement: &Ast,
@@ -149,7 +157,8 @@ async fn plan_and_copy(
     let plan = DigestedPlan::new(planned);
     let copying = Copying::of(ctx, &plan.planned).await?;
     if new.is_some() && copying.is_none() {
-        // A statement shows one plan only.
+        // Return before publishing the plan, because a statement can publish only one and the fallback has
+        // its own.
         return Ok(None);
     }
     let _shown = ctx.statement.show_plan(&plan, &[]);
@@ -161,18 +170,19 @@ async fn plan_and_copy(
     result
 }
 
-/// A statement that may be an import.
+/// An INSERT … SELECT that qualifies for a bulk import.
 pub(super) struct Copying<'p> {
     planned: &'p Planned,
     query: &'p QueryPlan,
     table: TableRef,
-    /// What loads the query's rows.
+    /// The LOAD DATA statement that imports the dumped rows.
     load: Box<LoadData>,
-    /// Where in these rows the AUTO_INCREMENT column is.
+    /// The position of the AUTO_INCREMENT column in the query's rows, if present.
     id_at: Option<usize>,
 }
 
-/// The INSERT and its query, where that is all that the statement does.
+/// Returns the insert plan and its source query, if the statement is a plain INSERT … SELECT with no feature
+/// that rules out a bulk import.
 fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
     let PlannedKind::Insert(insert) = &planned.kind else {
         return None;
@@ -196,7 +206,8 @@ fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
     is_plain.then_some((&**insert, &**query))
 }
 
-/// Are its rows made of those of tables that are not `target`, the same each time, and is nothing changed by making them?
+/// Returns whether the plan is deterministic, has no side effects, and only scans, filters, projects and
+/// joins tables other than `target`.
 fn only_reads(node: &Node, target: TableId) -> bool {
     let is_calm = !node
         .exprs()
@@ -211,8 +222,9 @@ fn only_reads(node: &Node, target: TableId) -> bool {
         }
 }
 
-/// Does a column of type `to` make the same of a value of `from` and of its literal? Not of all: JSON forgets what was a time, an ENUM
-/// its number, and a zero its sign.
+/// Returns whether a column of type `to` stores a value of type `from` and that value's SQL literal
+/// identically. This does not hold for all types: as literals, JSON loses its temporal types, an ENUM loses
+/// its ordinal, and a negative zero loses its sign.
 fn is_kept(from: &FieldType, to: &FieldType) -> bool {
     use TypeCode::{Date, DateTime, Duration, Int24, Long, LongLong, NewDecimal, Short, Timestamp, Tiny};
     match from.tp {
@@ -228,8 +240,9 @@ fn is_kept(from: &FieldType, to: &FieldType) -> bool {
     }
 }
 
-/// Is the value such as [`is_kept`] takes those of its type to be? A column's are. An expression may hand on what it was given, be it a member
-/// of an ENUM or a time with more digits than its literal would show.
+/// Returns whether `value` matches its declared type, as [`is_kept`] assumes. Column values always do. An
+/// expression may pass its input through unchanged, such as an ENUM member or a time with more fractional
+/// digits than its literal shows.
 fn is_of_type(value: &Datum, ty: &FieldType) -> bool {
     let has_no_more = |micros: u32, shown: u8| {
         let digits = u32::from(shown).min(ty.decimal.clamp(0, 6) as u32);
@@ -251,14 +264,15 @@ fn is_text(ty: &FieldType) -> bool {
 }
 
 impl<'p> Copying<'p> {
-    /// Of a statement that is a transaction by itself. `None`: it is not to be tried as an import.
+    /// Checks whether a statement that runs in its own transaction qualifies for a bulk import. Returns
+    /// `None` if it does not.
     pub(super) async fn of(ctx: &SessionContext, planned: &'p Planned) -> Result<Option<Copying<'p>>> {
         let Some((insert, query)) = plain_insert(planned) else {
             return Ok(None);
         };
         let width = |column: &ResultColumn| f64::from(column.field_type.display_len().min(USUAL_BYTES));
         let bytes = query.root.rows * query.columns.iter().map(width).sum::<f64>();
-        // The limit would cut the rows that are sent to the dump.
+        // `sql_select_limit` would truncate the rows that are written to the dump.
         if bytes < least_bytes(ctx)? as f64 || ctx.vars.sql_select_limit != u64::MAX {
             return Ok(None);
         }
@@ -293,7 +307,8 @@ impl<'p> Copying<'p> {
         }))
     }
 
-    /// `None`: nothing was done, and `eval` is used up.
+    /// Dumps the query's rows and imports them. Returns `None` if nothing was imported; `eval` cannot be
+    /// reused in that case.
     async fn run(
         self,
         ctx: &mut SessionContext,
@@ -305,10 +320,11 @@ impl<'p> Copying<'p> {
             return Ok(None);
         }
         let dumped = self.dump(ctx, eval).await;
-        // It has kept the versions that were read.
+        // The transaction was needed only to protect the versions being read from MVCC garbage collection.
         drop(work);
         ctx.statement.check()?;
-        // What is wrong is for the transaction to tell: it may meet something else first.
+        // On any error, fall back and let the ordinary transaction report it, because that path might hit a
+        // different error first.
         let Ok(dump) = dumped else {
             return Ok(None);
         };
@@ -324,7 +340,7 @@ impl<'p> Copying<'p> {
             },
         };
         let outcome = try_import(ctx, &self.load, &self.table, files).await?;
-        // Those of a table's definition.
+        // These warnings come from the definition of the new table, if there is one.
         let warnings = ctx.warnings.count();
         Ok(outcome.map(|outcome| StatementOutcome {
             last_insert_id: dump.last_id.unwrap_or(outcome.last_insert_id),
@@ -336,7 +352,7 @@ impl<'p> Copying<'p> {
         }))
     }
 
-    /// The query's rows, of the newest snapshot.
+    /// Runs the query on the latest snapshot and writes its rows to a dump.
     async fn dump(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<Dump> {
         begin_run(ctx, eval, &self.planned.variables, false, None)?;
         let column = |column: &ResultColumn| Column {
@@ -376,17 +392,19 @@ impl<'p> Copying<'p> {
     }
 }
 
-/// Rows in files, each of which is pieces that are whole dumps.
+/// A temporary SQL dump of a query's rows. Each file is a concatenation of chunks, and each chunk is a valid
+/// dump on its own.
 struct Dump {
     scratch: Scratch,
     spill_dir: Arc<SpillDir>,
     content: Content,
     file_bytes: u64,
     piece: Option<FileWriter>,
-    /// Of all files.
+    /// The total size of all files.
     bytes: u64,
     id_at: Option<usize>,
-    /// What the last row brings for the AUTO_INCREMENT column: the client is told that.
+    /// The last row's value for the AUTO_INCREMENT column, which is reported to the client as the last insert
+    /// ID.
     last_id: Option<u64>,
 }
 

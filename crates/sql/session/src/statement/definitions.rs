@@ -1,4 +1,4 @@
-//! The columns of a query's result as a table's: for CREATE TABLE … SELECT, and for views.
+//! Derives column definitions from a query's result columns, for CREATE TABLE … SELECT and for views.
 
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState};
 use ilmenite_error::{Error, Result};
@@ -7,13 +7,13 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::tables::StatementTables;
 
-/// Texts of more characters are kept as TEXT.
+/// The maximum VARCHAR length in characters. Longer string results become TEXT columns.
 const MAX_VARCHAR: i32 = 512;
-/// Integers of fewer digits fit INT.
+/// Computed integers with fewer digits than this become INT columns.
 const INT_DIGITS: i32 = 10;
 
-/// What is nothing but a table's column has what is said of that, but for its being counted; of others all is made up from
-/// the type.
+/// Returns the column definitions for a query's result. A direct reference to a table column inherits that
+/// column's attributes, except AUTO_INCREMENT. Other columns are derived from their type alone.
 pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) -> Result<Vec<ColumnInfo>> {
     let PlannedKind::Query { plan, .. } = &planned.kind else {
         return Err(Error::bug("columns of what is no query"));
@@ -64,7 +64,7 @@ pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) ->
     Ok(made.collect())
 }
 
-/// The table's column that it is.
+/// Returns the table column that the result column directly refers to, if any.
 fn source_of<'t>(column: &ResultColumn, tables: &'t StatementTables) -> Option<&'t ColumnInfo> {
     let of_table = !column.original_table.is_empty();
     let mut tables = tables.used().filter(|_| of_table);
@@ -75,7 +75,8 @@ fn source_of<'t>(column: &ResultColumn, tables: &'t StatementTables) -> Option<&
     table.found.info.column(&column.original_name)
 }
 
-/// What a column of that type is stored as. `computed`: its numbers have as many digits as the type says.
+/// Returns the column type that stores a result of type `ty`. `computed` means that the result is an
+/// expression, whose display width bounds its number of digits.
 fn stored(ty: &FieldType, computed: bool) -> FieldType {
     let mut ty = ty.clone();
     for of_table in [
@@ -107,7 +108,7 @@ fn stored(ty: &FieldType, computed: bool) -> FieldType {
             ty.flags.set(FieldFlags::BLOB, true);
         }
         TypeCode::VarString => ty.tp = TypeCode::Varchar,
-        // As many digits as there are.
+        // A scale above 30 means that the number of decimals is not fixed.
         TypeCode::Double | TypeCode::Float if ty.decimal > 30 => (ty.flen, ty.decimal) = (22, -1),
         _ => {}
     }

@@ -1,4 +1,4 @@
-//! For statements whose rows nobody reads.
+//! A result sink for statements whose rows are not needed.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_planner::ResultColumn;
 
-/// Takes rows in and forgets them.
+/// A result sink that discards all rows.
 pub(crate) struct Discard;
 
 #[async_trait::async_trait]

@@ -1,4 +1,4 @@
-//! The context a statement's expressions are evaluated in, made from the session's; one for each statement.
+//! Builds each statement's expression evaluation context from the session's state.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};
 use ilmenite_planner::UsedVariables;
 
-/// `@x` and `@@x` during one statement.
+/// The user variables (`@x`) and system variables (`@@x`) visible during one statement.
 struct StatementVariables {
     user: Arc<Mutex<HashMap<String, UserVariable>>>,
-    /// Those the statement names: none changes while it runs.
+    /// The values of the system variables that the statement references, which are fixed while it runs.
     system: HashMap<(String, bool), Datum>,
 }
 
@@ -48,7 +48,7 @@ fn system_variable(ctx: &SessionContext, name: &str, global: bool) -> Result<Dat
     Ok(variable_datum(def.kind, &ctx.variable(name, scope)?))
 }
 
-/// A system variable's value as `SELECT @@x` gives it.
+/// Converts a system variable's text to the value that `SELECT @@x` returns.
 fn variable_datum(kind: Kind, text: &str) -> Datum {
     let bytes = || Datum::Bytes(text.to_owned().into_bytes().into());
     match kind {
@@ -67,7 +67,7 @@ fn variable_datum(kind: Kind, text: &str) -> Datum {
     }
 }
 
-/// The type of a system variable in expressions; 1193 when there is none.
+/// Returns the type of a system variable in expressions, or error 1193 if the variable does not exist.
 pub(crate) fn variable_type(name: &str) -> Result<FieldType> {
     let (_, def) = find(name)?;
     let mut ty = match def.kind {
@@ -88,7 +88,7 @@ pub(crate) fn variable_type(name: &str) -> Result<FieldType> {
     Ok(ty)
 }
 
-/// What a session says about how expressions are read.
+/// Returns the session settings that affect how expressions are built.
 pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
     BuildOptions {
         copied_bytes: Default::default(),
@@ -102,8 +102,8 @@ pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
     }
 }
 
-/// What the statement's expressions know. Variables and subqueries join it when it is planned (`begin_run`). `writes`: it is
-/// to write rows.
+/// Creates a statement's evaluation context. `begin_run` adds the variables and subqueries after planning.
+/// `writes` is whether the statement modifies rows.
 pub(crate) fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> EvalContext {
     let eval = EvalContext::new(StatementFacts {
         now_micros: ctx.now().as_microsecond(),
@@ -126,7 +126,8 @@ pub(crate) fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum])
         memory: ctx.memory.clone(),
         locks: Some(ctx.engine.user_locks.clone()),
         sequences: Some(ctx.sequences.clone()),
-        // Said one by one: what `default()` makes of the others would be allocated for nothing with each statement.
+        // The fields are listed explicitly, because `..Default::default()` would allocate unused defaults for
+        // the other fields on every statement.
         ignore: AtomicBool::new(false),
         sets_last_insert_id: AtomicBool::new(false),
         warnings: Default::default(),
@@ -143,13 +144,14 @@ pub(crate) fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum])
     }
 }
 
-/// The user variables of a statement that runs. They cost a copy, and are there only when it names a variable.
+/// A running statement's copy of the user variables. The copy is made only if the statement references a
+/// variable.
 pub(super) struct RunVariables {
     user: Option<Arc<Mutex<HashMap<String, UserVariable>>>>,
 }
 
 impl RunVariables {
-    /// Another attempt begins.
+    /// Restores the user variables from the session before the statement is retried.
     pub(super) fn start_over(&self, ctx: &SessionContext) {
         if let Some(user) = &self.user {
             user.lock().clone_from(&ctx.user_vars);
@@ -157,8 +159,8 @@ impl RunVariables {
     }
 }
 
-/// The statement is planned and begins to run. What planning warned of counts no more. `ignore`: errors of values are
-/// warnings.
+/// Prepares the evaluation context for execution after planning, and discards the warnings raised during
+/// planning. `ignore` turns invalid-value errors into warnings.
 pub(super) fn begin_run(
     ctx: &SessionContext,
     eval: &EvalContext,
@@ -188,7 +190,8 @@ pub(super) fn begin_run(
     Ok(RunVariables { user: Some(user) })
 }
 
-/// Takes over what evaluating changed: warnings, user variables, LAST_INSERT_ID(n). Returns the latter.
+/// Copies the side effects of evaluation back to the session: warnings, user variables and
+/// `LAST_INSERT_ID(n)`. Returns that ID if the statement set one.
 pub(super) fn take_over(
     ctx: &mut SessionContext,
     eval: &EvalContext,

@@ -1,4 +1,4 @@
-//! The value of an expression that stands alone: in SET, DO, KILL, and the options of ADMIN.
+//! Evaluates standalone expressions, as used in SET, DO, KILL and the options of ADMIN statements.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
@@ -13,12 +13,13 @@ use super::run::run_planned;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
 
-/// Columns are unknown to it (1054); subqueries, functions and variables are not.
+/// Evaluates an expression that may contain subqueries, functions and variables. A column reference fails
+/// with error 1054.
 pub(crate) async fn evaluate(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<Datum> {
     Ok(evaluate_variable(ctx, expr, params).await?.value)
 }
 
-/// The same, as a variable keeps it.
+/// Evaluates a standalone expression into a value with its collation, as a user variable stores it.
 pub(crate) async fn evaluate_variable(
     ctx: &mut SessionContext,
     expr: &Expr,

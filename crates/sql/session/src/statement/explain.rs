@@ -1,4 +1,4 @@
-//! EXPLAIN and EXPLAIN ANALYZE, also of schema changes.
+//! EXPLAIN and EXPLAIN ANALYZE of queries and DML, and EXPLAIN of schema changes.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use ilmenite_executor::{Measured, Profile, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
 use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
 
-/// Said of what `copy` takes up.
+/// The EXPLAIN note for statements that `copy` attempts as a bulk import.
 const TRIED: &str = "tried as an import";
 
-/// EXPLAIN of a query, of DML or of a schema change.
+/// Runs EXPLAIN for a query, a DML statement, a schema change or another connection.
 pub(crate) async fn explain(
     ctx: &mut SessionContext,
     explain: &Explain,
@@ -75,7 +75,7 @@ pub(super) async fn send(
     })
 }
 
-/// What a schema change, or a load, would do.
+/// Formats the preview of a schema change or a data load as a result set.
 pub(super) fn changes_shown(
     rows: Vec<PreviewRow>,
     format: ExplainFormat,
@@ -139,16 +139,17 @@ async fn explain_inner(
         let ran = Arc::<Profile>::default();
         let mut nowhere = Discard;
         let run = run_query_or_dml(ctx, statement, params, &mut nowhere);
-        // On the heap: others do not have room for it.
+        // The future is boxed so that it does not enlarge the futures of its callers.
         let outcome = Box::pin(ran.clone().of(run)).await?;
-        // As it was planned for running: it may have been planned anew.
+        // Show the plan that actually ran, because the statement may have been planned again.
         rows = ran.take_plan();
         profile = Some((ran, outcome.affected));
     }
     shown(rows, profile, format)
 }
 
-/// A plan shows what its views are made of.
+/// Checks that the user may see the definitions and underlying tables of the statement's views, because the
+/// plan reveals them.
 fn check_views_shown(ctx: &SessionContext, tables: &StatementTables) -> Result<()> {
     for named in tables.used() {
         let has = |privilege| ctx.check(privilege, &named.database, &named.name).is_ok();
@@ -160,7 +161,8 @@ fn check_views_shown(ctx: &SessionContext, tables: &StatementTables) -> Result<(
     Ok(())
 }
 
-/// The plan that a connection of this node runs; none while it runs no query and no change of rows.
+/// Returns the plan that a connection on this node is running. The result is empty if the connection is not
+/// running a query or DML.
 fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
     let entry = ctx
         .engine
@@ -181,10 +183,10 @@ fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
 
 const BRANCHES: [char; 5] = ['│', '├', '└', '─', ' '];
 
-/// For Graphviz: an arrow from each operator to its inputs.
+/// Renders a plan in Graphviz DOT format, with an edge from each operator to its inputs.
 fn as_dot(rows: &[ExplainRow]) -> String {
     let mut text = "digraph plan {\n".to_owned();
-    // From the root down to the operator before, each with how far it is indented.
+    // The path from the root to the previous operator, as (indentation, row index) pairs.
     let mut above: Vec<(usize, usize)> = Vec::new();
     for (at, row) in rows.iter().enumerate() {
         let id = row.id.trim_start_matches(BRANCHES);
@@ -200,7 +202,8 @@ fn as_dot(rows: &[ExplainRow]) -> String {
     text + "}"
 }
 
-/// A row for each way that was weighed, under the name that its operator has in other formats.
+/// Returns a row for each candidate that the optimizer considered, labelled with the operator ID that the
+/// other formats use.
 fn as_candidates(rows: &[ExplainRow]) -> (Vec<ResultColumn>, Vec<Row>) {
     let weighed = rows.iter().flat_map(|row| {
         row.candidates.iter().map(|candidate| {
@@ -233,7 +236,7 @@ fn shown(
         ));
     }
     if format == ExplainFormat::Brief {
-        // Without the numbers that tell operators of one kind apart.
+        // Remove the numeric suffixes that distinguish operators of the same kind.
         for row in &mut rows {
             if let Some(at) = row.id.rfind('_')
                 && row.id[at + 1..].bytes().all(|b| b.is_ascii_digit())
@@ -282,15 +285,16 @@ fn shown(
     Ok((names.into_iter().map(text_column).collect(), result))
 }
 
-/// The rows an operator gave, and how: both `None` where that is the next one's below, or it was never asked. Of a statement that
-/// writes, the rows it wrote.
+/// Returns an operator's actual row count and execution info. Both are `None` if the operator never ran or
+/// was measured together with its child. For the root of a DML statement, the count is the number of affected
+/// rows.
 fn measured(
     at: usize,
     row: &ExplainRow,
     (profile, affected): &(Arc<Profile>, u64),
 ) -> (Option<String>, Option<String>) {
     let Some(node) = row.node else {
-        // The first that is no operator is the statement.
+        // If the first row is not an operator, it represents the statement itself.
         return ((at == 0).then(|| affected.to_string()), None);
     };
     let Some(Measured {
@@ -319,7 +323,7 @@ fn measured(
     )
 }
 
-/// An operator as TiDB's `tidb_json` has it.
+/// An operator in TiDB's `tidb_json` EXPLAIN format.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Operator<'r> {
@@ -338,7 +342,7 @@ struct Operator<'r> {
     sub_operators: Vec<Operator<'r>>,
 }
 
-/// The last operator is whole: it goes to the one above.
+/// Pops the innermost operator, which is complete, and attaches it to its parent or to `roots`.
 fn close<'r>(open: &mut Vec<(usize, Operator<'r>)>, roots: &mut Vec<Operator<'r>>) {
     if let Some((_, done)) = open.pop() {
         match open.last_mut() {
@@ -349,7 +353,7 @@ fn close<'r>(open: &mut Vec<(usize, Operator<'r>)>, roots: &mut Vec<Operator<'r>
 }
 
 fn as_json(rows: &[ExplainRow], profile: Option<&(Arc<Profile>, u64)>) -> Result<String> {
-    // The operators from the first one down to the last that was read, each with how far it is indented.
+    // The path from the root to the most recently read operator, each with its indentation.
     let mut open: Vec<(usize, Operator<'_>)> = Vec::new();
     let mut roots = Vec::new();
     for (at, row) in rows.iter().enumerate() {

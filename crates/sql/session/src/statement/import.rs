@@ -1,4 +1,5 @@
-//! Rows of files for IMPORT INTO: made as LOAD DATA makes them, but on whichever node, and whenever, the job's task asks for them.
+//! Converts files into rows for IMPORT INTO. The conversion is the same as for LOAD DATA, but it can run on
+//! any node and at any time that the import task requires.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::engine::Engine;
 use crate::privilege::UserPrivileges;
 use crate::variables::Scope;
 
-/// What of a session decides what text means.
+/// The session variables that affect how a file's text is converted to values.
 const VARIABLES: &[&str] = &[
     "auto_increment_increment",
     "auto_increment_offset",
@@ -36,37 +37,42 @@ const VARIABLES: &[&str] = &[
     "sql_mode",
 ];
 
-/// Where a text is to be divided, so much of it is looked at; in so many places at once.
+/// The number of bytes examined around each point at which a file is to be split. Up to `WINDOWS_AT_ONCE`
+/// points are examined concurrently.
 const WINDOW_BYTES: u64 = 256 << 10;
 const WINDOWS_AT_ONCE: usize = 16;
 
-/// Of the first file so many pieces are looked at before there is a job: a small one's end is among them.
+/// The number of chunks of the first file that are checked before a job is created. Two chunks are enough to
+/// reach the end of a small file.
 const FIRST_PIECES: usize = 2;
 
-/// Which rows of a text are to be made, and for whom.
+/// Specifies which rows of a file to convert, and where to send them.
 pub(crate) enum Wanted<'a> {
     All(&'a mut dyn TakeRows),
-    /// Where these take values of a sequence, none is kept: the import will get others. Then they are made only if it `may_use_up` these.
+    /// Converts only the first rows, as a preview. If they take values from a sequence, they are not
+    /// retained, because the import will get different values, and they are converted only if `may_use_up`
+    /// allows consuming those values.
     First {
         kept: &'a mut FirstRows,
         may_use_up: bool,
     },
 }
 
-/// How files are to be read, as a job keeps it.
+/// The settings for reading an import's files, as stored in the job.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Reading {
     load: LoadData,
     variables: Vec<(String, String)>,
     #[serde(default)]
     format: DataFormat,
-    /// What USER(), CURRENT_USER() and CURRENT_ROLE() are.
+    /// The values of USER(), CURRENT_USER() and CURRENT_ROLE().
     #[serde(default)]
     users: [String; 3],
 }
 
 impl Reading {
-    /// `load`: with its database, and without the URI, which has secrets. `time_zone`: as all nodes know it.
+    /// Captures the session's settings for an import. `load` must include its database and omit the URI,
+    /// which can contain secrets. `time_zone` must have the same meaning on all nodes.
     pub(crate) fn of(
         ctx: &SessionContext,
         load: LoadData,
@@ -93,7 +99,7 @@ impl Reading {
     }
 }
 
-/// The table that rows are made for.
+/// Returns the import's target table, which may be a table that the import has yet to create.
 async fn target_of(ctx: &SessionContext, import: &ImportInto, load: &LoadData) -> Result<StatementTables> {
     let Some(created) = import.creates.as_deref() else {
         return tables_of(ctx, load, false).await;
@@ -103,8 +109,8 @@ async fn target_of(ctx: &SessionContext, import: &ImportInto, load: &LoadData) -
     Ok(tables)
 }
 
-/// Looks at the statement: what is wrong with it needs no job to be found.
-/// Divides the files into parts of about `part_bytes`, where they can be.
+/// Validates an import before a job is created for it, and splits its files into parts of about `part_bytes`
+/// where the format allows.
 pub(crate) async fn prepare_import(
     ctx: &SessionContext,
     import: &mut ImportInto,
@@ -115,7 +121,8 @@ pub(crate) async fn prepare_import(
     let (tables, eval) = (target_of(ctx, import, load).await?, eval_context(ctx, true, &[]));
     let (plan, _) = plan(ctx, load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let format = Format::for_plan(load, &plan)?;
-    // Lines that are left out might reach into the second part.
+    // Files are not split if several lines are ignored, because those lines might extend into the second
+    // part.
     let part_bytes = part_bytes.filter(|_| reading.format != DataFormat::Sql && load.ignore_lines <= 1);
     let part_bytes = part_bytes.unwrap_or(u64::MAX);
     let divided = import.files.iter_mut();
@@ -123,7 +130,7 @@ pub(crate) async fn prepare_import(
         let (bytes, parts) = (file.bytes, file.bytes.div_ceil(part_bytes));
         let places = (1..parts).map(|part| bytes / parts * part);
         if reading.format == DataFormat::Parquet {
-            // Each has the row groups that begin in it.
+            // Each part reads the row groups that start within its byte range.
             file.divisions = places.collect();
             continue;
         }
@@ -145,7 +152,8 @@ pub(crate) async fn prepare_import(
     Ok(())
 }
 
-/// Of an import that is prepared; an error where something is wrong with them. `may_use_up`: values of sequences.
+/// Converts and returns the first rows of a prepared import, and fails if they are invalid. `may_use_up`
+/// allows consuming sequence values.
 pub(crate) async fn first_rows(
     ctx: &SessionContext,
     import: &ImportInto,
@@ -163,7 +171,8 @@ pub(crate) async fn first_rows(
     Ok(first)
 }
 
-/// A session of no client. Locks that its expressions have taken go with it, also when its work is dropped.
+/// An internal session for converting rows. Named locks taken by its expressions are released when it is
+/// dropped, even if the conversion is cancelled.
 struct Own(SessionContext);
 
 impl Drop for Own {
@@ -172,7 +181,7 @@ impl Drop for Own {
     }
 }
 
-/// Makes rows of the text, in a session of their own.
+/// Converts a part of a file into rows, in a separate internal session.
 pub(crate) async fn make_rows(
     engine: &Arc<Engine>,
     import: &ImportInto,
@@ -187,7 +196,8 @@ pub(crate) async fn make_rows(
     for (name, value) in &reading.variables {
         ctx.vars.set_by_name(name, value);
     }
-    // All else was looked at when the job was submitted; rights on sequences only are when a value is taken.
+    // Other privileges were checked when the job was submitted, but sequence privileges are checked only when
+    // a value is taken.
     let (user, host) = reading.users[1].rsplit_once('@').unwrap_or_default();
     let rights = UserPrivileges::of_definer(engine, user, host).unwrap_or_else(UserPrivileges::none);
     ctx.sequences.act_as(Arc::new(rights));
@@ -211,7 +221,8 @@ pub(crate) async fn make_rows(
     Ok(remarks)
 }
 
-/// The session and the statement become what the file says of itself.
+/// Adapts the session and the statement to the file: the columns, time zone and zero handling that a dump's
+/// header declares, and whether this part starts the file.
 fn heed(ctx: &mut SessionContext, load: &mut LoadData, records: &Records) -> Result<()> {
     if records.text.part().start > 0 {
         load.ignore_lines = 0;
@@ -231,7 +242,7 @@ fn heed(ctx: &mut SessionContext, load: &mut LoadData, records: &Records) -> Res
         ilmenite_types::time_zone(zone).ok_or_else(unknown)?;
         ctx.vars.set_by_name("time_zone", zone);
     }
-    // What a table had is to be what this one has, be it 0 or the date of zeros.
+    // A dump must be restored exactly, including zero AUTO_INCREMENT values and zero dates.
     if heading.keeps_zero {
         let mode = ctx.variable("sql_mode", Scope::Session)?.to_string();
         let kept = mode
@@ -260,7 +271,8 @@ async fn make(
     let (plan, _) = plan(ctx, &load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
-    // Where a file gives some numbers and not others, these depend on how it is read.
+    // If a file supplies some AUTO_INCREMENT values and omits others, the generated values depend on how the
+    // file is read.
     let numbers = gives_numbers(&load, &plan.table.info);
     let (is_numbered, gives_numbers) = (numbers.is_some(), numbers == Some(true));
     if stored.may_wait()
@@ -275,7 +287,7 @@ async fn make(
         return Ok(Remarks::default());
     }
     stored.is_trial = matches!(wanted, Wanted::First { .. });
-    // A table that is yet to be made has no counter.
+    // A table that has not been created yet has no AUTO_INCREMENT counter.
     if (import.found.in_place || stored.is_trial) && is_numbered && import.creates.is_none() {
         stored.next_auto_id = Some(ctx.engine.catalog.next_auto_id(plan.table.info.id).await?);
     }

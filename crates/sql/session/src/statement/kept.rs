@@ -1,4 +1,4 @@
-//! Rows taken in, for statements the server makes itself.
+//! A result sink that collects rows in memory, for queries whose result the server uses itself.
 
 use std::sync::Arc;
 

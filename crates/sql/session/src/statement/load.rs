@@ -1,10 +1,9 @@
-//! LOAD DATA in the session's transaction.
+//! LOAD DATA, which normally runs in the session's transaction.
 //!
-//! That of a large file into an empty table is tried as an import, which is several times as fast.
-//!
-//! Where a file has nothing wrong with it, both make the same table. As soon as there is anything to remark, be it a warning or two rows
-//! with one key, the import is given up, leaves nothing, and the statement does what it always does: so IGNORE, REPLACE, warnings and
-//! errors are its own.
+//! Loading a large file into an empty table is first attempted as a bulk import, which is several times
+//! faster. For a clean file, both methods produce the same table. At the first irregularity, such as a
+//! warning or a duplicate key, the import is abandoned without leaving any data, and the statement runs as a
+//! transaction. IGNORE, REPLACE, warnings and errors therefore always follow the transactional path.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -36,7 +35,7 @@ use crate::txn::Access;
 use crate::txn::StatementTxn;
 use crate::variables::Scope;
 
-/// What a file of the client is called here.
+/// The name under which the client's file is stored in the temporary directory.
 const RECEIVED: &str = "received";
 
 /// Runs LOAD DATA.
@@ -60,7 +59,8 @@ async fn run(
     let (mut received, mut input) = (None, (!statement.local).then(|| PathBuf::from(&statement.file)));
     if let Some(table) = table_to_import_into(ctx, statement).await? {
         if statement.local {
-            // How large it is shows at its end.
+            // Receive the whole file first, because its size is unknown until the client has finished
+            // sending.
             let scratch = received.insert(receive(ctx, &statement.file, RECEIVED, sink).await?);
             input = Some(scratch.path().join(RECEIVED));
         }
@@ -75,7 +75,8 @@ async fn run(
     ctx.check_writable()?;
     let mut work = ctx.txn.statement(&ctx.vars, Access::Write).await?;
     if work.is_own() {
-        // The file comes once: the rows are locked as they are written, so that nothing has to start over.
+        // The client sends the file only once, so the statement cannot be retried. Use a pessimistic
+        // transaction, which locks rows as it writes them.
         work.begin_again(&ctx.txn).await?;
     }
     let eval = eval_context(ctx, true, &[]);
@@ -118,7 +119,7 @@ async fn run(
     })
 }
 
-/// May the user have the file read?
+/// Checks that the user may load from this source: a file on the server, or a LOCAL file.
 fn check_source(ctx: &SessionContext, statement: &LoadData) -> Result<()> {
     match statement.local {
         false => check_file(ctx, Path::new(&statement.file)),
@@ -127,7 +128,8 @@ fn check_source(ctx: &SessionContext, statement: &LoadData) -> Result<()> {
     }
 }
 
-/// `None`: the statement cannot be an import. What is wrong with it is told before its file is asked for.
+/// Returns the target table if the statement qualifies for a bulk import, and otherwise `None`. Errors in the
+/// statement are reported before the client is asked for the file.
 async fn table_to_import_into(
     ctx: &mut SessionContext,
     statement: &LoadData,
@@ -142,7 +144,8 @@ async fn table_to_import_into(
         .then_some(table))
 }
 
-/// An error where something is wrong with the statement, or the user's rights. `writes`: to write to it.
+/// Plans the statement to validate it and the user's privileges, and returns the target table. `writes` pins
+/// the table for writing.
 async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool) -> Result<Arc<TableInfo>> {
     let (tables, eval) = (
         tables_of(ctx, statement, writes).await?,
@@ -159,7 +162,7 @@ async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool)
     Ok(plan.table.info.clone())
 }
 
-/// `writes`: to write to the table.
+/// Resolves and pins the target table. `writes` pins it for writing.
 pub(super) async fn tables_of(
     ctx: &SessionContext,
     statement: &LoadData,
@@ -191,7 +194,8 @@ pub(super) fn plan(
     Ok((plan, variables))
 }
 
-/// Commits what was loaded where the transaction is the statement's own; a deadlock's victim loses all of its transaction.
+/// Finishes a load, and commits it if the statement runs in its own transaction. On a deadlock, the whole
+/// transaction is rolled back.
 async fn end(ctx: &mut SessionContext, mut work: StatementTxn, result: Result<Loaded>) -> Result<Loaded> {
     let error: Error = match result {
         Ok(loaded) => return work.commit(&ctx.txn).await.map(|()| loaded),
@@ -205,29 +209,32 @@ async fn end(ctx: &mut SessionContext, mut work: StatementTxn, result: Result<Lo
     Err(ctx.txn.confirmed(error).await)
 }
 
-/// The import has the table for itself for a moment. For transactions that use it, which LOAD DATA would not have to wait for, it waits
-/// no longer than this.
+/// The maximum time that the import waits for transactions that use the table. The import needs brief
+/// exclusive access, but an ordinary LOAD DATA would not wait for those transactions, so the limit is short.
 const LOCK_WAIT_SECONDS: u64 = 1;
 
-/// 0: no file is large enough.
+/// Returns the minimum input size for a bulk import (`ilmenite_load_import_min_bytes`). 0 disables bulk
+/// imports.
 pub(super) fn least_bytes(ctx: &SessionContext) -> Result<u64> {
     let text = ctx.variable("ilmenite_load_import_min_bytes", Scope::Session)?;
     text.parse()
         .map_err(|_| Error::bug(format!("'{text}' is no number of bytes")))
 }
 
-/// Is it yet to be created? Until then it has no id.
+/// Returns whether the table has not been created yet, in which case it has no ID.
 pub(super) fn is_new(table: &TableInfo) -> bool {
     table.id == 0
 }
 
-/// `None`: the statement could be one, if its file is large.
+/// Returns the reason why the statement cannot run as a bulk import, or `None` if it can when its input is
+/// large enough.
 pub(super) async fn why_no_import(
     ctx: &SessionContext,
     load: &LoadData,
     table: &TableInfo,
 ) -> Result<Option<&'static str>> {
-    // Variables and sequences are the session's, and so may be what a default asks for.
+    // An import runs outside the session, so it cannot use the session's variables and sequences, which a
+    // default expression might also reference.
     let is_now = |default: &str| default.to_uppercase().starts_with("CURRENT_TIMESTAMP");
     let is_own =
         |column: &ColumnInfo| column.default_is_expr && !column.default.as_deref().is_some_and(is_now);
@@ -239,7 +246,8 @@ pub(super) async fn why_no_import(
             .all(|field| matches!(field, LoadTarget::Column(_)))
         && ctx.vars.insert_id.is_none()
         && !table.columns.iter().any(is_own);
-    // Another table takes its place: parents would be locked, and what could be undone lost.
+    // The import replaces the table with a new one. That would lock foreign key parent tables, and would lose
+    // the dropped indexes that are retained for undo.
     let is_replaceable = (is_new(table) || ctx.engine.catalog.view().table_by_id(table.id).is_some())
         && !table.ends_with_transaction
         && table.kept_indexes.is_empty()
@@ -278,7 +286,7 @@ pub(super) async fn why_no_import(
             return Ok(Some("the table has rows"));
         }
     }
-    // Numbers that this node has in hand would be passed over.
+    // An import would skip the AUTO_INCREMENT values that this node has already cached.
     let is_unused = gives_numbers(load, table).is_none()
         || ctx.engine.catalog.next_auto_id(table.id).await? <= (table.auto_inc_id as u64).max(1);
     if !is_unused {
@@ -288,27 +296,32 @@ pub(super) async fn why_no_import(
     Ok(is_locked.then_some("the table's statistics are locked"))
 }
 
-/// Does the file have a field for the AUTO_INCREMENT column? `None`: there is no such column.
+/// Returns whether the file has a field for the AUTO_INCREMENT column, or `None` if the table has no such
+/// column.
 pub(super) fn gives_numbers(load: &LoadData, table: &TableInfo) -> Option<bool> {
     let mut columns = table.columns.iter();
     let automatic = columns.find(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
     automatic.map(|column| load.names(&column.name.original))
 }
 
-/// Do rows get numbers as they come? Then they are to be read one after the other.
+/// Returns whether rows are assigned row IDs or AUTO_INCREMENT values in input order, which requires reading
+/// the input sequentially.
 pub(super) fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
     !table.has_clustered_key() || gives_numbers(load, table) == Some(false)
 }
 
-/// Has nobody else work for the slots? The statement is not to wait behind builds, with its table locked.
+/// Returns whether no other job or task is active. The statement should not queue behind index builds while
+/// its table is locked.
 pub(super) async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
     let tasks = ctx.engine.node.tasks.list().await.map_err(DdlError::from)?;
     Ok(ctx.engine.ddl.running().await? == 0 && tasks.iter().all(|task| task.state.is_final()))
 }
 
-/// The URI of a file that is large, and that an import would read as it stands there.
+/// Returns the file's URI if the file has at least `least_bytes` and an import would read it exactly as LOAD
+/// DATA does.
 fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
-    // What is no file may not be opened twice.
+    // Check the file type before opening, because a non-regular file such as a pipe may be readable only
+    // once.
     std::fs::metadata(path)
         .ok()
         .filter(|found| found.is_file() && found.len() >= least_bytes)?;
@@ -321,11 +334,11 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
     (head != BYTE_ORDER_MARK && !uri.contains(['*', '['])).then_some(uri)
 }
 
-/// What an import reads in the place of a statement.
+/// The input files of a bulk import that replaces a statement.
 pub(super) struct Files {
     pub uri: String,
     pub format: DataFormat,
-    /// What people are told that they are.
+    /// The description of the source that is shown to users.
     pub source: String,
 }
 
@@ -339,7 +352,7 @@ impl Files {
     }
 }
 
-/// The import that stands for the statement.
+/// Builds the import statement, job and job settings that are equivalent to the LOAD DATA statement.
 async fn as_import(
     ctx: &SessionContext,
     statement: &LoadData,
@@ -361,10 +374,11 @@ async fn as_import(
     let of_changes = job_settings(ctx)?;
     let settings = JobSettings {
         lock_wait_seconds: Some(LOCK_WAIT_SECONDS),
-        // What is set for schema changes is not meant for this statement.
+        // The session's throttling and scheduling settings for schema changes do not apply to this statement.
         max_write_speed_bytes: 0,
         postpones: false,
-        // But a table that comes to be is told of, whichever way.
+        // Creating a table is still a schema change, so it is reported to the webhook even when an import
+        // creates the table.
         announces: of_changes.announces && is_new(table),
         window: String::new(),
         manual_recovery: false,
@@ -381,7 +395,8 @@ async fn as_import(
     }
 }
 
-/// Of a statement that could be an import, and whose file is at `path` on this machine. `None`: nothing was done.
+/// Runs a qualifying LOAD DATA as a bulk import of the local file at `path`. Returns `None` if nothing was
+/// imported and the caller must use a transaction.
 async fn load_by_import(
     ctx: &mut SessionContext,
     statement: &LoadData,
@@ -394,7 +409,8 @@ async fn load_by_import(
     try_import(ctx, statement, table, Files::of(statement, uri)).await
 }
 
-/// `None`: nothing was done.
+/// Submits the import job and waits for it. Returns `None` if nothing was imported and the caller must use a
+/// transaction.
 pub(super) async fn try_import(
     ctx: &mut SessionContext,
     statement: &LoadData,
@@ -404,7 +420,7 @@ pub(super) async fn try_import(
     if !slots_are_free(ctx).await? {
         return Ok(None);
     }
-    // The job would wait for this session.
+    // Unpin the session's tables, because the job would otherwise wait for this session.
     ctx.txn.statement_done();
     let queued = async {
         let (import, job, settings) = as_import(ctx, statement, table, files).await?;
@@ -412,7 +428,7 @@ pub(super) async fn try_import(
     };
     let id = match queued.await {
         Ok(id) => id,
-        // Of other errors it is not known that they have left no job.
+        // Fall back only on user errors. After any other error, the job may have been created.
         Err(error) if error.class() == ErrorClass::User => {
             return ctx.statement.check().map(|()| None);
         }
@@ -441,7 +457,7 @@ pub(super) async fn try_import(
     }))
 }
 
-/// EXPLAIN of LOAD DATA or of IMPORT INTO.
+/// Runs EXPLAIN for LOAD DATA or IMPORT INTO.
 pub(crate) async fn explain_load(
     ctx: &mut SessionContext,
     explain: &Explain,
@@ -457,7 +473,8 @@ pub(crate) async fn explain_load(
     send(columns, rows, sink).await
 }
 
-/// The file is looked into only where the table is empty: who may load need not be allowed to read it.
+/// Explains whether LOAD DATA would run as an import or as a transaction. The file's content is examined only
+/// if the table is empty, because the privilege to load into a table does not imply the privilege to read it.
 async fn way_of(ctx: &SessionContext, statement: &LoadData) -> Result<Vec<PreviewRow>> {
     check_source(ctx, statement)?;
     let table = planned_table(ctx, statement, false).await?;
@@ -507,7 +524,7 @@ async fn way_of(ctx: &SessionContext, statement: &LoadData) -> Result<Vec<Previe
     }
 }
 
-/// An error where the import would be given up for its first rows.
+/// Previews the bulk import. Fails if the file's first rows would cause the import to be abandoned.
 async fn as_imported(
     ctx: &SessionContext,
     statement: &LoadData,

@@ -1,4 +1,4 @@
-//! Waiting for a table that somebody keeps for himself.
+//! Waits for a table that another session or job has locked.
 
 use ilmenite_catalog::SchemaVersion;
 use ilmenite_error::{Error, Result};
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::context::SessionContext;
 
-/// One wait, over as many schema versions as it takes.
+/// A wait for a table lock, with a single deadline across any number of schema changes.
 pub(super) struct TableLockWait {
     changed: watch::Receiver<SchemaVersion>,
     until: Instant,
@@ -17,12 +17,13 @@ impl TableLockWait {
     pub(super) fn begin(ctx: &SessionContext) -> Self {
         let mut limit = ctx.vars.table_lock_wait_timeout;
         if ctx.txn.uses_tables() {
-            // Others may wait for this transaction, and among them who holds the table: so it waits no longer than for
-            // the lock of a row.
+            // The lock holder may itself be waiting for this transaction, so limit the wait to the row lock
+            // timeout.
             limit = limit.min(ctx.vars.lock_wait_timeout);
         }
         let mut changed = ctx.engine.catalog.changed();
-        // The lock may have gone before this: look once more at once.
+        // The lock may have been released before this subscription, so make the first wait return
+        // immediately.
         changed.mark_changed();
         TableLockWait {
             changed,
@@ -30,7 +31,8 @@ impl TableLockWait {
         }
     }
 
-    /// Until the schemas have changed. Errors: 1205 when that takes too long; what has stopped the statement.
+    /// Waits for the next schema change. Fails with error 1205 on timeout, or with the stop reason if the
+    /// statement is interrupted.
     pub(super) async fn until_changed(&mut self, ctx: &SessionContext) -> Result<()> {
         tokio::select! {
             biased;

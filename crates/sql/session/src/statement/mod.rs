@@ -1,9 +1,16 @@
-//! Queries and DML: planned, run in the session's transaction, and what they leave behind taken over.
+//! Plans queries and DML, runs them in the session's transaction, and applies their side effects to the
+//! session.
 //!
-//! `tables` finds and pins what a statement names, and waits for it (`lock_wait`); `eval_context` is what its expressions
-//! know; `run` tries it until no other transaction is faster; `prepared` keeps plans; `load`, `explain`, `recommend` and `evaluate` are
-//! the statements around it; `import` makes rows for IMPORT INTO, of `records`; `copy` makes an import of INSERT … SELECT and of CREATE TABLE … SELECT. `trial` plans by tables that are not there. `views` is what views are made of, `definitions` what
-//! columns a table made of a query has.
+//! - `tables` resolves and pins the tables that a statement uses, and `lock_wait` waits for locks on them.
+//! - `eval_context` builds the context for evaluating expressions.
+//! - `run` executes a plan and retries it on write conflicts.
+//! - `prepared` caches plans.
+//! - `load`, `explain`, `recommend` and `evaluate` implement LOAD DATA, EXPLAIN, RECOMMEND INDEX and
+//!   standalone expressions.
+//! - `import` converts the `records` of files into rows for IMPORT INTO.
+//! - `copy` runs INSERT … SELECT and CREATE TABLE … SELECT as bulk imports.
+//! - `trial` plans against hypothetical table definitions.
+//! - `views` resolves view definitions, and `definitions` derives a table's columns from a query.
 
 mod binding;
 mod copy;
@@ -53,7 +60,8 @@ pub(crate) use recommend::recommend;
 pub(crate) use trial::changed_plans;
 pub(crate) use views::{TEXT_MODES, ViewSource, view_columns};
 
-/// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE. Rows go to `sink`; the final OK is the caller's.
+/// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE and writes any rows to `sink`. The caller sends the final
+/// OK packet.
 pub(crate) async fn run_query_or_dml(
     ctx: &mut SessionContext,
     statement: &Statement,
@@ -73,7 +81,8 @@ async fn run_fresh(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.txn.set_statement(ctx.statement.text.clone());
-    // The tables first: who had to wait for one reads it as it is after that.
+    // Resolve the tables before taking the snapshot, so that a statement that had to wait for a table sees
+    // the changes made during the wait.
     let tables = StatementTables::of(ctx, statement).await?;
     if is_dml(statement) {
         ctx.check_writable()?;
@@ -91,7 +100,7 @@ async fn run_fresh(
     result
 }
 
-/// SELECT … INTO @a, @b: the one row's values become the variables'.
+/// Runs `SELECT … INTO @a, @b`, which assigns the values of the single result row to user variables.
 pub(crate) async fn run_query_into(
     ctx: &mut SessionContext,
     statement: &Statement,

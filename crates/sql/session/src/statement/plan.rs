@@ -1,4 +1,4 @@
-//! A statement's plan, as the session asks for it.
+//! Invokes the planner for a session's statement and applies plan bindings.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -15,8 +15,9 @@ use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
 use crate::txn::Access;
 
-/// What the statement needs of its transaction. FOR UPDATE locks nothing for longer than its statement when that is a
-/// transaction by itself: it is a plain read then, but for one that is told what to do about the locks of others.
+/// Returns the kind of access that the statement needs from its transaction. In autocommit mode, FOR UPDATE
+/// locks would not outlive the statement, so such a query is a plain read unless it has NOWAIT or SKIP
+/// LOCKED.
 pub(super) fn access(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Access {
     let Statement::Query(query) = statement else {
         return Access::Write;
@@ -35,7 +36,8 @@ pub(super) fn is_dml(statement: &Statement) -> bool {
     !matches!(statement, Statement::Query(_))
 }
 
-/// Plans a statement for reading at `read_ts`. Planning looks whether the statement was ended, but takes no turns.
+/// Plans a statement that will read at `read_ts`. The planner checks for interruption but never yields, so a
+/// long statement is planned off the async runtime.
 pub(super) async fn plan(
     ctx: &SessionContext,
     statement: &Statement,
@@ -64,7 +66,8 @@ pub(super) async fn plan(
             let mut hinted = statement.clone();
             hints.exchange(&mut hinted);
             match plan_of(&hinted) {
-                // An index that is gone must not stop an application that never named it.
+                // If the binding names a dropped index, warn and plan without the binding, because the
+                // application never referred to that index.
                 Err(error) if error.code == code::key_does_not_exist => eval.warn(error),
                 planned => return planned,
             }

@@ -1,4 +1,5 @@
-//! Prepared statements: the plan is kept, and used again as long as the tables are those it was made for.
+//! The plan cache for prepared statements. A plan is reused as long as its tables, parameter types and
+//! session settings are unchanged.
 
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
@@ -21,22 +22,23 @@ use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{PlanMode, Planned, PlannedKind, ResultColumn, Switches};
 
-/// The plan of a statement that runs again and again, with what it depends on.
+/// The cached plan of a prepared statement, together with everything that its validity depends on.
 pub(crate) struct PreparedPlan {
     planned: Arc<DigestedPlan>,
-    /// Those it was made for.
+    /// The table versions for which the plan was built.
     tables: StatementTables,
     params: Vec<ParamType>,
     settings: Settings,
     made: Instant,
-    /// Snapshots before it may not use the plan's indexes.
+    /// The earliest snapshot timestamp at which the plan's tables and indexes are readable.
     readable_since: u64,
-    /// It has `?`, and may read so much that some of their values deserve a plan of their own.
+    /// Whether the statement has parameters and may read enough data for some parameter values to deserve a
+    /// custom plan.
     may_read_much: bool,
 }
 
-/// What of a parameter's value a plan depends on: values of other types compare and convert differently. How long a value
-/// is changes nothing.
+/// The properties of a parameter value that a plan depends on. Different types compare and convert
+/// differently, but the length of a value does not matter.
 #[derive(Clone, Copy, PartialEq)]
 struct ParamType {
     kind: Discriminant<Datum>,
@@ -62,7 +64,7 @@ impl ParamType {
     }
 }
 
-/// What of the session a plan depends on.
+/// The session settings that a cached plan depends on.
 struct Settings {
     database: Option<String>,
     sql_mode: u64,
@@ -73,7 +75,8 @@ struct Settings {
     collation: Collation,
     utf8mb4_collation: Collation,
     param_collations: Vec<(usize, Collation)>,
-    /// Views are read with the rights of others.
+    /// The accounts generation. Any account change invalidates the plan, because views are read with their
+    /// definers' privileges.
     accounts: u64,
     user: Arc<crate::privilege::UserPrivileges>,
 }
@@ -110,11 +113,12 @@ impl Settings {
     }
 }
 
-/// Tables grow, and a plan that was good for few rows is not for many.
+/// The maximum age of a cached plan. Plans expire because a plan that suits a small table may be poor after
+/// the table grows.
 const PLAN_AGE: Duration = Duration::from_secs(30);
 
-/// The columns of a statement's result, for COM_STMT_PREPARE. The statement is checked as far as that can be done without
-/// values for its `?`.
+/// Returns a statement's result columns for `COM_STMT_PREPARE`. The statement is validated as far as possible
+/// without parameter values.
 pub(crate) async fn describe(ctx: &mut SessionContext, statement: &Statement) -> Result<Arc<[ResultColumn]>> {
     let result = describe_inner(ctx, statement).await;
     ctx.txn.statement_done();
@@ -124,7 +128,7 @@ pub(crate) async fn describe(ctx: &mut SessionContext, statement: &Statement) ->
     })
 }
 
-/// A query that is to be a view's: its plan, and the tables it reads.
+/// Plans the query of a new view, and returns the plan and the tables that it reads.
 pub(crate) async fn describe_for_view(
     ctx: &mut SessionContext,
     statement: &Statement,
@@ -148,7 +152,8 @@ async fn describe_inner(
     Ok((planned, tables))
 }
 
-/// `run_query_or_dml` of a prepared statement: `kept` is used while it holds, and replaced when it does not.
+/// Runs a prepared query or DML statement, as `run_query_or_dml` does. The cached plan in `kept` is used
+/// while it is valid and replaced otherwise.
 pub(crate) async fn run_prepared(
     ctx: &mut SessionContext,
     statement: &Statement,
@@ -157,7 +162,7 @@ pub(crate) async fn run_prepared(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     let result = {
-        // Pinned before it is waited for: its state would be copied.
+        // Pin the future in place before awaiting it, to avoid copying its large state.
         let run = std::pin::pin!(run_inner(ctx, statement, kept, params, sink));
         run.await
     };
@@ -174,7 +179,8 @@ async fn run_inner(
 ) -> Result<StatementOutcome> {
     ctx.txn.set_statement(ctx.statement.text.clone());
     let eval = eval_context(ctx, is_dml(statement), params);
-    // The tables first: who had to wait for one reads it as it is after that.
+    // Resolve the tables before taking the snapshot, so that a statement that had to wait for a table sees
+    // the changes made during the wait.
     let tables = match kept {
         Some(cached) if cached.holds(ctx, &eval)? => None,
         _ => Some(StatementTables::of(ctx, statement).await?),
@@ -196,7 +202,8 @@ async fn run_inner(
 }
 
 impl PreparedPlan {
-    /// Is it good for these parameters, in this session, for tables as they are now? They are pinned then.
+    /// Returns whether the plan is valid for these parameters, the session's settings and the current table
+    /// definitions. If it is, its tables are pinned.
     fn holds(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<bool> {
         let params = eval.params().iter().map(ParamType::of);
         Ok(self.params.iter().copied().eq(params)
@@ -205,7 +212,8 @@ impl PreparedPlan {
             && same_tables(ctx, &self.tables)?)
     }
 
-    /// This plan; or, where it would read much, one for the values of `eval`.
+    /// Returns the cached generic plan, or a custom plan for the parameter values in `eval` if the generic
+    /// plan would read a lot of data.
     async fn for_run(
         &self,
         ctx: &SessionContext,
@@ -216,13 +224,14 @@ impl PreparedPlan {
         if !self.may_read_much || !self.planned.planned.is_worth_planning_again(Some(eval)) {
             return Ok(self.planned.clone());
         }
-        // Boxed: the state of every short statement would have room for it.
+        // The planning future is boxed so that it does not enlarge the future of every short statement.
         let planning = plan(ctx, statement, &self.tables, eval, read_ts, PlanMode::default());
         Ok(DigestedPlan::new(Box::pin(planning).await?))
     }
 }
 
-/// The kept plan, when it holds (`tables` is `None`) and may be read by at that time, or else a new one that is kept.
+/// Returns the cached plan if it is valid (`tables` is `None`) and usable at `read_ts`. Otherwise builds and
+/// caches a new plan.
 async fn plan_again(
     ctx: &SessionContext,
     statement: &Statement,
@@ -240,7 +249,8 @@ async fn plan_again(
                 None => StatementTables::of(ctx, statement).await?,
             };
             let made = plan_to_keep(ctx, statement, tables, eval, read_ts).await?;
-            // Types of user variables may change with every use.
+            // A plan that references variables is not cached, because a user variable's type can change
+            // between executions.
             if made.planned.planned.variables.any() {
                 *kept = None;
                 return made.for_run(ctx, statement, eval, read_ts).await;
@@ -281,7 +291,8 @@ async fn plan_to_keep(
     })
 }
 
-/// Are all tables, by name and as this transaction goes by them, those the plan was made for?
+/// Returns whether each table name still resolves, for this transaction, to the table version for which the
+/// plan was built.
 fn same_tables(ctx: &SessionContext, tables: &StatementTables) -> Result<bool> {
     if tables.used().next().is_none() {
         return Ok(true);

@@ -1,7 +1,8 @@
-//! RECOMMEND INDEX RUN FOR '…': indexes by which a statement would read far fewer rows. Nothing is built, and nothing is run.
+//! The index advisor: `RECOMMEND INDEX RUN FOR '…'` suggests indexes with which a statement would read far
+//! fewer rows. It neither builds an index nor runs the statement.
 //!
-//! The planner itself judges: the statement is planned as if a table had an index, over one column after another of those that it
-//! reads, and the best one is extended for as long as that helps.
+//! The advisor plans the statement with a hypothetical index on each column that it reads. It then greedily
+//! extends the best index with more columns for as long as the estimate improves.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,11 +23,12 @@ use crate::rowset::{RowSet, text_column, uint_column};
 
 const TEXT_BYTES_MAX: usize = 16 << 10;
 const COLUMNS_MAX: usize = 3;
-/// Each column has to leave no more than this share of the rows that were read without it,
+/// A column is added to the index only if it reduces the estimated rows read to less than this fraction.
 const SHARE_LEFT: f64 = 0.5;
-/// and so many have to be read for any to be worth its upkeep.
+/// The minimum number of rows that a statement must read for an index to be worth maintaining.
 const ROWS_LEAST: f64 = 100.0;
-/// No index that is there has it, and so none's statistics are taken for its own.
+/// The ID of the hypothetical index. No real index has this ID, so no real index's statistics are applied to
+/// it.
 const HYPOTHETICAL: IndexId = 1 << 30;
 
 pub(crate) async fn recommend(
@@ -59,7 +61,7 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
         return Err(Error::wrong_arguments("RECOMMEND INDEX"));
     };
     let mut trial = Trial::new(ctx, statement, parsed.params > 0).await?;
-    // What a view reads may be none of the user's business.
+    // Skip tables that the user may not read, such as the underlying tables of a view.
     let is_shown = |database: &str, table: &str| ctx.check(Privilege::Select, database, table).is_ok();
     let named = trial
         .tables
@@ -101,7 +103,8 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
 }
 
 impl Trial<'_> {
-    /// Its columns, none where no index helps, and the rows that the statement would read.
+    /// Returns the columns of the best hypothetical index on `table`, and the estimated rows read with that
+    /// index. The list is empty if no index helps.
     async fn best_index(&mut self, table: &TableRef, present: &Planned) -> Result<(Vec<usize>, f64)> {
         let mut candidates = BTreeSet::new();
         present.outline(&mut |step| {
@@ -130,7 +133,7 @@ impl Trial<'_> {
     }
 }
 
-/// `None`: there can be no such index.
+/// Returns a copy of `table` with a hypothetical index on `columns`, or `None` if such an index is invalid.
 fn with_index(table: &TableInfo, columns: &[usize]) -> Option<TableRef> {
     let part = |at: &usize| {
         Some(IndexPart {

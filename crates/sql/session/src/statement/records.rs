@@ -1,4 +1,5 @@
-//! What a part of a file has, piece by piece, whatever its format: text that is yet to be split, or fields.
+//! Reads a part of an import file in chunks, in any supported format. A chunk is either unparsed text or rows
+//! of decoded fields.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use tokio::sync::mpsc;
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// An empty one is the last.
+/// A chunk of an import file. An empty chunk marks the end.
 pub(super) enum Piece {
     Text(Bytes),
     Fields(Vec<Row>),
@@ -41,7 +42,7 @@ pub(super) struct Records {
 
 enum Reader {
     Csv {
-        /// Nothing of the file has been read.
+        /// Whether the reader is still at the start of the file.
         at_start: bool,
     },
     Dump(Box<DumpReader>),
@@ -60,12 +61,13 @@ struct Batch {
 
 type Fetch = Box<dyn Fn(Range<u64>) -> BoxFuture<'static, ilmenite_ddl::Result<Bytes>> + Send + Sync>;
 
-/// A file for a thread that may block.
+/// A blocking random-access reader over an asynchronously fetched file, for use on the Parquet thread.
 struct Fetched {
     bytes: u64,
     fetch: Fetch,
     runtime: Handle,
-    /// Why a read has failed, with its class: it may pass.
+    /// The original error of a failed read. It is retained for its error class, because the failure may be
+    /// transient.
     failure: Mutex<Option<DdlError>>,
 }
 
@@ -83,7 +85,7 @@ impl ReadAt for Fetched {
 }
 
 impl Records {
-    /// `zone`: in which instants are to be stored.
+    /// Opens a reader for `format`. `zone` is the time zone to which absolute timestamps are converted.
     pub(super) fn open(format: DataFormat, text: FileText, zone: &TimeZone) -> Result<Records> {
         let reader = match format {
             DataFormat::Csv => Reader::Csv {
@@ -102,7 +104,7 @@ impl Records {
         })
     }
 
-    /// Of a dump, once it has given rows.
+    /// Returns the header of an SQL dump, which is available after the first rows have been read.
     pub(super) fn heading(&self) -> Option<&Heading> {
         match &self.reader {
             Reader::Dump(dump) => dump.heading(),
@@ -110,7 +112,7 @@ impl Records {
         }
     }
 
-    /// From 0 to 1.
+    /// Returns the fraction of the input that has been read, from 0 to 1.
     pub(super) fn share_read(&self) -> f64 {
         match self.reader {
             Reader::Parquet { share_read, .. } => share_read,
@@ -123,7 +125,7 @@ impl Records {
         match &mut self.reader {
             Reader::Csv { at_start } => {
                 let mut piece = text.next().await?;
-                // Spreadsheets begin with it.
+                // Skip the byte order mark that spreadsheet programs write.
                 if std::mem::take(at_start) && piece.starts_with(BYTE_ORDER_MARK) {
                     piece = piece.slice(BYTE_ORDER_MARK.len()..);
                     if piece.is_empty() {
@@ -157,7 +159,8 @@ impl Records {
                 if let Some(failure) = file.failure.lock().take() {
                     return Err(failure.into());
                 }
-                // The library panics over some of what cannot be.
+                // A closed channel means that the reader thread panicked, which the Parquet library does on
+                // some corrupt files.
                 let batch = batch.ok_or_else(|| text.cannot_read("it is damaged"))?;
                 let batch = batch.map_err(|error| text.cannot_read(error))?;
                 (*share_read, self.lost_nanoseconds) = (batch.share_read, batch.lost_nanoseconds);
@@ -167,7 +170,7 @@ impl Records {
     }
 }
 
-/// On a thread of its own, which ends when nobody takes its rows.
+/// Starts reading a Parquet file on a dedicated thread, which exits when the returned reader is dropped.
 fn read_parquet(text: &FileText, zone: TimeZone) -> Result<Reader> {
     let file = Arc::new(Fetched {
         bytes: text.file().bytes,
@@ -200,7 +203,7 @@ fn read_parquet(text: &FileText, zone: TimeZone) -> Result<Reader> {
                 }
             };
             if let Err(error) = send_all() {
-                // Nobody may wait for it any more.
+                // The receiver may already have been dropped.
                 let _ = sender.blocking_send(Err(error));
             }
         });

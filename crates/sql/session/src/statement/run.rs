@@ -1,4 +1,4 @@
-//! A planned statement at work: tried, and tried again where another transaction was faster.
+//! Executes a planned statement, and retries it after conflicts with other transactions.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ pub(super) async fn run_planned(
         .for_each(|warning| eval.warn(warning.clone()));
     let locks_within = planned.locks_within();
     if locks_within && work.is_own() {
-        // What it reads may decide what it writes, or may be to be skipped.
+        // A statement with locking subqueries needs a pessimistic transaction, because the rows that they
+        // read may determine its writes, or may have to be skipped if they are locked.
         work.begin_again(&ctx.txn).await?;
     }
     match &planned.kind {
@@ -46,7 +47,7 @@ pub(super) async fn run_planned(
             let result = {
                 let env = ctx.statement_env();
                 let view = work.view(env.store);
-                // Pinned before it is passed on: its state would be copied.
+                // Pin the future in place before passing it on, to avoid copying its large state.
                 let sending = std::pin::pin!(send(&env, plan, planned.subqueries(), rows, eval, view, sink));
                 until_stopped(&env, sending).await
             };
@@ -70,7 +71,7 @@ pub(super) async fn run_planned(
     }
 }
 
-/// The statement's own end, or its being stopped from outside.
+/// Runs `work` until it completes or the statement is interrupted.
 pub(super) async fn until_stopped<T>(
     env: &StatementEnv<'_>,
     work: impl Future<Output = Result<T>>,
@@ -105,7 +106,7 @@ async fn run_transactional(
         };
         if !retries.again(&error, mode, own, &ctx.statement).await {
             if error.code == code::deadlock {
-                // A deadlock's victim loses all of its transaction.
+                // A deadlock victim's whole transaction is rolled back.
                 work.abandon(&mut ctx.txn).await;
             } else {
                 drop(work);
@@ -114,17 +115,18 @@ async fn run_transactional(
             return Err(ctx.txn.confirmed(error).await);
         }
         if own && (mode == TxnMode::Optimistic || error.code == code::deadlock || !work.start_over()) {
-            // From now on with locks, behind whoever holds them. It keeps those it has over further attempts: each gets
-            // further, however many others write.
+            // Retry in a pessimistic transaction, which queues for row locks. Locks are retained across
+            // further attempts, so each attempt makes progress regardless of concurrent writers.
             work.begin_again(&ctx.txn).await?;
         }
-        // Warnings and numbers of the attempt that failed count no more.
+        // Discard the warnings, counters and variable assignments of the failed attempt.
         eval.start_over();
         variables.start_over(ctx);
     }
 }
 
-/// One attempt, committed where the transaction is the statement's own. An error leaves the transaction as it was before.
+/// Runs one attempt, and commits it if the statement has its own transaction. An error leaves an enclosing
+/// transaction as it was before the attempt.
 async fn try_once(
     ctx: &SessionContext,
     planned: &Planned,
@@ -138,8 +140,9 @@ async fn try_once(
     let transaction = work.transaction()?;
     let optimistic = transaction.mode() == TxnMode::Optimistic;
     let locks_first = !matches!(isolation, Isolation::ReadCommitted | Isolation::ReadUncommitted);
-    // An optimistic transaction reads at its start; others read the newest, as of now. What is locked before it is read may as
-    // well be asked for as of a while ago: it has not changed since, or another attempt is made.
+    // An optimistic transaction reads at its start timestamp, and a pessimistic one reads the latest
+    // committed data. If rows are locked before they are read, a slightly stale timestamp is enough: either
+    // the rows have not changed since then, or the statement is retried.
     let as_of = if optimistic {
         transaction.start_ts()
     } else if number == 1 && isolation == Isolation::ReadCommitted {
@@ -150,10 +153,11 @@ async fn try_once(
         env.store.timestamp().await?
     };
     let newest = Newest { as_of, locks_first };
-    // Its own transaction starts over as a whole.
+    // A statement's own transaction needs no savepoint, because it is restarted as a whole.
     let savepoint = (!own).then(|| transaction.savepoint());
     let attempted = {
-        // Pinned before it is passed on: its state would be copied, and have room in each place.
+        // Pin the future in place before passing it on. Its large state would otherwise be copied and stored
+        // at each level.
         let attempting = std::pin::pin!(attempt(&env, planned, rows, eval, transaction, newest));
         until_stopped(&env, attempting).await
     };
@@ -185,7 +189,7 @@ async fn finish(
     {
         ctx.last_insert_id = first;
         if ctx.vars.insert_id.is_some() {
-            // It is for one statement.
+            // `insert_id` applies to a single statement.
             ctx.vars.set_by_name("insert_id", "0");
         }
     }

@@ -1,4 +1,5 @@
-//! The tables of a statement: found by name in one view of the schema, pinned for the transaction, and measured.
+//! Resolves the tables that a statement uses against a schema version, pins them for the transaction, and
+//! loads their statistics.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::infoschema;
 use crate::privilege::UserPrivileges;
 use crate::txn;
 
-/// What a statement's names stand for.
+/// The tables that a statement's names resolve to.
 #[derive(Debug, Default)]
 pub(crate) struct StatementTables {
     tables: Vec<NamedTable>,
@@ -37,19 +38,20 @@ pub(super) struct NamedTable {
     pub found: TableUse,
 }
 
-/// How a statement comes to a table.
+/// The way in which a statement reaches and uses a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Access {
-    /// It may write to it, or lock rows of it.
+    /// Whether the statement may write to the table or lock its rows.
     pub writes: bool,
-    /// A view names it, which knows no session's own tables.
+    /// Whether the table is referenced by a view. Views never resolve names to the session's temporary
+    /// tables.
     pub in_view: bool,
-    /// Foreign keys tie it to one that is written: nothing names it.
+    /// Whether the table is included only because a foreign key links it to a written table.
     pub tied: bool,
 }
 
-/// How many of a statement's names are of tables that it may write to, or lock rows of: they come first in its tree. With a
-/// join, any may be one.
+/// Returns how many of the statement's table names may be written or locked. These names come first in the
+/// syntax tree. With a join, any table may be a target.
 fn written(statement: &Statement) -> usize {
     let alone = |list: &[TableWithJoins]| matches!(list, [only] if only.joins.is_empty());
     match statement {
@@ -65,7 +67,7 @@ fn written(statement: &Statement) -> usize {
     }
 }
 
-/// Databases and tables, each once.
+/// Returns the distinct (database, table) names in a syntax tree.
 pub(super) fn names_in(tree: &impl Visit, current: Option<&str>) -> Vec<(String, String)> {
     let mut names = Vec::new();
     add_names(tree, current, &mut names);
@@ -86,7 +88,8 @@ fn add_names(tree: &impl Visit, current: Option<&str>, names: &mut Vec<(String, 
     });
 }
 
-/// Of an INSERT of VALUES, those that are no literals: those name no table, and may be many.
+/// Returns the non-literal expressions of an INSERT … VALUES. Literals are skipped because they cannot
+/// reference a table and can be very numerous.
 fn values_of(insert: &Insert) -> Option<impl Iterator<Item = &Expr>> {
     let query = insert.source.as_ref()?;
     let SetExpr::Values(values) = &*query.body else {
@@ -99,12 +102,12 @@ fn values_of(insert: &Insert) -> Option<impl Iterator<Item = &Expr>> {
     Some(values.filter(|value| !matches!(value, Expr::Value(_))))
 }
 
-/// How often a name is looked up again because the table changed meanwhile.
+/// The maximum number of attempts to resolve a table whose definition keeps changing.
 const RESOLVE_ATTEMPTS: usize = 8;
 
 impl StatementTables {
-    /// Every table `statement` names, pinned for the session's transaction. Names that are no tables (aliases, CTEs) are
-    /// left alone: whether something is missing is found when it is bound.
+    /// Resolves every table that `statement` names and pins it for the session's transaction. Names that are
+    /// not tables, such as aliases and CTEs, are ignored; the binder reports missing tables later.
     pub(super) async fn of(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
         let current = ctx.database.as_deref();
         let names = if let Statement::Insert(insert) = statement
@@ -122,12 +125,13 @@ impl StatementTables {
         StatementTables::named(ctx, names, written(statement)).await
     }
 
-    /// The same, to look at what the statement would do.
+    /// Resolves and pins the statement's tables for reading only, in order to plan the statement without
+    /// running it.
     pub(super) async fn to_describe(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
         StatementTables::named(ctx, names_in(statement, ctx.database.as_deref()), 0).await
     }
 
-    /// Those that an expression outside of a query names.
+    /// Resolves and pins the tables that a standalone expression references.
     pub(super) async fn of_expr(ctx: &SessionContext, expr: &Expr) -> Result<Self> {
         StatementTables::named(ctx, names_in(expr, ctx.database.as_deref()), 0).await
     }
@@ -140,8 +144,9 @@ impl StatementTables {
         Ok(tables)
     }
 
-    /// Pins one more table, if there is one of that name; `writes`: to write to it. Then those, too, that foreign keys tie to
-    /// it: what its rows are checked by stays as it is until the transaction ends.
+    /// Pins the named table if it exists, for writing if `writes` is set. A written table's foreign key
+    /// parents and children are pinned too, so that the definitions used for constraint checks stay fixed
+    /// until the transaction ends.
     pub(super) async fn add(
         &mut self,
         ctx: &SessionContext,
@@ -156,7 +161,7 @@ impl StatementTables {
             tied: false,
         };
         let mut behind = self.add_one(ctx, database, table, access(false)).await?;
-        // What a view reads, views again.
+        // Add the tables that a view reads, recursively through nested views.
         while let Some((database, table)) = behind.pop() {
             let is_known = |named: &NamedTable| {
                 named.access.in_view
@@ -171,7 +176,8 @@ impl StatementTables {
         self.add_tied(ctx, first).await
     }
 
-    /// Pins what foreign keys tie to the tables from `first` on that are written; rows of some of these change with them.
+    /// Pins the foreign key parents and children of each written table from index `first` onwards. Children
+    /// with cascading actions are pinned for writing.
     async fn add_tied(&mut self, ctx: &SessionContext, first: usize) -> Result<()> {
         let mut at = first;
         while let Some(named) = self.tables.get(at) {
@@ -204,7 +210,8 @@ impl StatementTables {
         Ok(())
     }
 
-    /// Returns what is read where it is a view.
+    /// Resolves and pins one table. If the table is a view, returns the names of the tables that the view
+    /// reads.
     async fn add_one(
         &mut self,
         ctx: &SessionContext,
@@ -283,8 +290,9 @@ impl StatementTables {
         Err(Error::schema_changed())
     }
 
-    /// What the snapshot has to be newer than to have the rows of the tables that are read by it. In a pessimistic transaction
-    /// what a statement writes to, or locks, is read as it is now.
+    /// Returns the earliest snapshot timestamp at which all tables read through the snapshot have their rows.
+    /// A pessimistic transaction reads written or locked tables at the latest version, so those tables are
+    /// excluded.
     pub(super) fn rows_since(&self, mode: TxnMode) -> u64 {
         let by_snapshot = |named: &&NamedTable| mode == TxnMode::Optimistic || !named.access.writes;
         let since = self
@@ -303,7 +311,7 @@ impl StatementTables {
         });
     }
 
-    /// Its name stands for a table that is yet to be created, whatever else has it.
+    /// Binds a name to a table that has not been created yet, shadowing any existing table of that name.
     pub(super) fn put_new(&mut self, database: &str, info: TableRef) {
         let new = NamedTable {
             database: database.to_owned(),
@@ -325,7 +333,7 @@ impl StatementTables {
         self.tables.insert(0, new);
     }
 
-    /// The table of that name: 1049 or 1146 when there is none.
+    /// Returns the resolved table with this name, or error 1146 if there is none.
     pub(super) fn find(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse> {
         self.tables
             .iter()
@@ -335,7 +343,8 @@ impl StatementTables {
             .ok_or_else(|| Error::no_such_table(database, table))
     }
 
-    /// Has plans made as if the table of that id were like this. They must not be run.
+    /// Substitutes a hypothetical definition for the table with the same ID. Plans built afterwards must not
+    /// be executed.
     pub(super) fn suppose(&mut self, table: &TableRef) {
         for named in self
             .tables
@@ -350,7 +359,7 @@ impl StatementTables {
         self.tables.is_empty()
     }
 
-    /// What reading them needs of a transaction.
+    /// Returns the kind of transaction access that is needed to read these tables.
     pub(super) fn to_read(&self) -> txn::Access {
         match self.is_empty() {
             true => txn::Access::Nothing,
@@ -358,20 +367,20 @@ impl StatementTables {
         }
     }
 
-    /// What a cached plan was made for.
+    /// Iterates over all resolved tables.
     pub(super) fn used(&self) -> impl Iterator<Item = &NamedTable> {
         self.tables.iter()
     }
 }
 
-/// The session, as planning sees it.
+/// The planner's view of the session and of the statement's tables.
 pub(super) struct PlanView<'a> {
     pub ctx: &'a SessionContext,
     pub tables: &'a StatementTables,
-    /// Where names without a database are.
+    /// The default database for unqualified table names.
     pub database: Option<&'a str>,
     pub rights: &'a UserPrivileges,
-    /// What is planned is a view's query.
+    /// Whether the query being planned is a view's definition.
     pub of_view: bool,
 }
 
@@ -388,9 +397,10 @@ impl<'a> PlanView<'a> {
 }
 
 impl PlanView<'_> {
-    /// With a table of its own the session may do anything.
+    /// Returns whether the name refers to one of the session's temporary tables, on which the session has all
+    /// privileges.
     fn is_own(&self, database: &str, table: &str) -> bool {
-        // In the schemas of virtual tables a name is never taken for one of its own.
+        // A name in a virtual schema never refers to a temporary table.
         !self.of_view
             && self.ctx.own_tables.find(database, table).is_some()
             && virtual_schema(database).is_none()
@@ -457,7 +467,8 @@ impl PlanContext for PlanView<'_> {
     }
 }
 
-/// A table that `pinned` is tied to may have given way to another, as by an import. Rows of that one would not be looked at: 1412.
+/// Fails with error 1412 if a table linked to `pinned` by a foreign key has been replaced, for example by an
+/// import. Constraint checks would otherwise miss the rows of the replacement.
 fn check_ties_stand(view: &SchemaView, pinned: &TableInfo) -> Result<()> {
     fn tied(table: &TableInfo) -> impl Iterator<Item = TableId> {
         let parents = table

@@ -1,4 +1,4 @@
-//! Statements planned as if a table were otherwise. Nothing is run.
+//! Plans statements against a hypothetical table definition without running them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,7 +16,8 @@ use crate::context::SessionContext;
 use crate::steering::Question;
 use crate::summary::Sample;
 
-/// Of a table's statements those are tried that have taken the most time.
+/// The maximum number of a table's statements to plan again. The statements with the highest total execution
+/// time are chosen.
 const STATEMENTS_MAX: usize = 50;
 
 pub(super) struct Trial<'a> {
@@ -41,7 +42,8 @@ impl<'a> Trial<'a> {
     }
 
     pub(super) async fn plan(&self) -> Result<Planned> {
-        // Planning takes no turns, and here is much of it.
+        // Yield between plans, because the planner never yields and callers build many hypothetical plans in
+        // a row.
         tokio::task::yield_now().await;
         self.ctx.statement.check()?;
         let mode = PlanMode {
@@ -68,15 +70,17 @@ pub(super) fn rows_read(planned: &Planned) -> f64 {
     rows
 }
 
-/// A statement that has run, and would not run as it does.
+/// A previously executed statement whose plan would change.
 pub(crate) struct ChangedPlan {
     pub digest_text: String,
     pub executions: u64,
-    /// The rows that it is expected to read now, and then; or why it would fail.
+    /// The estimated rows read with the current definition, and either the estimate or the planning error
+    /// with the hypothetical definition.
     pub rows_read: (f64, Result<f64>),
 }
 
-/// Of the statements that the user may see, on all nodes that answer, were the table `supposed`.
+/// Returns the statements whose plans would change if the table had the definition `supposed`. It considers
+/// the summarized statements that the user may see, from all nodes that respond.
 pub(crate) async fn changed_plans(ctx: &mut SessionContext, supposed: &TableRef) -> Result<Vec<ChangedPlan>> {
     let view = ctx.engine.catalog.view();
     let Some(schema) = view.schema_of(supposed.id) else {
@@ -86,7 +90,7 @@ pub(crate) async fn changed_plans(ctx: &mut SessionContext, supposed: &TableRef)
     let user = ctx.only_of();
     let question = Question::Statements(user.map(str::to_owned));
     let reports = ctx.ask_all(ctx.engine.summary.statements(user), question).await?;
-    // By database and digest: a sample, executions, and their nanoseconds.
+    // Maps (database, digest) to a sample, the execution count and the total time in nanoseconds.
     let mut seen: BTreeMap<_, (Sample, u64, u64)> = BTreeMap::new();
     for row in reports
         .into_iter()
@@ -117,7 +121,9 @@ pub(crate) async fn changed_plans(ctx: &mut SessionContext, supposed: &TableRef)
     Ok(changed)
 }
 
-/// `None`: its plan stays; or it has none here and now, being cut short, say, or beyond the user's rights.
+/// Plans a statement with the current and the hypothetical definition, and returns both estimates of rows
+/// read. Returns `None` if the plan is unchanged, or if the statement cannot be planned, for example because
+/// its text was truncated or the user lacks privileges.
 async fn both_ways(ctx: &SessionContext, text: &str, supposed: &TableRef) -> Option<(f64, Result<f64>)> {
     let parsed = parse_single(text.as_bytes(), ctx.lex_mode()).ok()?;
     let Statement::Query(statement) = &parsed.statement else {

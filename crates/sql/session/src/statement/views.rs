@@ -1,4 +1,5 @@
-//! Views: what their queries name, by whose rights it is read, and the columns they have now.
+//! View resolution: the tables that a view reads, the privileges with which it reads them, and its current
+//! columns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +19,11 @@ use super::tables::{Access, PlanView, StatementTables, names_in};
 use crate::context::{SessionContext, lex_mode};
 use crate::privilege::UserPrivileges;
 
-/// The bits of `sql_mode` that say how a view's text is read.
+/// The `sql_mode` bits that affect how a view's text is parsed.
 pub(crate) const TEXT_MODES: u64 =
     SqlMode::ANSI_QUOTES | SqlMode::NO_BACKSLASH_ESCAPES | SqlMode::PIPES_AS_CONCAT | SqlMode::REAL_AS_FLOAT;
 
-/// The view's query as read.
+/// Returns the view's parsed query.
 fn statements(ctx: &SessionContext, view: &ViewInfo) -> Result<Arc<Statements>> {
     let mode: LexMode = lex_mode(SqlMode(view.sql_mode));
     ctx.engine.parses.parse(view.select.as_bytes(), mode, &ctx.memory)
@@ -36,13 +37,14 @@ fn query_of(statements: &Statements) -> Result<&Statement> {
 }
 
 impl ViewSource<'_> {
-    /// Databases and tables that its query names.
+    /// Returns the (database, table) names that the view's query references.
     pub(crate) fn names(&self, ctx: &SessionContext) -> Result<Vec<(String, String)>> {
         let statements = statements(ctx, self.view)?;
         Ok(names_in(query_of(&statements)?, Some(self.database)))
     }
 
-    /// As a statement goes by it: 1449 when whoever defined it is gone.
+    /// Returns the view's query and privileges for use in a statement. Fails with error 1449 if the definer's
+    /// account no longer exists.
     pub(super) fn for_use(&self, ctx: &SessionContext) -> Result<ViewUse> {
         let definer = &self.view.definer;
         let own = &ctx.privileges;
@@ -64,7 +66,7 @@ impl ViewSource<'_> {
     }
 }
 
-/// A view and the database it is in.
+/// A view and the database that contains it.
 #[derive(Clone, Copy)]
 pub(crate) struct ViewSource<'a> {
     pub database: &'a str,
@@ -72,18 +74,20 @@ pub(crate) struct ViewSource<'a> {
 }
 
 impl SessionContext {
-    /// The view as a table with the columns that its query has now: 1356 when it has none any more.
+    /// Returns the view as a table whose columns are derived from the current schema. Fails with error 1356
+    /// if the view is no longer valid.
     pub(crate) fn described_view(&self, database: &str, table: &TableInfo) -> Result<TableRef> {
         described_view(self, database, table)
     }
 
-    /// May rows be changed through the view?
+    /// Returns whether rows can be modified through the view.
     pub(crate) fn is_view_updatable(&self, database: &str, view: &ViewInfo) -> Result<bool> {
         is_view_updatable(self, ViewSource { database, view })
     }
 }
 
-/// The view as a table with the columns that its query has now: 1356 when it has none any more.
+/// Returns the view as a table whose columns are derived from the current schema. Fails with error 1356 if
+/// the view is no longer valid.
 fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Result<TableRef> {
     let name = format!("{database}.{}", table.name);
     let Some(view) = &table.view else {
@@ -104,7 +108,7 @@ fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Re
     Ok(Arc::new(table))
 }
 
-/// Plans the view's query over the schema as it is, for someone who may read everything.
+/// Plans the view's query against the current schema, with all privileges.
 fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(Planned, StatementTables)> {
     let schema = ctx.engine.catalog.view();
     let tables = StatementTables::unpinned(ctx, &schema, source)?;
@@ -127,7 +131,7 @@ fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(Planned, St
     Ok((planned, tables))
 }
 
-/// The columns of a query's result as those of a view.
+/// Derives a view's column definitions from its query's result.
 pub(crate) fn view_columns(
     planned: &Planned,
     tables: &StatementTables,
@@ -142,7 +146,7 @@ pub(crate) fn view_columns(
     Ok(columns)
 }
 
-/// May rows be changed through a view?
+/// Returns whether rows can be modified through the view.
 fn is_view_updatable(ctx: &SessionContext, source: ViewSource<'_>) -> Result<bool> {
     let statements = statements(ctx, source.view)?;
     let Statement::Query(query) = query_of(&statements)? else {
@@ -151,7 +155,7 @@ fn is_view_updatable(ctx: &SessionContext, source: ViewSource<'_>) -> Result<boo
     updatable(ctx, source, query, 0)
 }
 
-/// How many views may lie over each other where it is asked whether the uppermost can be written to.
+/// The maximum depth of nested views that is followed when checking whether a view is updatable.
 const MAX_VIEWS: usize = 60;
 
 fn updatable(ctx: &SessionContext, source: ViewSource<'_>, query: &Query, depth: usize) -> Result<bool> {
@@ -194,8 +198,8 @@ fn updatable(ctx: &SessionContext, source: ViewSource<'_>, query: &Query, depth:
 }
 
 impl StatementTables {
-    /// What the view reads, through other views too, in that version of the schema. Nothing waits, and nothing keeps the tables
-    /// as they are.
+    /// Resolves the tables that a view reads, including through nested views, in the given schema version. It
+    /// neither waits for locks nor pins the tables.
     fn unpinned(ctx: &SessionContext, schema: &SchemaView, source: ViewSource<'_>) -> Result<Self> {
         let mut tables = StatementTables::default();
         let mut names = source.names(ctx)?;
@@ -243,7 +247,8 @@ impl StatementTables {
         Ok(tables)
     }
 
-    /// See `ViewInfo::known_columns`.
+    /// Returns the column names of each table, keyed by lowercase `database.table`. See
+    /// `ViewInfo::known_columns`.
     pub(crate) fn columns(&self) -> BTreeMap<String, BTreeSet<String>> {
         let tables = self.used().map(|named| {
             let columns = named.found.info.public_columns();
@@ -253,7 +258,7 @@ impl StatementTables {
         tables.collect()
     }
 
-    /// A temporary table among them.
+    /// Returns the name of a temporary table among these tables, if there is one.
     pub(crate) fn temporary(&self, ctx: &SessionContext) -> Option<String> {
         let mut own = self
             .used()
@@ -261,7 +266,7 @@ impl StatementTables {
         own.next().map(|named| named.name.clone())
     }
 
-    /// Does the statement read the table, itself or through a view?
+    /// Returns whether the statement reads the table, directly or through a view.
     pub(crate) fn names(&self, database: &str, table: &str) -> bool {
         self.used()
             .any(|named| same_name(&named.database, database) && same_name(&named.name, table))

@@ -1,4 +1,5 @@
-//! What is known of statements: as sessions count it, and as tables and other nodes read it.
+//! The statement summary's data types: the counters that sessions update, and the rows that system tables and
+//! other nodes read.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -6,35 +7,36 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use serde::{Deserialize, Serialize};
 
-/// Whose statement, which, and by which plan. The user is part of it, so that nobody is shown a sample with another's values.
+/// The key of a summary entry. It includes the user, so that one user is never shown a sample that contains
+/// another user's values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Key {
     pub digest: u64,
     pub database: Option<String>,
     pub user: String,
-    /// `None`: it is no query or DML, or failed before it had one.
+    /// The plan digest. `None` if the statement is not a query or DML, or if it failed before it had a plan.
     pub plan: Option<u64>,
 }
 
-/// Database, table, index.
+/// An index's database name, table name and index name.
 pub(crate) type IndexName = (String, String, String);
 
-/// What the first execution tells of all.
+/// Descriptive data for a summary entry, captured from its first execution.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Sample {
     pub kind: String,
     pub digest_text: String,
     pub text: String,
     pub plan: String,
-    /// By which the same statement ran last, before this plan was first used.
+    /// The digest of the plan that this statement last used before the current plan first appeared.
     pub previous_plan: Option<u64>,
-    /// Each as `database.table`.
+    /// The tables that the plan uses, each as `database.table`.
     pub tables: BTreeSet<String>,
     pub indexes: BTreeSet<IndexName>,
     pub at_ms: u64,
 }
 
-/// Of one execution, or of many.
+/// The statistics of one execution, or the aggregate of many executions.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Totals {
     pub count: u64,
@@ -43,7 +45,7 @@ pub(crate) struct Totals {
     pub nanos: u64,
     pub min_nanos: u64,
     pub max_nanos: u64,
-    /// Of `nanos`. Older nodes do not tell.
+    /// The part of `nanos` spent planning. Nodes of older versions do not report it.
     #[serde(default)]
     pub planning_nanos: u64,
     pub affected_rows: u64,
@@ -51,27 +53,30 @@ pub(crate) struct Totals {
     pub last_ms: u64,
 }
 
-/// [`Totals`] that sessions add to without a lock.
+/// An atomic version of [`Totals`], which sessions update without a lock.
 #[derive(Default)]
 pub(super) struct Counters {
     count: AtomicU64,
     errors: AtomicU64,
     warnings: AtomicU64,
     nanos: AtomicU64,
-    /// With all bits flipped: so it begins at 0 and rises, as the others do.
+    /// The bitwise complement of the minimum, so that it starts at 0 and only increases, like the other
+    /// counters.
     min_nanos: AtomicU64,
     max_nanos: AtomicU64,
     planning_nanos: AtomicU64,
     affected_rows: AtomicU64,
     result_rows: AtomicU64,
     last_ms: AtomicU64,
-    /// Nobody reads them any more: a session that has them asks for new ones.
+    /// Whether the entry was evicted from the summary. A session that still holds these counters must then
+    /// request new ones.
     pub is_evicted: AtomicBool,
 }
 
 impl Counters {
     pub(super) fn add(&self, more: &Totals) {
-        // Only what changes is written: all cores may run the same statement.
+        // Skip writes that would change nothing, to reduce cache line contention when all cores run the same
+        // statement.
         let add = |counter: &AtomicU64, number| {
             if number > 0 {
                 counter.fetch_add(number, Relaxed);
@@ -110,32 +115,32 @@ impl Counters {
     }
 }
 
-/// A row of the summary, or of the slow log.
+/// A row of the statement summary or of the slow statement list.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Executions {
-    /// `None`: all that have made room for others.
+    /// The entry's key, or `None` for the row that aggregates all evicted entries.
     pub key: Option<Key>,
     pub sample: Sample,
     pub totals: Totals,
 }
 
-/// How many statements had an index in their plans, and when the last one did.
+/// The number of executions whose plan used an index, and the time of the latest such execution.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct IndexUse {
     pub count: u64,
     pub last_ms: u64,
 }
 
-/// What one node knows.
+/// One node's rows for a cluster-wide report.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report<T> {
-    /// Since when it counts; `None`: it does not.
+    /// The time when the node started collecting, or `None` if collection is disabled.
     pub since_ms: Option<u64>,
     pub rows: Vec<T>,
 }
 
 impl Report<Executions> {
-    /// Cuts long texts, where all together have more than `bytes`.
+    /// Truncates long strings if their combined size exceeds `bytes`.
     pub(crate) fn within(mut self, bytes: usize) -> Self {
         let samples = self.rows.iter_mut().map(|row| &mut row.sample);
         let texts: Vec<&mut String> = samples
@@ -151,7 +156,7 @@ impl Report<Executions> {
     }
 }
 
-/// A digest as tables and the log show it.
+/// Formats a digest as system tables and the log show it.
 pub(crate) fn digest_hex(digest: u64) -> String {
     format!("{digest:016x}")
 }

@@ -1,7 +1,8 @@
-//! A node's statements, summed up by digest and plan; its slow ones; and which indexes they use. In memory, and bounded.
+//! The node's statement summary: execution statistics by statement digest and plan, recent slow statements,
+//! and index usage. All data is held in memory and is bounded in size.
 //!
-//! `recorder` is a session's way in, `figures` what is counted. The lock here is taken when a session runs a statement for the first
-//! time, and by readers.
+//! `recorder` records a session's executions, and `figures` defines the counters and report rows. The
+//! summary's lock is taken only by readers and when a session runs a statement for the first time.
 
 mod figures;
 mod recorder;
@@ -19,7 +20,7 @@ use figures::Counters;
 pub(crate) use figures::{Executions, IndexName, IndexUse, Key, Report, Sample, Totals, digest_hex};
 pub(crate) use recorder::{DigestedPlan, Execution, Recorder};
 
-/// The newest so many slow statements are kept; the log has them all.
+/// The number of recent slow statements retained in memory. The log contains all slow statements.
 const SLOW_KEPT: usize = 200;
 
 #[derive(Default)]
@@ -35,7 +36,8 @@ struct State {
     max_entries: usize,
     entries: BTreeMap<Key, Entry>,
     evicted: Counters,
-    /// Outlasts the entries: an index must not seem unused because the statement that needs it is rare.
+    /// The index usage of evicted entries. It is retained so that an index does not appear unused just
+    /// because the statement that needs it is rare.
     evicted_uses: BTreeMap<IndexName, IndexUse>,
 }
 
@@ -62,7 +64,7 @@ impl Drop for Entry {
 }
 
 impl Summary {
-    /// Switched off, it forgets what it has counted.
+    /// Applies the summary's settings. Disabling the summary discards its data.
     pub(crate) fn configure(&self, is_on: bool, max_entries: usize, view: &SchemaView) {
         let mut state = self.state.lock();
         self.is_on.store(is_on, Relaxed);
@@ -75,7 +77,8 @@ impl Summary {
         state.keep_to_bound(view);
     }
 
-    /// Counts an execution, and gives the counters for the next ones. `None`: it has just been switched off.
+    /// Records an execution and returns the counters for later executions of the same statement. Returns
+    /// `None` if the summary has just been disabled.
     fn enter(&self, execution: &Execution<'_>) -> Option<Arc<Counters>> {
         let (key, view) = (execution.key(), execution.catalog.view());
         let mut state = self.state.lock();
@@ -96,7 +99,8 @@ impl Summary {
         Some(counters)
     }
 
-    /// Keeps a slow execution that has been counted, and tells what its statement's plan was before.
+    /// Adds an already recorded execution to the list of slow statements, and returns the digest of the
+    /// statement's previous plan.
     pub(crate) fn note_slow(&self, execution: &Execution<'_>) -> Option<u64> {
         let key = execution.key();
         let previous = self
@@ -116,7 +120,7 @@ impl Summary {
         previous
     }
 
-    /// Those of a user, or of all.
+    /// Returns the summary rows of one user, or of all users if `None`.
     pub(crate) fn statements(&self, user: Option<&str>) -> Report<Executions> {
         let state = self.state.lock();
         let entries = state
@@ -140,7 +144,7 @@ impl Summary {
         }
     }
 
-    /// Those of a user, or of all; the newest first.
+    /// Returns the slow statements of one user, or of all users if `None`, newest first.
     pub(crate) fn slow_statements(&self, user: Option<&str>) -> Report<Executions> {
         let is_shown = |row: &&Executions| user.is_none() || user == row.key.as_ref().map(|key| &*key.user);
         Report {
@@ -149,7 +153,7 @@ impl Summary {
         }
     }
 
-    /// Those that were used, by their names in order.
+    /// Returns the usage of each index that has been used, ordered by name.
     pub(crate) fn index_uses(&self) -> Report<(IndexName, IndexUse)> {
         let state = self.state.lock();
         let mut uses = state.evicted_uses.clone();
@@ -162,7 +166,7 @@ impl Summary {
 }
 
 impl State {
-    /// The plan by which the statement of `key` ran last.
+    /// Returns the digest of the plan that the statement of `key` used most recently.
     fn last_plan(&self, key: &Key) -> Option<u64> {
         key.plan?;
         let with = |plan| Key {
@@ -176,7 +180,8 @@ impl State {
             .plan
     }
 
-    /// Those that have not run for the longest go, a tenth at once: finding them takes a look at all.
+    /// Evicts the least recently run entries when the limit is exceeded. An extra tenth of the limit is
+    /// evicted each time, because finding the oldest entries requires a full scan.
     fn keep_to_bound(&mut self, view: &SchemaView) {
         if self.entries.len() <= self.max_entries {
             return;

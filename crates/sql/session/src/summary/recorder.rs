@@ -1,5 +1,5 @@
-//! A session's way into the summary: it keeps the counters of the statements that it has run, so that counting one again takes no
-//! lock and allocates nothing.
+//! Records a session's executions in the statement summary. The session caches the counters of statements
+//! that it has already run, so that recording a repeated statement needs no lock and no allocation.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,10 +12,10 @@ use ilmenite_planner::Planned;
 use super::Summary;
 use super::figures::{Counters, Key, Sample, Totals};
 
-/// With so many a session forgets them all, and asks again for those that it still needs.
+/// The maximum number of counters that a session caches. The whole cache is cleared when it is full.
 const KNOWN_MAX: usize = 1024;
 
-/// A plan with its digest: one that is kept is hashed once.
+/// A plan together with its digest, so that a cached plan is hashed only once.
 pub(crate) struct DigestedPlan {
     pub planned: Planned,
     pub digest: u64,
@@ -34,7 +34,7 @@ impl DigestedPlan {
     }
 }
 
-/// A statement that has just ended.
+/// A statement execution that has just finished.
 pub(crate) struct Execution<'a> {
     pub parsed: &'a Parsed,
     pub kind: &'static str,
@@ -55,7 +55,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Its text is the one that the parser has masked secrets in, and has no values of parameters.
+    /// Builds the sample for this execution. Its SQL text has secrets masked by the parser and contains no
+    /// parameter values.
     pub(super) fn sample(&self, previous_plan: Option<u64>) -> Sample {
         let cut = |text: &str| text[..text.floor_char_boundary(Digest::TEXT_BYTES)].to_owned();
         let mut sample = Sample {
@@ -77,7 +78,7 @@ impl Execution<'_> {
                 let name = &table.name.original;
                 let index = step.index.map(|index| &index.name.original);
                 text += &index.map_or_else(|| format!(" {name}"), |index| format!(" {name}:{index}"));
-                // A temporary table is in no schema.
+                // A temporary table belongs to no schema and is not listed.
                 if let Some(database) = view.schema_of(table.id).map(|schema| &schema.name.original) {
                     sample.tables.insert(format!("{database}.{name}"));
                     sample
@@ -94,9 +95,9 @@ impl Execution<'_> {
 
 #[derive(Default)]
 pub(crate) struct Recorder {
-    /// In which those that are known ran.
+    /// The current database to which the cached counters apply.
     database: Option<String>,
-    /// By both digests in one.
+    /// The cached counters, keyed by the XOR of the statement digest and the plan digest.
     known: AHashMap<u64, Arc<Counters>>,
 }
 

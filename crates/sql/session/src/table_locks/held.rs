@@ -1,21 +1,23 @@
-//! What a session itself has locked.
+//! Tracks the table locks that a session holds.
 
 use ilmenite_catalog::LockMode;
 use ilmenite_ddl::{AlterAction, DdlStatement, TableName};
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::same_name;
 
-/// What a session has locked: by that its own statements are judged. Others find it in the schema.
+/// A session's record of its own table locks, against which its statements are checked. Other sessions see
+/// these locks in the schema.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TableLocks {
-    /// LOCK TABLES: database, table and mode; `None`: it does not hold.
+    /// The database, table and mode of each lock from LOCK TABLES, or `None` if LOCK TABLES is not in effect.
     pub(super) tables: Option<Vec<(String, String, LockMode)>>,
-    /// FLUSH TABLES WITH READ LOCK.
+    /// Whether the session holds the global read lock (FLUSH TABLES WITH READ LOCK).
     pub(super) all: bool,
 }
 
 impl TableLocks {
-    /// May the session use the table so? 1100, 1099, 1223.
+    /// Checks that these locks allow the access. Fails with error 1100 if the table is not locked, 1099 for a
+    /// write to a read-locked table, or 1223 for a write under the global read lock.
     pub(super) fn check(&self, database: &str, table: &str, writes: bool) -> Result<()> {
         if self.all && writes {
             return Err(Error::cant_update_with_read_lock());
@@ -32,12 +34,13 @@ impl TableLocks {
         }
     }
 
-    /// Does LOCK TABLES hold?
+    /// Returns whether LOCK TABLES is in effect.
     pub(crate) fn hold(&self) -> bool {
         self.tables.is_some()
     }
 
-    /// For what changes the server as a whole: 1223 under FLUSH TABLES WITH READ LOCK.
+    /// Fails with error 1223 if the session holds the global read lock. Used by statements that change
+    /// server-wide state.
     pub(crate) fn check_unfrozen(&self) -> Result<()> {
         match self.all {
             true => Err(Error::cant_update_with_read_lock()),
@@ -45,7 +48,8 @@ impl TableLocks {
         }
     }
 
-    /// For what changes tables that are not known yet.
+    /// Fails if the session holds any table lock. Used by statements whose target tables are not known in
+    /// advance.
     pub(crate) fn check_none(&self) -> Result<()> {
         match self.hold() {
             true => Err(Error::lock_or_active_transaction()),
@@ -53,7 +57,7 @@ impl TableLocks {
         }
     }
 
-    /// Locks go with their tables.
+    /// Moves the locks of renamed tables to their new names.
     pub(crate) fn follow(&mut self, renames: &[(TableName, TableName)]) {
         for (from, to) in renames {
             for (database, table, _) in self.tables.iter_mut().flatten() {
@@ -64,7 +68,7 @@ impl TableLocks {
         }
     }
 
-    /// May it make such a change of the schema?
+    /// Checks that these locks allow the schema change.
     pub(crate) fn check_ddl(&self, statement: &DdlStatement) -> Result<()> {
         self.check_unfrozen()?;
         if self.tables.is_none() {
@@ -91,7 +95,7 @@ impl TableLocks {
     }
 }
 
-/// (from, to), in their order.
+/// Returns the statement's table renames as (from, to) pairs, in execution order.
 pub(crate) fn renames_of(statement: &DdlStatement) -> Vec<(TableName, TableName)> {
     match statement {
         DdlStatement::RenameTables { renames } => renames.clone(),

@@ -1,4 +1,4 @@
-//! Locks of sessions that are no more.
+//! Releases the table locks of sessions that have ended.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ pub(super) async fn release(engine: &Engine, session: SessionId) -> Result<JobId
     Ok(engine.ddl.submit(request).await?)
 }
 
-/// Frees what sessions hold that are no more: of this node, and, by the owner, of nodes whose lease has ended.
+/// Releases the table locks of sessions that no longer exist. Each node handles its own sessions, and the DDL
+/// owner handles the sessions of nodes whose lease has expired.
 pub(crate) async fn release_abandoned(engine: &Engine) -> Result<()> {
     let view = engine.catalog.view();
     let mut sessions = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! A transaction while a statement has it.
+//! The transaction handle that a statement holds while it runs.
 
 use std::sync::Arc;
 
@@ -11,35 +11,39 @@ use parking_lot::Mutex;
 use super::SessionTxn;
 use crate::variables::Isolation;
 
-/// Where a connection's transaction is between statements.
+/// The storage for a connection's transaction between statements.
 pub(super) type Slot = Arc<Mutex<Option<Transaction>>>;
 
-/// The transaction a statement works in: that of the connection, taken out of it until this is dropped, or one of its own.
+/// The transaction in which a statement runs. This is either the connection's transaction, borrowed until
+/// this value is dropped, or a single-statement transaction.
 pub(crate) struct StatementTxn {
-    /// `None`: a plain read by itself, or a commit has taken it.
+    /// The store transaction. `None` for an autocommit plain read, or after a commit has consumed the
+    /// transaction.
     pub(super) txn: Option<Transaction>,
-    /// Where it goes back to; `None`: it is the statement's own.
+    /// The slot to which the transaction is returned on drop. `None` for a single-statement transaction.
     pub(super) home: Option<Home>,
     pub isolation: Isolation,
-    /// What plain reads read at. Of one by itself, and of a transaction's first, `settle_read` says that: until then it is later than anything.
+    /// The snapshot timestamp for plain reads. For an autocommit read or a transaction's first read, it is
+    /// `Timestamp::MAX` until `settle_read` chooses it.
     pub read_ts: Timestamp,
 }
 
 pub(super) struct Home {
     pub slot: Slot,
-    /// The user has savepoints: what they kept stays.
+    /// Whether the user has created savepoints, whose undo data must be retained after the statement.
     pub has_savepoints: bool,
 }
 
-/// What a statement needs of its transaction.
+/// The kind of access that a statement needs from its transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// It names no table: what drivers and pools send in between begins nothing, and uses up no SET TRANSACTION.
+    /// The statement uses no table. Such statements, which drivers and connection pools often send, neither
+    /// start a transaction nor consume a SET TRANSACTION.
     Nothing,
     Read,
-    /// Rows are locked FOR SHARE.
+    /// The statement locks rows with FOR SHARE.
     Share,
-    /// Rows are locked FOR UPDATE, and not written.
+    /// The statement locks rows with FOR UPDATE but does not write them.
     Lock,
     Write,
 }
@@ -51,17 +55,18 @@ impl Access {
 }
 
 impl StatementTxn {
-    /// Of its own: it commits when the statement has succeeded.
+    /// Returns whether this is a single-statement transaction, which commits when the statement succeeds.
     pub(crate) fn is_own(&self) -> bool {
         self.home.is_none()
     }
 
-    /// Of its own, and nothing is to be locked or written.
+    /// Returns whether this is an autocommit read that neither locks nor writes rows.
     pub(crate) fn is_plain_read(&self) -> bool {
         self.is_own() && self.txn.is_none()
     }
 
-    /// Before a plain read. Without a snapshot it sees what there is now. `one_key`: it reads no other.
+    /// Prepares the snapshot for a plain read. If no snapshot exists yet, the read sees the latest committed
+    /// data. `one_key` means that the statement reads only a single key.
     pub(crate) async fn settle_read(
         &mut self,
         session: &SessionTxn,
@@ -79,7 +84,7 @@ impl StatementTxn {
             }
             Some(txn) if txn.has_uncorrected_rows() => {
                 let table_of = |id| session.pins.lock().table_of(id);
-                // On the heap: others do not have room for it.
+                // The future is boxed so that it does not enlarge the futures of other statements.
                 let correcting = Box::pin(correct_snapshot(txn, table_of));
                 let corrected = statement.cancel.run_until_cancelled(correcting).await;
                 corrected.ok_or_else(|| statement.stop_error())??;
@@ -89,7 +94,7 @@ impl StatementTxn {
         Ok(())
     }
 
-    /// For plain reads.
+    /// Returns the view of the data that plain reads use.
     pub(crate) fn view<'a>(&'a self, store: &'a StoreRef) -> ReadView<'a> {
         ReadView {
             store,
@@ -104,12 +109,13 @@ impl StatementTxn {
             .ok_or_else(|| Error::bug("a writing statement without a transaction"))
     }
 
-    /// Undoes what the statement's own transaction has written, and keeps its locks. `false`: it has to begin again.
+    /// Undoes the writes of a single-statement transaction but retains its locks. Returns `false` if that is
+    /// impossible and a new transaction is needed.
     pub(crate) fn start_over(&mut self) -> bool {
         self.txn.as_mut().is_some_and(Transaction::start_over)
     }
 
-    /// Gives up the statement's own transaction for another, which locks.
+    /// Replaces the single-statement transaction with a new pessimistic transaction.
     pub(crate) async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
         self.txn = None;
         let txn = session.begin_own(TxnMode::Pessimistic).await?;
@@ -118,7 +124,8 @@ impl StatementTxn {
         Ok(())
     }
 
-    /// The statement has succeeded: its own transaction commits, the connection's goes on.
+    /// Finishes a successful statement. A single-statement transaction is committed, and the connection's
+    /// transaction stays open.
     pub(crate) async fn commit(&mut self, session: &SessionTxn) -> Result<()> {
         match self.home {
             Some(_) => Ok(()),
@@ -129,7 +136,7 @@ impl StatementTxn {
         }
     }
 
-    /// Ends the whole transaction: a deadlock's victim.
+    /// Rolls back the whole transaction after it was chosen as a deadlock victim.
     pub(crate) async fn abandon(mut self, session: &mut SessionTxn) {
         if let Some(txn) = self.txn.take()
             && let Err(e) = txn.rollback().await

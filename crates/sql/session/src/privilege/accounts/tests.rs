@@ -51,7 +51,7 @@ async fn accounts_come_change_and_go() {
     run(&mut ctx, "ALTER USER v ACCOUNT UNLOCK").await.unwrap();
     assert!(!ctx.engine.find_account("v", "%").unwrap().locked);
 
-    // The hash as it is shown makes the same account elsewhere.
+    // The displayed hash can be used to create another account with the same credential.
     for user in ["u", "v"] {
         let shown = ctx.engine.find_account(user, "%").unwrap().credential;
         let made = format!(
