@@ -1,8 +1,9 @@
-//! The task `backup`: holds a snapshot, copies ranges of keys, writes the manifest.
+//! The `backup` task: protects a snapshot from garbage collection, copies key ranges and writes the manifest.
 //!
-//! One that follows another shares its runs, as far as the keys of a run's range add up to its digest still. So it reads all, and
-//! writes what has changed; and it needs to know nothing of what has happened in between, be it ingested, deleted by ranges, or
-//! collected as garbage long since.
+//! An incremental backup reuses a run of the previous backup if the current entries in the run's key range
+//! still match the run's digest. It therefore reads all data but writes only the changes. It needs no change
+//! history, so it also handles bulk ingestion, range deletions and versions that have already been garbage
+//! collected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,20 +27,21 @@ use crate::restore::RunEntries;
 use crate::scope::Scope;
 use crate::snapshot::{self, Pairs};
 
-/// What a backup is to be.
+/// The parameters of a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BackupSpec {
     pub scope: Scope,
-    /// `None`: of the time when it begins.
+    /// The timestamp to back up. `None` means the time at which the task starts.
     #[serde(default)]
     pub snapshot: Option<Timestamp>,
-    /// The snapshot of the one in the same place that it follows.
+    /// For an incremental backup, the snapshot timestamp of the previous backup at the same destination.
     #[serde(default)]
     pub former: Option<Timestamp>,
-    /// Once it is there, all but so many of the place are deleted.
+    /// The number of backups to retain at the destination. Older backups are deleted after this one
+    /// completes.
     #[serde(default)]
     pub keep: Option<u32>,
-    /// What was written is read again.
+    /// Whether to verify the backup by reading its runs back.
     #[serde(default)]
     pub checksum: bool,
     #[serde(default)]
@@ -50,7 +52,7 @@ pub struct BackupSpec {
 pub(crate) struct CopyMeta {
     #[serde(flatten)]
     pub spec: BackupSpec,
-    /// Where the runs go: of this backup alone.
+    /// The directory for this backup's new runs. No other backup writes to it.
     pub directory: String,
 }
 
@@ -58,7 +60,7 @@ pub(crate) struct CopyMeta {
 struct CopyPart {
     #[serde(flatten)]
     piece: PlannedRange,
-    /// Runs of the former backup that lie in it, in order.
+    /// The runs of the previous backup that fall within this subtask's key range, in key order.
     #[serde(default)]
     former: Vec<RunMeta>,
     #[serde(default)]
@@ -70,17 +72,19 @@ pub(crate) struct CopyKind(pub Arc<Backups>);
 const SNAPSHOT_STEP: usize = 0;
 const COPY_STEP: usize = 1;
 const MANIFEST_STEP: usize = 2;
-/// The shorter runs are, the more of them the next backup can share; but each stands in rows of tasks.
+/// The target number of runs per backup. Smaller runs let the next incremental backup reuse more, but every
+/// run adds metadata to the stored task records.
 const RUNS: u64 = 2000;
 const LEAST_OBJECT_BYTES: u64 = 4 << 20;
-/// A shorter run is written again, together with its neighbours: or there would be ever more of them.
+/// The minimum size of a run that an incremental backup reuses. Smaller runs are rewritten together with
+/// their neighbours, because the number of runs would otherwise keep growing.
 const SHARED_BYTES: u64 = 256 << 10;
 
 pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, TaskError> {
     T::deserialize(value).map_err(|e| failed(Error::Bug(format!("damaged task: {e}"))))
 }
 
-/// One subtask at work.
+/// The state of a running copy subtask.
 struct Copying<'a> {
     context: &'a SubtaskContext,
     pace: Pace<'a>,
@@ -88,14 +92,15 @@ struct Copying<'a> {
     ts: Timestamp,
     ranges: Vec<KeyRange>,
     writer: RunSetWriter,
-    /// Bytes of the run that is being written, about.
+    /// The approximate size in bytes of the run that is being written.
     run_bytes: u64,
     progress: Progress,
     batch: KvBatch,
 }
 
 impl Copying<'_> {
-    /// Before the batch is worked on.
+    /// Reports progress, applies the rate limit and checks for cancellation. Called before each batch is
+    /// processed.
     async fn go_on(&mut self) -> Result<()> {
         self.progress.rows += self.batch.len() as u64;
         self.progress.bytes += self.batch.bytes() as u64;
@@ -111,7 +116,8 @@ impl Copying<'_> {
             .iter()
             .filter_map(|of| crate::scope::overlap(of, range));
         for section in wanted.collect::<Vec<_>>() {
-            // What changes in one table or index is not to take another's run with it.
+            // Start a new run for each table or index, so that a change to one does not force the next
+            // incremental backup to rewrite another's data.
             if section.start != range.start && self.run_bytes >= SHARED_BYTES {
                 self.end_run().await?;
             }
@@ -141,7 +147,7 @@ impl Copying<'_> {
     }
 }
 
-/// Errors: where the run is not as it was written.
+/// Verifies a run by reading it back. Fails if its entries differ from those that were written.
 async fn read_again(
     storage: &ObjectStorage,
     run: &RunMeta,
@@ -159,13 +165,14 @@ async fn read_again(
     Ok(())
 }
 
-/// Of all objects in the place, by their paths.
+/// Returns the size in bytes of every object at the destination, keyed by path.
 async fn sizes(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<BTreeMap<String, u64>> {
     let there = storage.list("", cancel).await?.into_iter();
     Ok(there.map(|object| (object.path, object.bytes)).collect())
 }
 
-/// Takes a run's objects out of `sizes`: whether they were all there, and as long as they were written.
+/// Removes a run's objects from `sizes`. Returns whether all of them exist and their total size matches the
+/// run's metadata.
 fn take_whole(sizes: &mut BTreeMap<String, u64>, run: &RunMeta) -> bool {
     let bytes: Option<u64> = run.objects().map(|path| sizes.remove(&path)).sum();
     bytes == Some(run.stored_bytes)
@@ -181,11 +188,11 @@ pub(crate) async fn write_batch(writer: &mut RunSetWriter, batch: &KvBatch) -> R
     Ok(())
 }
 
-/// All that it has written.
+/// Finishes the writer and returns all runs that it wrote.
 pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
     let mut runs = writer.finish().await?;
     for run in &mut runs {
-        // For planning merges, of which there are none.
+        // The histogram is only used to plan merges, and backup runs are never merged.
         run.histogram.clear();
     }
     Ok(runs)
@@ -194,7 +201,8 @@ pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
 impl CopyKind {
     pub(crate) const NAME: &'static str = "backup";
 
-    /// The regions with keys that are wanted, and the former backup's runs.
+    /// Returns the planning input: the regions that contain keys to back up, and the intact runs of the
+    /// previous backup.
     async fn facts(&self, task: &Task, spec: &BackupSpec) -> Result<(Vec<PlannedRange>, Vec<RunMeta>)> {
         let ts = snapshot::held(self.0.store(), task.id).await?;
         let ranges = snapshot::ranges(self.0.store(), &spec.scope, ts).await?;
@@ -218,7 +226,8 @@ impl CopyKind {
             snapshot::held(backups.store(), id).await?,
             backups.storage(id).await?,
         );
-        // A standby may go on with what its leader has ended: the runs that are there are not to be written over.
+        // After a failover, the standby may resume a backup that the old leader had already completed. Do not
+        // overwrite that backup's runs.
         if Manifest::is_taken(&storage, ts, meta.spec.former.is_some(), cancel).await? {
             return Err(Error::Exists);
         }
@@ -295,7 +304,8 @@ impl CopyKind {
         manifest
             .write(&storage, meta.spec.former.is_some(), cancel)
             .await?;
-        // What attempts that were given up have left: only now it is sure that no other manifest names them.
+        // Delete the objects left by abandoned attempts. This is safe only after the manifest is written,
+        // because until then another attempt's manifest could refer to them.
         let stray: Vec<String> = there
             .into_keys()
             .filter(|path| path.starts_with(&meta.directory))
@@ -304,13 +314,13 @@ impl CopyKind {
         if let Some(keep) = meta.spec.keep
             && let Err(error) = Manifest::expire(&storage, keep as usize, cancel).await
         {
-            // The backup is there all the same, and the next one tries again.
+            // The new backup is valid even so, and the next backup retries the deletion.
             tracing::warn!(%error, "older backups were not deleted");
         }
         Ok(())
     }
 
-    /// Deletes the runs of one that has failed: unless it has got as far as its manifest.
+    /// Deletes the runs of a failed backup, unless its manifest was already written.
     async fn delete_runs(&self, task: &Task, meta: &CopyMeta) -> Result<()> {
         let Some(storage) = self.0.storage_to_clear(task.id).await? else {
             return Ok(());
@@ -331,7 +341,8 @@ impl CopyKind {
     }
 }
 
-/// Subtasks whose ranges follow each other, and cut no run of the former backup in two.
+/// Splits the keys into consecutive ranges, one per subtask, without cutting through a run of the previous
+/// backup.
 fn plan_copy(regions: Vec<PlannedRange>, mut former: Vec<RunMeta>, slots: u32) -> Vec<CopyPart> {
     let all_bytes: u64 = regions.iter().map(|region| region.bytes).sum();
     former.retain(|run| run.raw_bytes() >= SHARED_BYTES);
@@ -434,7 +445,7 @@ impl TaskKind for CopyKind {
     }
 }
 
-/// Of the step that holds the snapshot.
+/// Returns the plan of the snapshot step: a single subtask that fixes the timestamp for all others.
 pub(crate) fn one_timestamp() -> Plan {
     Plan {
         subtasks: vec![Value::Null],
@@ -442,7 +453,7 @@ pub(crate) fn one_timestamp() -> Plan {
     }
 }
 
-/// The lists that the subtasks of an earlier step have made, one after the other.
+/// Concatenates the lists that the subtasks of an earlier step returned.
 pub(crate) fn outputs<T: DeserializeOwned>(input: &PlanInput<'_>, step: usize) -> Result<Vec<T>, TaskError> {
     let subtasks = input.earlier.get(step).into_iter().flatten();
     let lists = subtasks

@@ -1,4 +1,4 @@
-//! What goes wrong with a backup, in words for whoever asked for it.
+//! Errors of BACKUP, RESTORE and EXPORT. The messages are returned to the SQL client.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_store::rows::RowError;
@@ -23,14 +23,14 @@ pub enum Error {
     Format(#[from] ilmenite_formats::Error),
     #[error("{0}")]
     Refused(String),
-    /// The task's own error, as it ended.
+    /// The error with which the distributed task ended.
     #[error("{0}")]
     Failed(TaskError),
     #[error("there is a backup already: choose another place, or say INCREMENTAL")]
     Exists,
     #[error("there is no backup (no object '{}')", crate::manifest::MANIFEST)]
     Missing,
-    /// Tables that a statement names, and that are not there.
+    /// The statement names a database, table or backup that does not exist.
     #[error("there is no {0}")]
     Unknown(String),
     #[error("table {table}: {why}")]

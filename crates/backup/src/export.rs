@@ -1,4 +1,5 @@
-//! The task `export`: holds a snapshot, writes ranges of rows as files that other programs read, and then their sums.
+//! The `export` task: protects a snapshot from garbage collection, writes row ranges as CSV, SQL or Parquet
+//! files, and then writes their checksums.
 
 use std::sync::Arc;
 
@@ -28,19 +29,20 @@ const SNAPSHOT_STEP: usize = 0;
 const WRITE_STEP: usize = 1;
 const SUMS_STEP: usize = 2;
 
-/// What an export is to be. Whoever asks for it has written the definitions of that snapshot: `*-schema*.sql`.
+/// The parameters of an export. The submitting session has already written the snapshot's table definitions
+/// to the `*-schema*.sql` files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ExportSpec {
     pub scope: Scope,
     pub snapshot: Timestamp,
     pub layout: Layout,
-    /// In which TIMESTAMPs are written.
+    /// The time zone in which TIMESTAMP values are written.
     pub time_zone: String,
-    /// What the names of its files begin with: one for each database.
+    /// The file name prefixes of this export, one per database.
     pub stems: Vec<String>,
 }
 
-/// What an export has, in all.
+/// The totals of a finished export.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Exported {
     pub files: u64,
@@ -62,7 +64,7 @@ impl Exported {
 struct ExportPart {
     database: String,
     table: TableInfo,
-    /// Which of the table's, from 0.
+    /// The zero-based position of this key range among the table's ranges.
     number: usize,
     piece: PlannedRange,
 }
@@ -76,7 +78,7 @@ fn rows_of(table: &TableInfo) -> Vec<KeyRange> {
     ranges.map(|(start, end)| KeyRange::new(start, end)).collect()
 }
 
-/// The values of some columns of stored rows.
+/// Decodes selected columns from stored rows, computing virtual columns as needed.
 struct Values {
     decoder: RowDecoder,
     extension: Extension,
@@ -112,7 +114,7 @@ impl Values {
 impl ExportKind {
     pub(crate) const NAME: &'static str = "export";
 
-    /// Each table, with the regions of its rows.
+    /// Returns the planning input: each table with its database name and the regions that hold its rows.
     async fn facts(&self, spec: &ExportSpec) -> Result<Vec<(String, TableInfo, Vec<PlannedRange>)>> {
         let mut facts = Vec::new();
         for (database, tables) in spec.scope.read(self.0.store(), spec.snapshot).await? {
@@ -134,14 +136,14 @@ impl ExportKind {
         let mut pace = Pace::new(&self.0, id, cancel, None);
         pace.look().await?;
         let (storage, budget) = (self.0.storage(id).await?, self.0.slot_budget_bytes());
-        // A vector grows by doubling.
+        // Reserve twice the file size, because the output vector grows by doubling.
         let _memory = self
             .0
             .config
             .memory
             .acquire(budget.min(2 * spec.layout.file_bytes + (32 << 20)), cancel)
             .await?;
-        // No INSERT may give those that are generated.
+        // SQL output omits generated columns, because an INSERT cannot assign them.
         let is_written =
             |column: &&ColumnInfo| spec.layout.format != FileFormat::Sql || !column.is_generated();
         let columns: Vec<&ColumnInfo> = table.public_columns().filter(is_written).collect();
@@ -297,7 +299,7 @@ impl TaskKind for ExportKind {
 }
 
 impl Backups {
-    /// What the export has written whose task has succeeded.
+    /// Returns the file, row and byte totals of an export task that has succeeded.
     pub async fn exported(tasks: &ilmenite_task::Tasks, task: &Task) -> Result<Exported> {
         let subtasks = tasks.subtasks(task.id).await?;
         let last = subtasks.into_iter().find(|subtask| subtask.step == SUMS_STEP);

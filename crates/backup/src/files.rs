@@ -1,4 +1,5 @@
-//! Rows become files of a bounded size in an object store, named as Dumpling and mydumper name them.
+//! Writes rows to size-limited files in an object store, using the file naming scheme of Dumpling and
+//! mydumper.
 
 use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
@@ -11,15 +12,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 
-/// Written last, as `sha256sum` reads it.
+/// The name of the checksum file. It is written last, in the format of `sha256sum`.
 const SUMS: &str = "SHA256SUMS";
 
-/// What the files of an export are like.
+/// The format, compression and size of an export's files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Layout {
     pub format: FileFormat,
     pub compression: Option<Compression>,
-    /// A file ends once it is so long: a text before it is packed. It is in memory until then.
+    /// The size at which a file is closed, measured before compression for text formats. The file is buffered
+    /// in memory until then.
     pub file_bytes: u64,
 }
 
@@ -46,7 +48,8 @@ impl ExportedFile {
     }
 }
 
-/// A name of a database or table as a part of that of a file. What may not stand there is written as MySQL writes it: `@002e`.
+/// Encodes a database or table name for use in a file name. Unsafe characters are escaped as MySQL escapes
+/// them, for example `@002e` for a dot.
 pub fn file_stem(name: &str) -> String {
     let letter = |letter: char| match letter.is_alphanumeric() || letter == '_' {
         true => letter.to_string(),
@@ -55,7 +58,8 @@ pub fn file_stem(name: &str) -> String {
     name.chars().map(letter).collect()
 }
 
-/// `{begin}0000.csv`, `{begin}0001.csv`, …. The same rows make the same files.
+/// Writes rows to the numbered files `{begin}0000.csv`, `{begin}0001.csv` and so on. The output is
+/// deterministic: the same rows produce the same files.
 pub struct Files<'a> {
     storage: &'a ObjectStorage,
     cancel: &'a CancellationToken,
@@ -114,7 +118,8 @@ impl<'a> Files<'a> {
         Ok(())
     }
 
-    /// `at_least_one`: also where there is no row.
+    /// Writes the last file and returns all files written. With `at_least_one`, a file is written even if
+    /// there were no rows.
     pub async fn finish(mut self, at_least_one: bool) -> Result<Vec<ExportedFile>> {
         if self.writer.rows() > 0 || (at_least_one && self.written.is_empty()) {
             self.end_file().await?;
@@ -123,7 +128,7 @@ impl<'a> Files<'a> {
     }
 }
 
-/// Makes an export of the files.
+/// Writes the checksum file, which marks the export as complete.
 pub async fn write_sums(
     storage: &ObjectStorage,
     files: &[ExportedFile],
@@ -137,7 +142,8 @@ pub async fn write_sums(
         .await?)
 }
 
-/// Deletes the files of an export that has failed: all whose names begin with one of the `stems`, and a point or a hyphen.
+/// Deletes the files of a failed export: the checksum file, and every file whose name starts with one of
+/// `stems` followed by a dot or a hyphen.
 pub async fn delete_files(storage: &ObjectStorage, stems: &[String]) -> Result<()> {
     let never = CancellationToken::new();
     let is_own = |name: &String| {

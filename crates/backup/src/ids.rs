@@ -1,19 +1,20 @@
-//! The ids that restored tables have: others than in the backup.
+//! Maps the table ids in a backup to the new ids of the restored tables.
 
 use ilmenite_catalog::{KeyOf, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
-/// New ids for tables and partitions, in the order of the old ones: so keys that are in order stay so.
+/// The mapping from old to new table and partition ids. It preserves the order of the ids, so sorted keys
+/// stay sorted after they are rewritten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ids {
-    /// In order.
+    /// The ids in the backup, in ascending order.
     old: Vec<TableId>,
-    /// The first's new one; the others follow.
+    /// The new id for the first old id. The remaining new ids are consecutive.
     first: TableId,
 }
 
 impl Ids {
-    /// All that keys of these tables speak of, in order.
+    /// Returns all table and partition ids that occur in the keys of these tables, in ascending order.
     pub fn in_keys_of<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Vec<TableId> {
         let mut ids: Vec<TableId> = tables
             .filter(|table| table.has_rows())
@@ -24,7 +25,8 @@ impl Ids {
         ids
     }
 
-    /// `old`: as from `in_keys_of`. `first`: of as many new ones in a row.
+    /// Creates the mapping. `old` comes from `in_keys_of`, and `first` starts a consecutive range of equally
+    /// many new ids.
     pub fn new(old: Vec<TableId>, first: TableId) -> Ids {
         debug_assert!(old.is_sorted());
         Ids { old, first }
@@ -43,15 +45,15 @@ impl Ids {
         self.first..self.first + self.old.len() as TableId
     }
 
-    /// Gives the table, its partitions, and what its foreign keys tie it to their new ids. Returns the names of foreign keys
-    /// that had to go: what they refer to is not restored with them.
+    /// Assigns new ids to the table, its partitions and its foreign key references. Returns the names of the
+    /// foreign keys that were dropped because their parent table is not part of the restore.
     pub fn renumber(&self, table: &mut TableInfo) -> Vec<String> {
         table.id = self.of(table.id).unwrap_or(0);
         for one in table.partition.iter_mut().flat_map(|of| &mut of.definitions) {
             one.id = self.of(one.id).unwrap_or(0);
         }
         for index in &mut table.indexes {
-            // Every snapshot that has the table has all of them.
+            // Any snapshot that sees the restored table also sees all of its index entries.
             index.readable_since = 0;
             index.building_job = None;
         }

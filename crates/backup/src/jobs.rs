@@ -1,5 +1,7 @@
-//! Backups, restores and exports under way, and those that are over: a task each, and beside it a row that says where it reads or
-//! writes. Whoever asked for it may take that back in the row; those who work on it look there.
+//! Submits and tracks backup, restore and export jobs.
+//!
+//! Each job is a distributed task plus a job record that holds the storage URI. The submitting session
+//! cancels a job by setting a flag in the record, which the subtasks poll.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,37 +27,38 @@ use crate::restore::{RestoreKind, RestoreMeta};
 use crate::{Ids, Manifest};
 
 const PREFIX: &[u8] = b"i/backup/";
-/// Each backup that begins writes it: of two at once, one looks again and sees the other.
+/// A key that every starting backup writes. Two concurrent submissions conflict on it, so one retries and
+/// sees the other.
 const NEWEST_BACKUP: &[u8] = b"i/newest_backup";
-/// Those that are over stay to be looked at, the newest of them.
+/// The number of most recent jobs that are retained as history after they finish.
 const KEPT: usize = 50;
-/// How often it is looked whether a backup is still wanted.
+/// The interval at which a subtask checks whether its job was cancelled.
 const LOOK: Duration = Duration::from_secs(1);
 
 pub struct BackupsConfig {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
-    /// Subtasks at once.
+    /// The maximum number of concurrent subtasks on this node.
     pub slots: u32,
-    /// Shared with index builds.
+    /// The memory budget, which is shared with index builds.
     pub memory: MemoryBudget,
 }
 
-/// A node's part in backups and restores.
+/// The per-node service for backup, restore and export jobs.
 pub struct Backups {
     pub(crate) config: BackupsConfig,
 }
 
-/// What is to be done.
+/// The operation that a job performs.
 pub enum Work {
     Backup(BackupSpec),
-    /// Those tables of the backup that have new ids.
+    /// Restores the tables of the backup that the id mapping covers.
     Restore {
         manifest: Manifest,
         ids: Ids,
-        /// The place is a directory that only this node has.
+        /// Whether the source is a local directory that only this node can read.
         is_local: bool,
-        /// What was ingested is read again.
+        /// Whether to verify the restored data by reading it back from the store.
         checksum: bool,
     },
     Export(ExportSpec),
@@ -64,45 +67,47 @@ pub enum Work {
 pub struct Request {
     pub work: Work,
     pub uri: String,
-    /// Bytes a second that a node moves; 0: as fast as it goes.
+    /// The rate limit per node in bytes per second. 0 means unlimited.
     pub bytes_per_second: u64,
-    /// Subtasks at once on a node; 0: as many as it has slots.
+    /// The maximum number of concurrent subtasks per node. 0 means one for each of the node's slots.
     pub concurrency: u32,
     pub connection: u64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Job {
-    /// With its secrets, as long as somebody needs it.
+    /// The storage URI including credentials. It is erased once the task no longer needs it.
     uri: Option<String>,
-    /// The same without.
+    /// The storage URI without credentials, for display.
     place: String,
     connection: u64,
     cancelled: bool,
-    /// Of a node.
+    /// The rate limit per node. 0 means unlimited.
     bytes_per_second: u64,
-    /// One of the tables of a restore, until its session has said that a schema has them.
+    /// For a restore, the id of one restored table. It is cleared when the session reports that it has added
+    /// the tables to a schema.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     awaited: Option<TableId>,
 }
 
-/// One that is under way, or was.
+/// The status of a running or finished job.
 #[derive(Debug, Clone)]
 pub struct JobStatus {
     pub place: String,
     pub connection: u64,
     pub task: Task,
-    /// From 0 to 1.
+    /// The completed fraction of the job, from 0 to 1.
     pub done: f64,
 }
 
-/// Without what two URIs of one place may differ by.
+/// Strips the query string and trailing slashes, so that two URIs for the same location compare equal.
 fn path_in(place: &str) -> &str {
     let path = place.split_once('?').map_or(place, |(path, _)| path);
     path.trim_end_matches('/')
 }
 
-/// For a copy of a store: the backups, restores and exports that were under way are the other's, and fail here.
+/// Erases the storage URIs of all jobs in a cloned store. Jobs that were running belong to the original
+/// store, so they must fail in the clone.
 pub async fn forget_places(store: &StoreRef) -> Result<()> {
     let jobs: Vec<Stored<Job>> = rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await?;
     for job in jobs {
@@ -140,7 +145,7 @@ impl Backups {
         &self.config.store
     }
 
-    /// Errors: `Exists`.
+    /// Fails with `Exists` if the destination already contains a backup.
     pub async fn check_free(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<()> {
         match Manifest::paths(storage, cancel).await?.is_empty() {
             true => Ok(()),
@@ -148,7 +153,8 @@ impl Backups {
         }
     }
 
-    /// One backup might delete what the other is about to share.
+    /// Fails if another backup to the same destination is running, because one backup could delete runs that
+    /// the other is about to reuse.
     async fn check_alone(&self, tasks: &Arc<Tasks>, place: &str) -> Result<()> {
         let is_there = |job: &JobStatus| {
             path_in(&job.place) == path_in(place)
@@ -161,7 +167,7 @@ impl Backups {
         }
     }
 
-    /// Has every node begin.
+    /// Submits the job as a distributed task and returns the task's id.
     pub async fn submit(self: &Arc<Self>, tasks: &Arc<Tasks>, request: Request) -> Result<TaskId> {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
@@ -223,7 +229,8 @@ impl Backups {
         Ok(id)
     }
 
-    /// Waits for the end, and tells how many entries were moved. Who cancels takes it back. Errors: `Failed`, `Cancelled`.
+    /// Waits for the task to finish, reporting the number of entries processed so far to `moved`. Triggering
+    /// `cancel` also cancels the job. Fails with `Failed` or `Cancelled`.
     pub async fn wait(
         &self,
         tasks: &Tasks,
@@ -237,7 +244,8 @@ impl Backups {
         let task = match watched.await {
             Ok(task) => task,
             Err(ilmenite_task::Error::Cancelled) => {
-                // The nodes that work on it notice, and what they have written goes again: nobody has to wait for that.
+                // The nodes notice the flag and delete their partial output in the background, so there is no
+                // need to wait.
                 self.take_back(id).await?;
                 return Err(Error::Cancelled);
             }
@@ -250,7 +258,7 @@ impl Backups {
         }
     }
 
-    /// The newest first.
+    /// Returns the status of all recorded jobs, newest first.
     pub async fn list(&self, tasks: &Tasks) -> Result<Vec<JobStatus>> {
         let mut found = Vec::new();
         for (id, job) in self.jobs().await? {
@@ -265,7 +273,7 @@ impl Backups {
                     connection: job.value.connection,
                     done: match status.task.state {
                         TaskState::Succeed => 1.0,
-                        // The last step has not been planned yet.
+                        // Add one for the last step, which has not been planned yet.
                         _ => done / f64::from(planned + 1),
                     },
                     task: status.task,
@@ -276,7 +284,8 @@ impl Backups {
         Ok(found)
     }
 
-    /// A restore is not over with its task: its session has yet to give the tables to a schema, and may be gone or fail.
+    /// Corrects the displayed state of a restore whose task has succeeded. The restore is complete only when
+    /// its session has added the tables to a schema, and the session may disconnect or fail before that.
     async fn show_adoption(&self, table: TableId, task: &mut Task) -> Result<()> {
         let catalog = &self.config.catalog;
         if catalog.is_private(table).await? {
@@ -292,7 +301,8 @@ impl Backups {
         Ok(())
     }
 
-    /// The tables of that restore are a schema's now, whatever becomes of them.
+    /// Records that the restored tables were added to a schema, so that the job still shows as successful if
+    /// they are dropped later.
     pub async fn note_adopted(&self, task: TaskId) -> Result<()> {
         self.change(task, |job| job.awaited = None).await
     }
@@ -352,12 +362,12 @@ impl Backups {
         .await
     }
 
-    /// Nobody waits for it any more.
+    /// Marks the job as cancelled.
     async fn take_back(&self, task: TaskId) -> Result<()> {
         self.change(task, |job| job.cancelled = true).await
     }
 
-    /// The task is over: nobody needs the keys to the storage.
+    /// Erases the storage URI of a finished job, so that its credentials do not stay in the store.
     pub(crate) async fn forget_uri(&self, task: TaskId) -> Result<()> {
         self.change(task, |job| job.uri = None).await
     }
@@ -376,25 +386,27 @@ impl Backups {
         Ok(ObjectStorage::from_uri(&uri)?)
     }
 
-    /// The same for what has ended, however it did; `None`: it was cleared before.
+    /// Opens the job's object storage for cleanup, even if the job was cancelled. Returns `None` if an
+    /// earlier cleanup already erased the URI.
     pub(crate) async fn storage_to_clear(&self, task: TaskId) -> Result<Option<ObjectStorage>> {
         let job = rows::read::<Job>(self.store(), job_key(task)).await?;
         let uri = job.and_then(|job| job.value.uri);
         Ok(uri.map(|uri| ObjectStorage::from_uri(&uri)).transpose()?)
     }
 
-    /// The memory of one slot.
+    /// Returns the memory budget of one subtask slot, in bytes.
     pub(crate) fn slot_budget_bytes(&self) -> u64 {
         self.config.memory.share(self.config.slots as usize)
     }
 }
 
-/// For a subtask: how fast it may go, and whether it is still wanted.
+/// Applies the job's rate limit to a subtask and periodically checks for cancellation.
 pub(crate) struct Pace<'a> {
     backups: &'a Backups,
     task: TaskId,
     cancel: &'a CancellationToken,
-    /// A table that has to be somebody's.
+    /// For a restore, a table that must still be private to the submitting session. Otherwise the subtask is
+    /// cancelled.
     needs: Option<TableId>,
     limiter: Limiter,
     looked_at: Option<Instant>,
@@ -417,7 +429,7 @@ impl<'a> Pace<'a> {
         }
     }
 
-    /// Looks whether it is still wanted.
+    /// Reloads the job's rate limit, and fails if the job was cancelled.
     pub(crate) async fn look(&mut self) -> Result<()> {
         if self.cancel.is_cancelled() {
             return Err(ilmenite_sort::Error::Cancelled.into());
@@ -434,7 +446,7 @@ impl<'a> Pace<'a> {
         Ok(())
     }
 
-    /// Before so many bytes are moved.
+    /// Waits until the rate limit allows transferring `bytes` bytes. Fails if the job is cancelled.
     pub(crate) async fn go_on(&mut self, bytes: usize) -> Result<()> {
         loop {
             if self.looked_at.is_none_or(|at| at.elapsed() > LOOK) || self.cancel.is_cancelled() {
@@ -448,10 +460,11 @@ impl<'a> Pace<'a> {
     }
 }
 
-/// What a subtask fails with. Nobody would resume a backup that waits for room, and whoever took it back does not want it tried again.
+/// Converts an error into a subtask failure. Resource errors and user cancellations become permanent, because
+/// a job paused for lack of space would never be resumed, and a cancelled job must not be retried.
 pub(crate) fn failed(error: Error) -> TaskError {
     let class = match error.class() {
-        // Its node stops, or has lost its claim: another goes on.
+        // This node is shutting down or has lost its claim on the subtask, so another node takes over.
         ErrorClass::Cancelled if matches!(error, Error::Storage(_)) => ErrorClass::Cancelled,
         ErrorClass::Resource | ErrorClass::Cancelled => ErrorClass::Permanent,
         class => class,

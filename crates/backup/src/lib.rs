@@ -1,18 +1,24 @@
-//! BACKUP, RESTORE and EXPORT: tables as they were at one timestamp, in an object store, and back.
+//! Implements BACKUP, RESTORE and EXPORT: copies a consistent snapshot of tables to an object store, and
+//! restores it.
 //!
-//! A backup is a row of run files, as the global sort writes them, with all keys of its tables in order: rows and index
-//! entries as they are stored. Beside them lies the manifest, written last: definitions, counters, and the runs with their
-//! digests. Without it there is no backup.
+//! A backup is a sequence of sorted runs, in the global sort's file format, that hold all rows and index
+//! entries of its tables in key order and in their stored encoding. The manifest lists the table definitions,
+//! the id counters, and the runs with their digests. It is written last, so a backup without a manifest does
+//! not exist.
 //!
-//! Both ways are tasks of the framework, so that every node takes part and none is missed: `copy` holds a snapshot, copies
-//! ranges of keys and writes the manifest; `restore` reads runs and ingests their entries under the ids of tables that nobody
-//! knows yet. Whoever asked for it makes them visible, all at once.
+//! Each operation is a distributed task, so all nodes share the work and the failure of one node does not
+//! abort it.
 //!
-//! `log` makes a backup of any moment that a log has. `export` is a third task: rows instead of keys, in `files` that other programs read.
-//!
-//! What they have in common: `jobs`, the row that says where to, and whether it is still wanted; `snapshot`, what is read.
+//! - `copy`: the backup task. It protects a snapshot from garbage collection, copies key ranges and writes
+//!   the `manifest`.
+//! - `restore`: the restore task. It ingests the runs under new table ids (`ids`) that no schema refers to
+//!   yet. The submitting session then makes all tables visible atomically.
+//! - `export`: the export task. It writes rows, not key-value pairs, to `files` that other programs can read.
+//! - `log`: builds a backup from any point in time that an archived log covers.
+//! - `jobs`: the job record of each task, which holds the storage URI and the cancellation flag.
+//! - `scope` and `snapshot`: select the tables and read their keys at one timestamp.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod copy;

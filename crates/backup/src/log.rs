@@ -1,4 +1,5 @@
-//! From a log to a backup: the store is made again in a directory, as it was at one moment, and what is wanted of it is copied.
+//! Builds a backup from an archived log: restores the store to a point in time in a local directory, then
+//! copies the requested tables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use crate::manifest::Manifest;
 use crate::scope::{Scope, key_ranges};
 use crate::snapshot::Pairs;
 
-/// Of the store that is made, and of the writer of runs.
+/// The size of the temporary store's cache and memtable, and the run writer's memory budget.
 const MEMORY_BYTES: u64 = 16 << 20;
 
-/// The backup that one would have of `until`; `None`: of the log's end. Its runs are written to `directory`, which is the caller's to
-/// remove, and takes the room of all the store meanwhile.
+/// Builds a backup of the state at `until`, or at the end of the log if `until` is `None`. The runs are
+/// written to `directory`, which needs space for the whole store. The caller must remove the directory.
 pub async fn back_up_log(
     log: &ObjectStorage,
     until: Option<Timestamp>,
@@ -65,7 +66,7 @@ async fn copy(
     let mut batch = KvBatch::new();
     while pairs.next(&mut batch).await? {
         write_batch(&mut writer, &batch).await?;
-        // A scan of this process's own store never waits.
+        // Yield explicitly, because a scan of an in-process store never suspends.
         tokio::task::yield_now().await;
     }
     Ok(Manifest {

@@ -1,7 +1,9 @@
-//! What makes a backup of the objects beside it.
+//! The backup manifest, which lists the table definitions and the runs that make up a backup.
 //!
-//! One line `ilmenite backup FORMAT CHECKSUM` (xxh3_64 of all that follows, as hexadecimal), then JSON. The first backup of a place has
-//! `backup.manifest`, each that follows `manifests/SNAPSHOT`. Any of them is whole by itself, though they share runs.
+//! The format is one line `ilmenite backup FORMAT CHECKSUM`, followed by JSON. The checksum is the
+//! hexadecimal xxh3_64 of everything after that line. The first backup at a destination is stored as
+//! `backup.manifest`, and each incremental backup as `manifests/SNAPSHOT`. Every manifest describes a
+//! complete backup, although backups may share runs.
 
 use std::collections::BTreeSet;
 
@@ -18,20 +20,22 @@ use crate::scope::Scope;
 
 pub(crate) const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
-/// Since 2 a run may be several objects.
+/// The manifest format version. Since version 2, a run may consist of several objects.
 const FORMAT: u32 = 2;
 const BEGIN: &str = "ilmenite backup ";
-/// Definitions and runs of more tables than one store has.
+/// The size limit of a manifest. It is large enough for the definitions and runs of any realistic number of
+/// tables.
 const MAX_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// All tables are as they were then.
+    /// The timestamp at which all tables were read.
     pub snapshot: Timestamp,
     pub databases: Vec<DatabaseBackup>,
-    /// All their keys, whole and in order: those of one run lie before those of the next.
+    /// The runs that hold all keys of the tables, with no prefix stripped. They are sorted and do not
+    /// overlap.
     pub runs: Vec<RunMeta>,
-    /// Accounts, global variables and bindings, where they were asked for.
+    /// Accounts, global variables and plan bindings, if the backup was asked to include them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(Settings, Vec<(String, Bytes)>)>,
 }
@@ -42,18 +46,18 @@ pub struct DatabaseBackup {
     pub tables: Vec<TableBackup>,
 }
 
-/// A table, a view or a sequence.
+/// The definition and counters of a backed-up table, view or sequence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TableBackup {
     pub info: TableInfo,
-    /// The last AUTO_INCREMENT value given out.
+    /// The last allocated AUTO_INCREMENT value.
     pub auto_id: u64,
-    /// The last row id given out; how many values were taken of a sequence.
+    /// The last allocated row id or, for a sequence, the number of values consumed.
     pub row_id: u64,
 }
 
 impl Manifest {
-    /// Of the store as it was at `snapshot`.
+    /// Builds a manifest from the definitions and counters in the store at `snapshot`.
     pub(crate) async fn of(
         store: &StoreRef,
         snapshot: Timestamp,
@@ -95,7 +99,7 @@ impl Manifest {
         self.databases.iter().flat_map(|database| &database.tables)
     }
 
-    /// Bytes of its objects, as they are stored.
+    /// Returns the total stored size of the backup's runs, in bytes.
     pub fn stored_bytes(&self) -> u64 {
         self.runs.iter().map(|run| run.stored_bytes).sum()
     }
@@ -131,7 +135,8 @@ impl Manifest {
         serde_json::from_slice(json).map_err(|e| damaged(&e.to_string()))
     }
 
-    /// `follows` another of the place. Errors: `Exists` where it does not, and there is one.
+    /// Writes the manifest. `follows` is true for an incremental backup. Fails with `Exists` if a different
+    /// backup conflicts with this one (see `is_taken`).
     pub(crate) async fn write(
         &self,
         storage: &ObjectStorage,
@@ -139,7 +144,7 @@ impl Manifest {
         cancel: &CancellationToken,
     ) -> Result<()> {
         let path = path_of(self.snapshot, follows);
-        // It may be there from an attempt before.
+        // An earlier attempt of this subtask may already have written the same manifest.
         if Manifest::is_taken(storage, self.snapshot, follows, cancel).await? {
             let is_own = Manifest::read_object(storage, &path, cancel)
                 .await
@@ -149,7 +154,8 @@ impl Manifest {
         Ok(storage.put(&path, self.encode()?, cancel).await?)
     }
 
-    /// Is there one where that of this snapshot would go?
+    /// Returns whether a conflicting manifest exists. A full backup conflicts with any manifest. An
+    /// incremental backup (`follows`) conflicts only with a manifest of the same snapshot.
     pub(crate) async fn is_taken(
         storage: &ObjectStorage,
         snapshot: Timestamp,
@@ -163,7 +169,7 @@ impl Manifest {
         Ok(there.iter().any(|other| *other == path || !follows))
     }
 
-    /// The objects of the runs that any in the place has.
+    /// Returns the paths of all run objects that any manifest at the destination refers to.
     pub(crate) async fn runs_in(
         storage: &ObjectStorage,
         cancel: &CancellationToken,
@@ -184,7 +190,7 @@ impl Manifest {
         Ok(all)
     }
 
-    /// Of those in the place, the oldest first.
+    /// Returns the paths of all manifests at the destination, oldest first.
     pub(crate) async fn paths(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<Vec<String>> {
         let following = storage
             .list(FOLLOWING, cancel)
@@ -214,7 +220,8 @@ impl Manifest {
         }
     }
 
-    /// The newest of the place; with `at`, of those whose snapshots are no later. Errors: `Missing`, `Unknown`, `Damaged`, `Newer`.
+    /// Reads the newest manifest or, with `at`, the newest one whose snapshot is not later than `at`. Fails
+    /// with `Missing`, `Unknown`, `Damaged` or `Newer`.
     pub async fn read(
         storage: &ObjectStorage,
         at: Option<Timestamp>,
@@ -236,7 +243,9 @@ impl Manifest {
         }
     }
 
-    /// Deletes all but the newest so many, and the runs that only they have; none from one on that is being restored. A manifest goes before its runs.
+    /// Deletes all but the newest `keep` backups, including the runs that only the deleted backups use. A
+    /// backup that is being restored is retained, together with all later backups. Each manifest is deleted
+    /// before its runs.
     pub(crate) async fn expire(
         storage: &ObjectStorage,
         keep: usize,
@@ -274,7 +283,8 @@ fn snapshot_in(path: &str) -> Option<Timestamp> {
         .map(Timestamp)
 }
 
-/// The first of a place is taken to be: its name does not tell.
+/// Returns whether the manifest's snapshot is not later than `than`. This is assumed for the first backup at
+/// a destination, because its file name contains no timestamp.
 fn is_no_later(path: &str, than: Timestamp) -> bool {
     snapshot_in(path).is_none_or(|snapshot| snapshot <= than)
 }

@@ -1,4 +1,4 @@
-//! The task `restore`: reads runs, and ingests their entries under new ids.
+//! The `restore` task: reads a backup's runs and ingests their entries under new table ids.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ use crate::jobs::{Backups, Pace, failed};
 use crate::snapshot::Pairs;
 use crate::{Ids, Manifest};
 
-/// An index over all partitions: its entries say which their rows are in.
+/// A global index of a partitioned table. Its entries contain partition ids, which the restore must rewrite.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct GlobalIndex {
-    /// Of the backup.
+    /// The table's id in the backup.
     table: TableId,
     index: IndexId,
-    /// Of each column.
+    /// For each index column, whether it is sorted in descending order.
     descending: Vec<bool>,
 }
 
@@ -41,18 +41,19 @@ struct GlobalIndex {
 pub(crate) struct RestoreMeta {
     ids: Ids,
     global: Vec<GlobalIndex>,
-    /// Which backup of the place.
+    /// The snapshot timestamp that identifies the backup among those at the source.
     #[serde(default)]
     snapshot: Option<Timestamp>,
-    /// Its runs, where only one node can read the place: whoever plans may be another.
+    /// The backup's runs, set if only one node can read the source. The task may be planned on another node,
+    /// which cannot read the manifest.
     #[serde(default)]
     runs: Option<Vec<RunMeta>>,
-    /// What was ingested is read again.
+    /// Whether to verify the restored data by reading it back from the store.
     #[serde(default)]
     checksum: bool,
 }
 
-/// The entries of a run, held against its digest.
+/// Reads the entries of a run and verifies them against the run's digest.
 pub(crate) struct RunEntries<'a> {
     run: &'a RunMeta,
     merge: Merge,
@@ -67,7 +68,8 @@ impl<'a> RunEntries<'a> {
     ) -> Result<Self> {
         let runs = std::slice::from_ref(run);
         let options = MergeOptions {
-            // A row is read whole, however long it is: what was copied has to come back.
+            // Exceed the budget if necessary: a row is read whole, and every row that was backed up must be
+            // restorable.
             budget_bytes: (budget_bytes as usize / 2).max(least_merge_bytes(runs)),
             batch_bytes: BATCH_BYTES,
             duplicates: DuplicatePolicy::Allow,
@@ -76,7 +78,8 @@ impl<'a> RunEntries<'a> {
         Ok(RunEntries { run, merge })
     }
 
-    /// Replaces the batch's content with the next ones; `false` means the end, and that all were as they were written.
+    /// Replaces the contents of `batch` with the next entries. Returns `false` at the end of the run, after
+    /// verifying the digest.
     pub(crate) async fn next(&mut self, batch: &mut KvBatch) -> Result<bool> {
         match self.merge.next_batch(batch).await? {
             false if self.merge.emitted() != self.run.digest => Err(Error::Damaged(format!(
@@ -174,7 +177,8 @@ impl RestoreKind {
         }
         let storage = self.0.storage(task.id).await?;
         let manifest = Manifest::read(&storage, meta.snapshot, &CancellationToken::new()).await?;
-        // Not an older one in its stead.
+        // If the requested backup was deleted, `read` may return an older one, which must not be restored
+        // instead.
         match meta.snapshot.is_none_or(|snapshot| snapshot == manifest.snapshot) {
             true => Ok(manifest.runs),
             false => Err(Error::Missing),
@@ -182,16 +186,16 @@ impl RestoreKind {
     }
 }
 
-/// The entries of a run, table by table and index by index.
+/// Splits a run's entries into sections, one per table's rows or index, and ingests each section separately.
 struct Sections<'a> {
     backups: &'a Backups,
     meta: &'a RestoreMeta,
     run: &'a RunMeta,
-    /// Where those of the section go that is being read; `None`: it is not wanted.
+    /// The ingest state of the current section. `None` if the section's table is not being restored.
     open: Option<Section<'a>>,
-    /// What the keys of that section begin with in the run.
+    /// The key prefix of the current section in the run, with the old table id.
     prefix: Vec<u8>,
-    /// What the store is to have in ranges that no other run has keys of.
+    /// The ingested key ranges that no other run overlaps, each with the digest to verify it against.
     written: Vec<(KeyRange, EntryDigest)>,
 }
 
@@ -219,7 +223,8 @@ impl<'a> Sections<'a> {
                 Some(index) => {
                     let (mut key, mut value) = ([&section.prefix, rest].concat(), value.to_vec());
                     let new = |old| self.meta.ids.of(old);
-                    // Entries of a partition that was dropped are cleared away after it.
+                    // A global index may still have entries of a dropped partition, because they are cleaned
+                    // up later. Skip them.
                     let has_row = renumber_partition(&index.descending, &mut key, &mut value, new)
                         .map_err(|e| Error::Damaged(format!("'{}': {e}", self.run.path)))?;
                     if has_row {
@@ -231,7 +236,7 @@ impl<'a> Sections<'a> {
         self.flush().await
     }
 
-    /// The section that a key is the first of in this run.
+    /// Opens the section whose first key in this run is `key`.
     async fn begin(&mut self, key: &[u8]) -> Result<()> {
         let strange = || Error::Damaged(format!("'{}' has a key of no table", self.run.path));
         let len = partition_prefix_len(key).ok_or_else(strange)?;
@@ -251,7 +256,8 @@ impl<'a> Sections<'a> {
             .iter()
             .find(|of| of.table == old && Some(of.index) == index);
         let prefix = moved(&self.prefix);
-        // Other runs may have what comes before or after.
+        // Limit the ingest range to this run's keys, because other runs may hold earlier or later keys of the
+        // same section.
         let end = match self.run.max_key.starts_with(&self.prefix) && global.is_none() {
             true => moved(&after_key(&self.run.max_key)),
             false => prefix_next(&prefix),
@@ -262,7 +268,7 @@ impl<'a> Sections<'a> {
             prefix.clone()
         };
         let store = self.backups.store();
-        // Nobody reads there before the table is known, and that is later than any of these timestamps.
+        // The table cannot be read until it is published, which happens after all of these ingest timestamps.
         let ts = store.ingest_timestamp().await?;
         let range = KeyRange::new(start, end);
         let ingest = store.ingest(range.clone(), ts).await?;
@@ -313,12 +319,13 @@ impl TaskKind for RestoreKind {
         &["restore"]
     }
 
-    /// Its session was on that node, too.
+    /// A restore that is bound to one node fails with that node, because the submitting session ran there
+    /// too.
     fn ends_with_its_node(&self) -> bool {
         true
     }
 
-    /// Runs with keys of tables that are wanted.
+    /// Returns the runs that contain keys of the tables being restored.
     async fn gather(&self, task: &Task, _: usize) -> Result<Value, TaskError> {
         let meta: RestoreMeta = parse(&task.meta)?;
         let runs = self.runs(task, &meta).await.map_err(failed)?;

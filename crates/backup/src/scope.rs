@@ -1,4 +1,4 @@
-//! Which tables a backup has, and which of their keys.
+//! Selects the tables of a backup or export and computes their key ranges.
 
 use ilmenite_catalog::{MetaReader, SchemaInfo, SchemaState, TableInfo};
 use ilmenite_codec::key::{index_range, record_range};
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 
-/// What is asked for. Names are lower case.
+/// The databases or tables that a statement selects. All names are lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
     Everything,
     Databases(Vec<String>),
-    /// Database and table.
+    /// Pairs of database name and table name.
     Tables(Vec<(String, String)>),
 }
 
@@ -33,7 +33,7 @@ impl Scope {
         }
     }
 
-    /// `read`, with the errors of `check_known`.
+    /// Calls `read`, and fails with `Unknown` if a named database or table does not exist.
     pub async fn read_known(
         &self,
         store: &StoreRef,
@@ -44,7 +44,7 @@ impl Scope {
         Ok(found)
     }
 
-    /// Errors: `Unknown`, with the first that `databases` and their tables lack.
+    /// Fails with `Unknown` for the first database or table in this scope that is missing from `databases`.
     pub fn check_known<'a>(
         &self,
         databases: impl Iterator<Item = (&'a SchemaInfo, impl Iterator<Item = &'a TableInfo>)>,
@@ -58,7 +58,8 @@ impl Scope {
         self.check_names(names.collect::<Vec<_>>().into_iter())
     }
 
-    /// `known`: pairs of database and table.
+    /// Checks that every name in this scope occurs in `known`, which yields pairs of database name and
+    /// optional table name.
     fn check_names<'a>(&self, known: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone) -> Result<()> {
         let missing = match self {
             Scope::Everything => None,
@@ -79,7 +80,8 @@ impl Scope {
         missing.map_or(Ok(()), |missing| Err(Error::Unknown(missing)))
     }
 
-    /// The databases and tables as they were at `ts`. What was being changed then is as before the change.
+    /// Returns the selected databases and tables as of `ts`. A table with a schema change in progress is
+    /// returned as it was before the change.
     pub(crate) async fn read(
         &self,
         store: &StoreRef,
@@ -112,7 +114,7 @@ impl Scope {
     }
 }
 
-/// Where rows and index entries of these tables are, in order.
+/// Returns the sorted key ranges of these tables' rows and index entries.
 pub(crate) fn key_ranges<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Vec<KeyRange> {
     let mut ranges = Vec::new();
     for table in tables.filter(|table| table.has_rows()) {
@@ -128,7 +130,7 @@ pub(crate) fn key_ranges<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Vec
     ranges
 }
 
-/// What two ranges have in common.
+/// Returns the intersection of two key ranges, or `None` if it is empty.
 pub(crate) fn overlap(a: &KeyRange, b: &KeyRange) -> Option<KeyRange> {
     let start = (&a.start).max(&b.start).clone();
     let end = match (a.end.is_empty(), b.end.is_empty()) {

@@ -1,4 +1,5 @@
-//! What copies and exports have in common: a timestamp that is held for them, its keys in pieces, and reading these.
+//! Snapshot handling shared by backups and exports: protects a timestamp from garbage collection, splits its
+//! keys into subtask ranges, and scans them.
 
 use std::collections::VecDeque;
 
@@ -10,9 +11,10 @@ use ilmenite_task::TaskId;
 use crate::error::{Error, Result};
 use crate::scope::{Scope, key_ranges, overlap};
 
-/// What a subtask reads: less is not worth its objects, more would be long to begin anew.
+/// The bounds on the bytes that one subtask reads. A smaller subtask would produce needlessly small objects,
+/// and a larger one would take too long to retry.
 const PIECE_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
-/// Subtasks for each slot, so that none is idle for long in the end.
+/// The number of subtasks to plan per slot, so that no slot is idle for long near the end of the step.
 const PIECES_OF_SLOT: u64 = 4;
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -20,7 +22,8 @@ fn hold_id(task: TaskId) -> String {
     format!("{}{task}", doomed::HOLD_PREFIX)
 }
 
-/// Keeps the versions of that time for the task, and the ranges that its tables have then; `None`: of now.
+/// Protects the MVCC versions at `at`, and the key ranges of the tables at that time, from garbage
+/// collection. `None` means the current time. Fails if some of the data is already gone.
 pub(crate) async fn hold(store: &StoreRef, task: TaskId, scope: &Scope, at: Option<Timestamp>) -> Result<()> {
     let ts = at.unwrap_or(store.timestamp().await?);
     let held = store
@@ -49,18 +52,18 @@ pub(crate) async fn hold(store: &StoreRef, task: TaskId, scope: &Scope, at: Opti
             "rows or index entries of snapshot {ts} are gone: a schema change has deleted them since; take a later one"
         )),
         Some(_) => Error::Refused(format!("the versions of snapshot {ts} are gone")),
-        // The next attempt takes another.
+        // This error is retried, and the next attempt takes a newer timestamp.
         None => ilmenite_store::Error::SnapshotTooOld { ts, safe_point }.into(),
     })
 }
 
-/// Where the rows and index entries of the scope's tables are at that time, in order.
+/// Returns the sorted key ranges of the rows and index entries of the selected tables as of `ts`.
 pub(crate) async fn ranges(store: &StoreRef, scope: &Scope, ts: Timestamp) -> Result<Vec<KeyRange>> {
     let databases = scope.read(store, ts).await?;
     Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
 }
 
-/// The timestamp whose versions are held for the task.
+/// Returns the timestamp that the task's GC hold protects.
 pub(crate) async fn held(store: &StoreRef, task: TaskId) -> Result<Timestamp> {
     let holds = store.gc_holds().await?;
     let hold = holds.into_iter().find(|hold| hold.id == hold_id(task));
@@ -72,7 +75,7 @@ pub(crate) async fn release(store: &StoreRef, task: TaskId) -> Result<()> {
     Ok(store.release_gc_hold(&hold_id(task)).await?)
 }
 
-/// The regions with keys of `ranges`, which are in order.
+/// Returns the regions that overlap `ranges`, which must be sorted.
 pub(crate) async fn regions(store: &StoreRef, ranges: &[KeyRange]) -> Result<Vec<PlannedRange>> {
     let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
         return Ok(Vec::new());
@@ -93,12 +96,12 @@ pub(crate) async fn regions(store: &StoreRef, ranges: &[KeyRange]) -> Result<Vec
     Ok(wanted.map(piece).collect())
 }
 
-/// What one subtask is to read of so many bytes in all.
+/// Returns the number of bytes that each subtask should read, given the total size and the number of slots.
 pub(crate) fn piece_bytes(all_bytes: u64, slots: u32) -> u64 {
     (all_bytes / (u64::from(slots.max(1)) * PIECES_OF_SLOT)).clamp(*PIECE_BYTES.start(), *PIECE_BYTES.end())
 }
 
-/// Neighbours together, until there is enough for a subtask.
+/// Merges adjacent regions into ranges of up to `piece_bytes` bytes, one per subtask.
 pub(crate) fn join(regions: Vec<PlannedRange>, piece_bytes: u64) -> Vec<PlannedRange> {
     let mut joined: Vec<PlannedRange> = Vec::new();
     for region in regions {
@@ -114,7 +117,8 @@ pub(crate) fn join(regions: Vec<PlannedRange>, piece_bytes: u64) -> Vec<PlannedR
     joined
 }
 
-/// The pairs of several ranges at a timestamp, in order. No batch has any of two ranges.
+/// Scans the key-value pairs of several ranges at one timestamp, in key order. A batch never spans two
+/// ranges.
 pub(crate) struct Pairs<'a> {
     store: &'a StoreRef,
     ts: Timestamp,
@@ -123,7 +127,7 @@ pub(crate) struct Pairs<'a> {
 }
 
 impl<'a> Pairs<'a> {
-    /// Of what `ranges` have `within` that one.
+    /// Creates a scan of the parts of `ranges` that fall inside `within`.
     pub(crate) fn new(
         store: &'a StoreRef,
         ts: Timestamp,
@@ -138,7 +142,7 @@ impl<'a> Pairs<'a> {
         }
     }
 
-    /// Replaces the batch's content with the next ones; `false` means the end.
+    /// Replaces the contents of `batch` with the next pairs. Returns `false` at the end.
     pub(crate) async fn next(&mut self, batch: &mut KvBatch) -> Result<bool> {
         loop {
             if let Some(scan) = &mut self.scan

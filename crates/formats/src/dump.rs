@@ -1,53 +1,56 @@
-//! The rows of a dump, as mysqldump, mydumper and Dumpling write them: INSERT statements of literals, for one table.
+//! Parses the rows of an SQL dump from mysqldump, mydumper or Dumpling. The dump must consist of INSERT
+//! statements with literal values for a single table.
 //!
-//! Of the other statements those are heeded that say what the literals mean (time zone, character set, whether 0 is a value of its own),
-//! and those passed over that only make, lock or begin something. Any that would change rows is refused.
+//! SET statements that affect the meaning of the literals are honoured: the time zone, the character set and
+//! NO_AUTO_VALUE_ON_ZERO. DDL, locking and transaction control statements are skipped. Any other statement is
+//! rejected, because it could change rows.
 
 use bytes::Bytes;
 use ilmenite_types::{Datum, Decimal};
 
 use crate::{Error, Result};
 
-/// No row, and no statement that is passed over, is longer.
+/// The maximum size of one row or one skipped statement.
 const MAX_BYTES: usize = 160 << 20;
 const PASSED_OVER: &[&str] = &[
     "ALTER", "BEGIN", "COMMIT", "CREATE", "DROP", "LOCK", "START", "UNLOCK", "USE",
 ];
 
-/// What holds for all rows of a dump.
+/// The table name, column list and settings that apply to all rows of a dump.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Heading {
     pub table: String,
-    /// Empty: all, in their order.
+    /// The column list of the INSERT statements. Empty means all columns in table order.
     pub columns: Vec<String>,
     pub time_zone: Option<String>,
-    /// NO_AUTO_VALUE_ON_ZERO
+    /// Whether the dump sets NO_AUTO_VALUE_ON_ZERO, so that 0 in an AUTO_INCREMENT column is stored as 0.
     pub keeps_zero: bool,
 }
 
-/// Takes a dump in pieces, and gives its rows.
+/// An incremental parser that accepts a dump in chunks and returns its rows.
 #[derive(Default)]
 pub struct DumpReader {
-    /// What is not read is `text` from `at` on, and `pending`.
+    /// The input buffer. The unparsed input is `text[at..]` followed by `pending`.
     text: Bytes,
     at: usize,
     pending: Vec<u8>,
-    /// With fewer bytes it is not tried again: a long row is not read anew for each piece of it.
+    /// The number of unparsed bytes needed before parsing is retried. This avoids reparsing a long row after
+    /// every chunk.
     enough: usize,
     ended: bool,
-    /// Bytes before `text`.
+    /// The file offset of the start of `text`.
     offset: u64,
     state: State,
 }
 
 #[derive(Default)]
 struct State {
-    /// As the statements so far have it.
+    /// The table, columns and settings after the statements parsed so far.
     now: Heading,
     first: Option<Heading>,
-    /// A row comes next.
+    /// Whether the parser is inside a VALUES list and expects a row.
     in_values: bool,
-    /// What ends statements instead of `;`.
+    /// The statement terminator set by DELIMITER, if it is not `;`.
     delimiter: Option<Vec<u8>>,
 }
 
@@ -63,18 +66,18 @@ fn wrong<T>(what: impl Into<String>) -> Parse<T> {
 }
 
 impl DumpReader {
-    /// The next piece; an empty one: the end.
+    /// Appends the next chunk of input. An empty chunk marks the end of the file.
     pub fn feed(&mut self, piece: &[u8]) {
         self.ended = piece.is_empty();
         self.pending.extend_from_slice(piece);
     }
 
-    /// Known once there was a row.
+    /// Returns the dump's table, columns and settings. They are available once the first row has been read.
     pub fn heading(&self) -> Option<&Heading> {
         self.state.first.as_ref()
     }
 
-    /// `None`: there is no whole one yet, or none any more.
+    /// Returns the next row, or `None` if more input is needed or the dump has ended.
     pub fn next_row(&mut self) -> Result<Option<Vec<Datum>>> {
         loop {
             let mut text = Text {
@@ -118,7 +121,8 @@ impl DumpReader {
 }
 
 impl State {
-    /// Changes nothing before all of it is there.
+    /// Parses one statement, or an INSERT up to its first row. If the input is incomplete, the state is
+    /// unchanged so that the call can be retried.
     fn statement(&mut self, text: &mut Text<'_>) -> Parse<()> {
         if text.takes_mark()? {
             return Ok(());
@@ -126,7 +130,7 @@ impl State {
         if let Some(delimiter) = &self.delimiter
             && !text.comes_word("DELIMITER")?
         {
-            // Triggers and routines.
+            // Skip statements under a custom delimiter. They define triggers and stored routines.
             return text.tokens(&delimiter.clone()).map(drop);
         }
         if text.skip_space()?.is_none() {
@@ -151,7 +155,8 @@ impl State {
         }
     }
 
-    /// What is set from a variable is put back at the end of a dump.
+    /// Applies a SET statement. Assignments from variables are ignored, because they only restore the
+    /// original settings at the end of a dump.
     fn set(&mut self, tokens: &[String]) -> Parse<()> {
         for (at, token) in tokens.iter().enumerate() {
             let mut rest = tokens[at + 1..].iter().map(String::as_str);
@@ -183,7 +188,7 @@ impl State {
         Ok(())
     }
 
-    /// Up to its first row.
+    /// Parses an INSERT statement up to its first row.
     fn insert(&mut self, text: &mut Text<'_>) -> Parse<()> {
         while text.word_is("IGNORE")? || text.word_is("DELAYED")? || text.word_is("INTO")? {}
         let mut table = text.name()?;
@@ -216,7 +221,7 @@ impl State {
         Ok(())
     }
 
-    /// With what follows it.
+    /// Parses one row and the comma or semicolon after it.
     fn row(&mut self, text: &mut Text<'_>) -> Parse<Vec<Datum>> {
         text.expect(b'(')?;
         let mut row = Vec::with_capacity(16);
@@ -226,7 +231,8 @@ impl State {
         }
         text.expect(b')')?;
         if !text.takes(b',')? {
-            // Also at the end: a dump that was cut behind a row is not taken for a whole one.
+            // Require the semicolon even at the end of the file, so that a dump truncated after a row is not
+            // accepted as complete.
             text.expect(b';')?;
             self.in_values = false;
         }
@@ -245,7 +251,7 @@ fn is_of_word(byte: u8) -> bool {
 }
 
 impl<'t> Text<'t> {
-    /// So many bytes ahead; `None`: the file ends before.
+    /// Returns the byte `ahead` bytes after the current position, or `None` if the file ends before it.
     fn peek(&self, ahead: usize) -> Parse<Option<u8>> {
         match self.bytes.get(self.at + ahead) {
             None if !self.ended => Err(Stop::More),
@@ -262,7 +268,7 @@ impl<'t> Text<'t> {
         Ok(true)
     }
 
-    /// Takes a byte order mark.
+    /// Consumes a UTF-8 byte order mark, and returns whether there was one.
     fn takes_mark(&mut self) -> Parse<bool> {
         let found = self.comes(b"\xef\xbb\xbf")?;
         self.at += 3 * usize::from(found);
@@ -284,7 +290,8 @@ impl<'t> Text<'t> {
         }
     }
 
-    /// Passes over blanks and comments, and over the marks of those that MySQL runs. The next byte.
+    /// Skips white space, comments and the delimiters of MySQL's executable comments. Returns the next byte
+    /// without consuming it.
     fn skip_space(&mut self) -> Parse<Option<u8>> {
         loop {
             let Some(byte) = self.peek(0)? else {
@@ -297,7 +304,8 @@ impl<'t> Text<'t> {
                     self.take_while(|byte| byte != b'\n')?;
                 }
                 b'*' if self.comes(b"*/")? => self.at += 2,
-                // MariaDB's dumps begin with a word for its client, under a version that no server has.
+                // Version 999999 is treated as a plain comment. MariaDB dumps start with a client directive
+                // under that version, which no server has.
                 b'/' if self.comes(b"/*!")? && !self.comes(b"/*!999999")? => {
                     self.at += 3;
                     self.take_while(|byte| byte.is_ascii_digit())?;
@@ -335,7 +343,7 @@ impl<'t> Text<'t> {
         Ok(found)
     }
 
-    /// Takes it if it is that.
+    /// Consumes the next word if it equals `word`, ignoring case. Returns whether it matched.
     fn word_is(&mut self, word: &str) -> Parse<bool> {
         self.skip_space()?;
         let at = self.at;
@@ -357,7 +365,7 @@ impl<'t> Text<'t> {
         }
     }
 
-    /// The words, strings and signs up to `end`, or that of the file.
+    /// Returns the words, strings and punctuation up to the terminator `end` or the end of the file.
     fn tokens(&mut self, end: &[u8]) -> Parse<Vec<String>> {
         let mut tokens = Vec::new();
         while let Some(byte) = self.skip_space()? {
@@ -374,7 +382,7 @@ impl<'t> Text<'t> {
                     vec![byte]
                 }
             };
-            // No setting comes so late.
+            // Limit memory use. No relevant setting appears this late in a statement.
             if tokens.len() < 256 {
                 tokens.push(String::from_utf8_lossy(&token).into_owned());
             }
@@ -382,7 +390,7 @@ impl<'t> Text<'t> {
         Ok(tokens)
     }
 
-    /// What is between the quote that comes next and its end.
+    /// Parses the quoted string at the current position and returns its unescaped contents.
     fn quoted(&mut self, quote: u8, escapes: bool) -> Parse<Bytes> {
         self.at += 1;
         let (start, mut value) = (self.at, Vec::new());
@@ -439,7 +447,7 @@ impl<'t> Text<'t> {
                 .into_iter()
                 .any(is) =>
             {
-                // One only: no depth.
+                // Accept only one character set introducer, so that the recursion is bounded.
                 let is_literal = matches!(self.skip_space()?, Some(b'\'' | b'"' | b'0' | b'x' | b'X'));
                 return if is_literal {
                     self.literal()
@@ -447,7 +455,7 @@ impl<'t> Text<'t> {
                     wrong("a string is expected")
                 };
             }
-            // As mydumper writes JSON.
+            // mydumper writes JSON values as `CONVERT("..." USING UTF8MB4)`.
             _ if is("CONVERT") && self.takes(b'(')? => {
                 let Some(quote @ (b'\'' | b'"')) = self.skip_space()? else {
                     return wrong("a string is expected");
@@ -493,7 +501,7 @@ fn number(text: &[u8]) -> Option<Datum> {
 mod tests {
     use super::*;
 
-    /// The same however the bytes come.
+    /// Parses the dump with several chunk sizes and asserts that all of them give the same result.
     fn read(dump: &str) -> Result<(Option<Heading>, Vec<Vec<Datum>>)> {
         let in_pieces = |piece: usize| {
             let (mut reader, mut rows) = (DumpReader::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! One file of rows, made in memory.
+//! Encodes rows as one CSV, SQL or Parquet file in memory.
 
 use std::io::Write;
 
@@ -19,7 +19,8 @@ pub enum FileFormat {
     Parquet,
 }
 
-/// Of a whole text; of Parquet's pages, which are by Snappy without one.
+/// The compression codec. Text formats are compressed as a whole. Parquet compresses each page, and uses
+/// Snappy if no codec is given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
@@ -28,7 +29,7 @@ pub enum Compression {
 }
 
 impl FileFormat {
-    /// What names of files end with, behind a point.
+    /// Returns the file name extension, without the leading dot.
     pub fn ending(&self, compression: Option<Compression>) -> String {
         let packed = match compression {
             None => "",
@@ -49,15 +50,16 @@ pub struct Column {
     pub field_type: FieldType,
 }
 
-/// What the rows of a file are.
+/// Describes the rows of a file: their table, columns and time zone.
 #[derive(Debug, Clone)]
 pub struct Content {
-    /// For INSERT statements.
+    /// The table name to use in INSERT statements.
     pub table: String,
-    /// They name the columns; otherwise they are of all, in their order.
+    /// Whether INSERT statements include a column list. Without one, the values cover all columns in table
+    /// order.
     pub names_columns: bool,
     pub columns: Vec<Column>,
-    /// Of the TIMESTAMPs that are pushed, and its name.
+    /// The time zone of the TIMESTAMP values in the rows, and that zone's name.
     pub zone: (TimeZone, String),
 }
 
@@ -91,7 +93,7 @@ impl FileWriter {
         })
     }
 
-    /// A value for each column.
+    /// Appends a row, which must have one value per column.
     pub fn push(&mut self, row: &[Datum]) -> Result<()> {
         self.rows += 1;
         match &mut self.writer {
@@ -106,7 +108,8 @@ impl FileWriter {
         self.rows
     }
 
-    /// What it holds: a text is not packed before its end.
+    /// Returns the number of bytes written so far. For text formats this is the uncompressed size, because
+    /// they are compressed in `finish`.
     pub fn bytes(&self) -> usize {
         match &self.writer {
             Writer::Csv(writer) => writer.out.len(),
@@ -115,7 +118,7 @@ impl FileWriter {
         }
     }
 
-    /// The same rows make the same bytes.
+    /// Returns the contents of the file. The output is deterministic: the same rows produce the same bytes.
     pub fn finish(self) -> Result<Vec<u8>> {
         let text = match self.writer {
             Writer::Csv(writer) => writer.out,

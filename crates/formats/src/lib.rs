@@ -1,9 +1,13 @@
-//! Rows as other programs have them in files: values in, bytes out, and back. No I/O, and nothing of tables.
+//! Encodes and decodes rows in external file formats: CSV, SQL dumps and Parquet. The crate does no I/O and
+//! does not depend on the catalog.
 //!
-//! - `file` ([`FileWriter`]): rows become one file, of a [`FileFormat`]; `text` writes CSV and SQL, `parquet` writes Parquet;
-//! - `dump` ([`DumpReader`]) reads the INSERTs of a dump, `parquet` ([`ParquetFile`]) reads Parquet.
+//! - `file` ([`FileWriter`]) encodes rows as one file in a [`FileFormat`]. It uses `text` for CSV and SQL,
+//!   and `parquet` for Parquet.
+//! - `dump` ([`DumpReader`]) parses the INSERT statements of an SQL dump.
+//! - `parquet` ([`ParquetFile`]) reads Parquet files.
 //!
-//! CSV is read where LOAD DATA reads it. A value that a format cannot hold, or that cannot be known for sure, is refused by name.
+//! CSV parsing belongs to the LOAD DATA implementation and is not in this crate. A value that a format cannot
+//! represent, or whose meaning is ambiguous, causes an error that identifies the value.
 
 mod dump;
 mod file;
@@ -15,7 +19,7 @@ pub use file::{Column, Compression, Content, FileFormat, FileWriter};
 pub use parquet::{ParquetFile, ParquetRows, ReadAt};
 pub use text::Csv;
 
-/// What is wrong with a file or a value, without the file's name.
+/// An error in a file or value. The message does not include the file name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(pub String);

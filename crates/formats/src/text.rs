@@ -1,4 +1,4 @@
-//! Rows as text that reads back as the same values: CSV as LOAD DATA has it, and INSERT statements.
+//! Encodes rows losslessly as text: CSV in the dialect of LOAD DATA, or INSERT statements.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::file::Content;
 use crate::{Error, Result};
 
-/// An INSERT ends once it is so long: every server takes that.
+/// The size at which an INSERT statement is ended. It is small enough for any server's packet limit.
 const STATEMENT_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,13 +17,14 @@ pub struct Csv {
     pub field_end: String,
     pub line_end: String,
     pub quote: Option<u8>,
-    /// Without one, quotes are doubled, as RFC 4180 has it.
+    /// The escape character. Without one, quotes are doubled as in RFC 4180.
     pub escape: Option<u8>,
-    /// `None`: as LOAD DATA reads it.
+    /// The text written for NULL. `None` selects the LOAD DATA default: `\N`, or `NULL` if there is no escape
+    /// character.
     pub null: Option<String>,
-    /// The first line has the columns' names.
+    /// Whether the first line contains the column names.
     pub header: bool,
-    /// Text that a spreadsheet would run gets an apostrophe before it.
+    /// Whether to prefix an apostrophe to strings that a spreadsheet would evaluate as formulas.
     pub escapes_formulas: bool,
 }
 
@@ -42,7 +43,8 @@ impl Default for Csv {
 }
 
 impl Csv {
-    /// Can every value be told from every other, and from what lies between them?
+    /// Checks that the options produce unambiguous output, in which values, NULL and terminators can always
+    /// be distinguished.
     pub fn check(&self) -> Result<()> {
         let ends = [self.field_end.as_bytes(), self.line_end.as_bytes()];
         let marks = || self.quote.into_iter().chain(self.escape);
@@ -67,13 +69,14 @@ impl Csv {
     }
 }
 
-/// The value's text, with all digits that it takes to be the same again.
+/// Writes the value as text, with enough digits to parse back to exactly the same value.
 fn write_exactly(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
     // Writing to a vector cannot fail.
     let _ = match value {
         Datum::Double(number) => write!(out, "{number:?}"),
         Datum::Float(number) => {
-            // It is read as a double first.
+            // A FLOAT is parsed as a double and then narrowed, so use the short form only if it survives that
+            // conversion.
             let short = format!("{number:?}");
             let fits = |read: f64| read as f32 == *number && read.abs() <= f64::from(f32::MAX);
             match short.parse().is_ok_and(fits) {
@@ -100,7 +103,7 @@ pub(crate) struct CsvWriter {
     csv: Csv,
     types: Vec<FieldType>,
     null: Vec<u8>,
-    /// Bytes that do not stand for themselves in a field without quotes.
+    /// For each byte value, whether it has a special meaning in an unquoted field.
     special: [bool; 256],
     text: Vec<u8>,
 }
@@ -166,7 +169,8 @@ impl CsvWriter {
         self.out.extend_from_slice(self.csv.line_end.as_bytes());
     }
 
-    /// Of `text`.
+    /// Writes `self.text` as a quoted and escaped field. If `defuses` is set, text that looks like a
+    /// spreadsheet formula gets a leading apostrophe.
     fn field(&mut self, defuses: bool) {
         let (out, Csv { quote, escape, .. }) = (&mut self.out, &self.csv);
         out.extend(*quote);
@@ -198,7 +202,7 @@ pub(crate) struct SqlWriter {
     types: Vec<FieldType>,
     zone: TimeZone,
     insert: String,
-    /// Where the statement begins that is not ended.
+    /// The offset in `out` of the unterminated INSERT statement, if there is one.
     open: Option<usize>,
     text: Vec<u8>,
 }
@@ -278,7 +282,8 @@ impl SqlWriter {
     }
 }
 
-/// Of a TIMESTAMP whose fields the zone's clocks show for the second time: alone they would mean the first.
+/// Returns the UTC offset to append to a TIMESTAMP in the second occurrence of a repeated hour, as at the end
+/// of daylight saving time. Without the offset, the literal would denote the first occurrence.
 fn needed_offset(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<String> {
     let time = match value {
         Datum::Time(time) if field_type.tp == TypeCode::Timestamp && time.is_repeated() => time,

@@ -1,15 +1,16 @@
-//! What lies in the object store.
+//! Reads and writes the objects of the log archive.
 //!
 //! ```text
-//! log/GROUP/NUMBER        a segment; GROUP is NUMBER / 4096, so that the last is found by two short lists
-//! base/NUMBER-ID/PART     records of a base; what follows it is in the segments from NUMBER on
+//! log/GROUP/NUMBER        a segment; GROUP is NUMBER / 4096, so two short listings find the last one
+//! base/NUMBER-ID/PART     records of a base backup; later records are in the segments from NUMBER on
 //! base/NUMBER-ID/manifest written last, deleted first
-//! pins/ID                 of a restore that reads
+//! pins/ID                 marks a restore in progress
 //!
-//! object := "ilmenite log FORMAT CHECKSUM\n"  JSON "\n"  records, by zstd
+//! object := "ilmenite log FORMAT CHECKSUM\n"  JSON "\n"  zstd-compressed records
 //! ```
 //!
-//! Numbers are hexadecimal. The checksum is xxh3_64 of the object's path and of all behind the first line.
+//! Numbers are hexadecimal. The checksum is the xxh3_64 of the object's path and of everything after the
+//! first line.
 
 use std::time::Duration;
 
@@ -28,10 +29,11 @@ use crate::error::{Error, Result};
 
 const FORMAT: u32 = 1;
 const GROUP_SEGMENTS: u64 = 4096;
-/// More than the largest transaction takes.
+/// The size limit of an archive object. It exceeds the size of the largest transaction.
 const MAX_OBJECT_BYTES: u64 = 1 << 30;
 const ZSTD_LEVEL: i32 = 1;
-/// A server that starts is neither to hang, nor to give up over a few requests that fail.
+/// The retry policy for probing the object store at startup. It tolerates a few failed requests without
+/// making the server hang.
 const PROBING: RetryPolicy = RetryPolicy {
     max_attempts: 8,
     max_elapsed: Duration::from_secs(15),
@@ -39,19 +41,20 @@ const PROBING: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_secs(2),
 };
 
-/// What a segment says of itself.
+/// The header of a log segment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Segment {
     pub number: u64,
     pub epoch: u64,
-    /// Names the directory of the store that wrote it.
+    /// The id of the data directory that wrote the segment.
     pub writer: String,
-    /// Of its records; there may be none.
+    /// The log position at which the segment's records start. It equals `to` if the segment is empty.
     pub from: Position,
     pub to: Position,
-    /// Every commit up to this is in it or before it.
+    /// All commits up to this timestamp are in this segment or an earlier one.
     pub until: Timestamp,
-    /// For so long after it began to put this the writer may serve. `None`: for ever.
+    /// How long the writer may serve requests after it started writing this segment. `None` means
+    /// indefinitely.
     pub lease_ms: Option<u64>,
 }
 
@@ -59,26 +62,26 @@ pub(crate) struct Segment {
 pub(crate) struct Manifest {
     pub name: String,
     pub position: Position,
-    /// No commit in it is later.
+    /// An upper bound on the commit timestamps in the base backup.
     pub ts: Timestamp,
-    /// No segment before this one has records that follow it.
+    /// The first segment that may contain records newer than the base backup.
     pub first_segment: u64,
     pub parts: u64,
-    /// Of its records.
+    /// The uncompressed size of the base backup's records.
     pub bytes: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Pin {
     pub since: Timestamp,
-    /// By the clock of who reads.
+    /// The time of the last renewal, in milliseconds on the restoring process's wall clock.
     pub renewed_ms: u64,
 }
 
 #[derive(Clone)]
 pub(crate) struct Archive {
     pub storage: ObjectStorage,
-    /// Requests end by being dropped.
+    /// A token that is never cancelled. Requests are cancelled by dropping their futures.
     never: CancellationToken,
 }
 
@@ -103,7 +106,7 @@ fn encode(path: &str, head: &impl Serialize, records: &[u8]) -> Result<Bytes> {
     Ok([first_line(path, &rest).as_bytes(), b"\n", &rest].concat().into())
 }
 
-/// What the object says of itself, and its records as they are packed.
+/// Verifies an object's checksum, and returns its header and its compressed records.
 fn decode<T: DeserializeOwned>(path: &str, mut object: Bytes) -> std::result::Result<(T, Bytes), String> {
     let take_line = |object: &mut Bytes| {
         let end = object.iter().position(|byte| *byte == b'\n');
@@ -121,7 +124,7 @@ fn decode<T: DeserializeOwned>(path: &str, mut object: Bytes) -> std::result::Re
     Ok((head.map_err(|error| error.to_string())?, object))
 }
 
-/// The records of an object. Blocks.
+/// Decompresses the records of an object. This call blocks.
 pub(crate) fn unpack(packed: &[u8]) -> Result<Vec<u8>> {
     zstd::decode_all(packed).map_err(|error| Error::Hole(format!("records do not unpack: {error}")))
 }
@@ -138,7 +141,8 @@ impl Archive {
         self.storage.redacted_uri()
     }
 
-    /// Does the store do all that will be asked of it, and refuse a second object of one name?
+    /// Checks that the object store supports all required operations, including conditional puts that refuse
+    /// to overwrite an object.
     pub(crate) async fn probe(&self) -> Result<()> {
         let mut attempts = PROBING.begin();
         loop {
@@ -182,24 +186,29 @@ impl Archive {
         }
     }
 
-    /// With its records, packed.
+    /// Reads a segment's header and compressed records. Returns `None` if the segment does not exist.
     pub(crate) async fn segment(&self, number: u64) -> Result<Option<(Segment, Bytes)>> {
         self.get(&segment_path(number)).await
     }
 
-    /// The object of a segment. Blocks.
+    /// Encodes a segment as an object. This call blocks.
     pub(crate) fn encode_segment(segment: &Segment, records: &[u8]) -> Result<Bytes> {
         encode(&segment_path(segment.number), segment, records)
     }
 
-    /// Puts that object, unless another has its number: whether it is this one now. `is_sure`: the segment before was there a moment
-    /// ago. Otherwise the number may be free because others have gone on so far that it was deleted.
+    /// Writes segment `number` unless a different object has that number. Returns whether this object is now
+    /// part of the log.
+    ///
+    /// `is_sure` means that the previous segment is known to have existed very recently. Otherwise the
+    /// previous segment is checked, because the number may be free only because a newer leader has advanced
+    /// so far that the segment was deleted.
     pub(crate) async fn append(&self, number: u64, object: Bytes, is_sure: bool) -> Result<bool> {
         let created = self
             .storage
             .create(&segment_path(number), object, &self.never)
             .await?;
-        // They are deleted in their order.
+        // Segments are deleted in ascending order, so if the previous segment exists, this number was never
+        // deleted.
         Ok(created && (is_sure || number == 0 || self.segment(number - 1).await?.is_some()))
     }
 
@@ -209,7 +218,7 @@ impl Archive {
         Ok(groups)
     }
 
-    /// Of the segments in a group, ascending.
+    /// Returns the segment numbers in a group, in ascending order.
     async fn numbers(&self, group: &str) -> Result<Vec<u64>> {
         let objects = self.storage.list(&format!("log/{group}"), &self.never).await?;
         let number = |path: &str| u64::from_str_radix(path.rsplit('/').next()?, 16).ok();
@@ -218,13 +227,13 @@ impl Archive {
         Ok(numbers)
     }
 
-    /// `None`: there is no log.
+    /// Returns the header of the last segment, or `None` if the archive has no log.
     pub(crate) async fn last_segment(&self) -> Result<Option<Segment>> {
         for group in self.groups().await?.iter().rev() {
             let Some(mut number) = self.numbers(group).await?.pop() else {
                 continue;
             };
-            // A list may lag behind.
+            // The listing may be stale, so keep reading until a segment is missing.
             let mut last = None;
             while let Some((segment, _)) = self.segment(number).await? {
                 (last, number) = (Some(segment), number + 1);
@@ -255,7 +264,7 @@ impl Archive {
         Ok(self.storage.put(&path, object, &self.never).await?)
     }
 
-    /// Its records, packed.
+    /// Returns the compressed records of one part of a base backup.
     pub(crate) async fn part(&self, base: &str, part: u64) -> Result<Bytes> {
         let path = format!("base/{base}/{part:08x}");
         let found = self.get::<()>(&path).await?;
@@ -274,13 +283,16 @@ impl Archive {
         Ok(found.map(|(manifest, _)| manifest))
     }
 
-    /// Also of those that were not written to their ends.
+    /// Returns the names of all base backups, including incomplete ones.
     pub(crate) async fn base_names(&self) -> Result<Vec<String>> {
         Ok(self.storage.list_directories("base", &self.never).await?)
     }
 
-    /// The whole ones, the oldest first, that lead to the timeline. A leader may have begun another before a standby went on with
-    /// this one, and have put a base of it even afterwards: that leads nowhere.
+    /// Returns the complete base backups in the history of `timeline`, oldest first.
+    ///
+    /// Base backups of abandoned timelines are excluded. An old leader may have started another timeline
+    /// before a standby continued this one, and may have written a base backup for it even after the
+    /// failover.
     pub(crate) async fn bases(&self, timeline: u64) -> Result<Vec<Manifest>> {
         let mut bases = Vec::new();
         for name in self.base_names().await? {
@@ -295,13 +307,13 @@ impl Archive {
         Ok(bases)
     }
 
-    /// The bases that lead to the last segment, and that.
+    /// Returns the last segment and the base backups in its history.
     pub(crate) async fn extent(&self) -> Result<(Vec<Manifest>, Option<Segment>)> {
         let Some(last) = self.last_segment().await? else {
             return Ok((Vec::new(), None));
         };
         let mut bases = self.bases(last.to.timeline).await?;
-        // The log may have gone on meanwhile.
+        // Ignore base backups that were written after the last segment was read.
         bases.retain(|base| base.first_segment <= last.number + 1);
         Ok((bases, Some(last)))
     }
@@ -314,11 +326,12 @@ impl Archive {
             .await?)
     }
 
-    /// With their names.
+    /// Returns all pins with their names.
     pub(crate) async fn pins(&self) -> Result<Vec<(String, Pin)>> {
         let mut pins = Vec::new();
         for object in self.storage.list("pins", &self.never).await? {
-            // A directory lists what is being put, too.
+            // Skip temporary files, because a local directory also lists objects that are still being
+            // written.
             let is_id = |name: &&str| name.bytes().all(|byte| byte.is_ascii_hexdigit());
             if let Some(name) = object.path.strip_prefix("pins/").filter(is_id) {
                 pins.extend(

@@ -1,4 +1,5 @@
-//! The leader's bases: when another is due, writing it, and deleting what no moment within the retention needs.
+//! Maintains the leader's base backups: decides when a new one is due, writes it, and deletes the base
+//! backups and segments that the retention period no longer needs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,16 +15,20 @@ use crate::leader::AGAIN;
 use crate::pins::pinned_since;
 
 const PART_BYTES: usize = 16 << 20;
-/// Another is due when the log behind the last is longer than that, and than this: so making the store again reads at most twice
-/// its size, and bases take no more room than the log.
+/// A new base backup is due when the log written since the last one exceeds both that backup's size and this
+/// value. A restore therefore reads at most twice the store's size, and base backups take no more space than
+/// the log.
 const LEAST_LOG_BYTES: u64 = 256 << 20;
-/// And after this, or half of the retention: each segment is a request to whoever reads them.
+/// A new base backup is also due after this time, or after half the retention period if that is shorter. This
+/// limits the number of segments, each of which costs a restore one request.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
-/// So often it is asked whether the newest is still there: a bucket that was emptied takes segments as before.
+/// The interval for checking that the newest base backup still exists. Segment writes would keep succeeding
+/// in a bucket that was emptied.
 const STILL_THERE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Never ends. `next`: the number of the segment that is being put, or will be.
+/// Writes and expires base backups in an endless loop. `next` is the number of the segment that is being
+/// written or will be written next.
 pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, retention: Duration) {
     let keeper = Keeper {
         archive,
@@ -51,7 +56,7 @@ struct Keeper {
 }
 
 impl Keeper {
-    /// From one base to the next.
+    /// Deletes expired data, waits until a new base backup is due, and writes it.
     async fn round(&self) -> Result<()> {
         let timeline = self.log.end().timeline;
         let mut bases = self.archive.bases(timeline).await?;
@@ -63,7 +68,8 @@ impl Keeper {
         if let Some(newest) = &newest {
             self.log
                 .show(|shown| (shown.since, shown.until) = (bases[0].ts, shown.until.max(newest.ts)));
-            // Keys that may not delete keep no further base from being written.
+            // Only log a failure, so that credentials without delete permission do not prevent new base
+            // backups.
             match self.expire(&mut bases, newest).await {
                 Ok(()) => drop(self.log.show(|shown| shown.since = bases[0].ts)),
                 Err(error) => tracing::warn!(%error, "what is older than the retention stays in the log"),
@@ -91,9 +97,12 @@ impl Keeper {
             || age >= MAX_AGE.min(self.retention / 2)
     }
 
-    /// Keeps the last base before the retention begins, or one that is being restored, and all since. `bases` is left with these.
+    /// Deletes expired base backups and segments, and removes the expired base backups from the given list.
+    /// Retention starts at the last base backup before the retention period, or at an earlier one that is
+    /// being restored.
     async fn expire(&self, bases: &mut Vec<Manifest>, newest: &Manifest) -> Result<()> {
-        // By the store's own time: a clock that jumps ahead deletes nothing before a base is there that was taken then.
+        // Measure age from the newest base backup's timestamp. A clock that jumps forward then deletes
+        // nothing until a base backup has been taken at the new time.
         let begin_ms = newest
             .ts
             .millis()
@@ -104,12 +113,13 @@ impl Keeper {
             .rposition(|base| base.ts.millis() <= begin_ms && base.ts <= pinned);
         bases.drain(..first.unwrap_or(0).min(bases.len().saturating_sub(2)));
         for name in self.archive.base_names().await? {
-            // One that was begun later may be that of a store which has taken over.
+            // Keep base backups that were started after the newest one, because they may belong to a new
+            // leader.
             if name < newest.name && !bases.iter().any(|base| base.name == name) {
                 self.archive.delete_base(&name).await?;
             }
         }
-        // The one before is what its writer looks for.
+        // Keep one more segment, because a writer checks for the previous segment when it appends.
         let needed = bases[0].first_segment.saturating_sub(1);
         self.archive.delete_segments_before(needed).await
     }
@@ -144,7 +154,8 @@ impl Keeper {
                 .await?;
             manifest.parts += 1;
         }
-        // Never ahead of the segments: whoever takes over goes on from these, and would contradict it.
+        // Publish the base backup only after the segments have reached its position. A standby that takes
+        // over continues from the segments, and could otherwise diverge from the base backup.
         while is_of_use() && !self.log.shipped_to().has_reached(manifest.position) {
             tokio::time::sleep(LOOK).await;
         }
@@ -161,7 +172,8 @@ impl Keeper {
     }
 }
 
-/// The records of each part, and none in the end, from a thread that lets statements go first.
+/// Reads a base backup on a low-priority thread and sends each part's records to the returned channel. An
+/// empty part marks the end.
 fn read(mut base: Base) -> Result<mpsc::Receiver<Result<Vec<u8>>>> {
     let (sender, receiver) = mpsc::channel(1);
     let thread = std::thread::Builder::new()

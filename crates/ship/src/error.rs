@@ -1,4 +1,4 @@
-//! What goes wrong with a log, in words for whoever runs the server.
+//! Errors of log shipping and point-in-time recovery. The messages are shown to the server's operator.
 
 use ilmenite_base::ErrorClass;
 use thiserror::Error as ThisError;
@@ -9,7 +9,7 @@ pub enum Error {
     Store(#[from] ilmenite_store::Error),
     #[error(transparent)]
     Storage(#[from] ilmenite_sort::Error),
-    /// What was asked for cannot be done with this directory, or this log.
+    /// The requested operation is not possible with this data directory or log archive.
     #[error("{0}")]
     Refused(String),
     #[error("the log has a hole: {0}")]

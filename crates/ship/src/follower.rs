@@ -1,4 +1,5 @@
-//! A base and the segments behind it, applied to a directory: up to a moment, or for as long as another store leads.
+//! Applies a base backup and the subsequent log segments to a data directory, either up to a point in time
+//! (restore) or until failover (standby).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,29 +19,30 @@ use crate::leader::{AGAIN, Leader, known_writer, writer};
 use crate::pins::pinned;
 use crate::{ShipOptions, blocking};
 
-/// Objects asked for at once.
+/// The number of base backup parts that are fetched concurrently. `SEGMENTS_AHEAD` is the same for segments.
 const PARTS_AHEAD: usize = 4;
 const SEGMENTS_AHEAD: usize = 16;
-/// So often a standby says how far it is, and looks whether the log goes on behind a hole.
+/// The interval at which a standby logs its progress and checks whether the log continues after a missing
+/// segment.
 const REVIEW: Duration = Duration::from_secs(30);
 
 struct Follower {
     archive: Archive,
-    /// For the threads that apply; one at a time.
+    /// The replica, shared with the blocking threads that apply records. Only one thread uses it at a time.
     replica: Arc<Mutex<Replica>>,
     position: Option<Position>,
-    /// Every commit up to this is applied.
+    /// All commits up to this timestamp have been applied.
     until: Timestamp,
-    /// The number of the segment to read next, and the one before it.
+    /// The number of the next segment to read. `last` is the header of the segment before it.
     next: u64,
     last: Option<Segment>,
 }
 
-/// Why no further segment was applied.
+/// The reason why the follower stopped applying segments.
 #[derive(PartialEq)]
 enum End {
     OfLog,
-    /// What follows is later than was asked for.
+    /// The target timestamp was reached.
     Reached,
 }
 
@@ -74,7 +76,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Instead of all that it has.
+    /// Replaces the replica's contents with a base backup.
     async fn load(&mut self, base: &Manifest) -> Result<()> {
         tracing::info!(base = base.name, bytes = base.bytes, "loading a base of the log");
         (self.position, self.last) = (None, None);
@@ -91,7 +93,8 @@ impl Follower {
         self.reached(base.position, base.ts).await
     }
 
-    /// Applies the segments that are there, no further than `until`. `ahead`: so many are asked for at once.
+    /// Applies the available segments up to the timestamp `until`, fetching `ahead` segments concurrently. If
+    /// `ahead` is 1, at most one segment is applied.
     async fn apply_segments(&mut self, until: Timestamp, ahead: usize) -> Result<End> {
         let archive = self.archive.clone();
         let segments = stream::iter(self.next..).map(|number| archive.segment(number));
@@ -110,7 +113,7 @@ impl Follower {
 
     async fn apply(&mut self, segment: &Segment, packed: Bytes, until: Timestamp) -> Result<End> {
         let Some(at) = self.position.filter(|at| segment.to.has_reached(*at)) else {
-            // It has all of it, or that is of another timeline.
+            // The segment was already applied, or it belongs to another timeline.
             return Ok(End::OfLog);
         };
         let Some(known) = at.offset.checked_sub(segment.from.offset) else {
@@ -137,7 +140,7 @@ impl Follower {
         Ok(if is_reached { End::Reached } else { End::OfLog })
     }
 
-    /// Closes the directory.
+    /// Closes the replica's data directory.
     async fn close(self) -> Result<()> {
         blocking(move || {
             drop(self.replica);
@@ -147,8 +150,11 @@ impl Follower {
     }
 }
 
-/// Makes in `path`, which is missing or empty, the store as a crash at `until` would have left it; `None`: at the end of the log.
-/// Gives the time up to which it has every commit. After an error the directory is of no use, and no store opens it.
+/// Restores the store into `path`, which must be missing or empty, in the state that a crash at `until` would
+/// have left. `None` means the end of the log.
+///
+/// Returns the timestamp up to which all commits were restored. After an error, the directory is unusable and
+/// cannot be opened as a store.
 pub async fn restore(
     storage: &ObjectStorage,
     path: &Path,
@@ -203,18 +209,18 @@ fn time_text(ts: Timestamp) -> String {
     time.map_or_else(|_| "no time".into(), |time| time.to_string())
 }
 
-/// A directory that follows a log until it is to lead.
+/// A replica that follows the archived log until it is promoted to leader.
 pub struct Standby {
     path: PathBuf,
     options: EmbeddedOptions,
     ship: ShipOptions,
-    /// Somebody says that the leader is gone.
+    /// Notified to request a manual failover.
     told: Arc<Notify>,
 }
 
-/// What a standby knows of the leader.
+/// The state that a standby uses to decide when to take over from the leader.
 struct Watch {
-    /// Since when no segment has come.
+    /// The time at which the standby last saw a new segment.
     quiet_since: Instant,
     reviewed: Option<Instant>,
     is_told: bool,
@@ -230,13 +236,15 @@ impl Standby {
         }
     }
 
-    /// Notified, it takes over whether the leader has a lease or not, and lives or not.
+    /// Returns a handle that forces a failover when notified, even if the leader has no lease or is still
+    /// running.
     pub fn take_over(&self) -> Arc<Notify> {
         self.told.clone()
     }
 
-    /// Follows until the leader's lease has run out, or it is told to; then takes over. The directory that has written the log last
-    /// leads at once. Errors: `Refused` for one that has other data.
+    /// Follows the log until the leader's lease expires or a failover is requested, then takes over. If this
+    /// directory wrote the last segment, it becomes the leader immediately. Fails with `Refused` if the
+    /// directory contains other data.
     pub async fn lead(self) -> Result<Leader> {
         let archive = Archive::new(&self.ship.storage);
         archive.probe().await?;
@@ -255,7 +263,7 @@ impl Standby {
         Leader::open(&self.path, self.options, &self.ship).await
     }
 
-    /// Until the log is this directory's.
+    /// Applies segments until this directory has taken over the log.
     async fn follow(&self, follower: &mut Follower) -> Result<()> {
         let name = writer(&self.path)?;
         let mut watch = Watch {
@@ -283,7 +291,8 @@ impl Standby {
         }
     }
 
-    /// One step. The pause before the next; `None`: it has taken over.
+    /// Polls the log once, and takes over if a failover is due. Returns the delay before the next poll, or
+    /// `None` after taking over.
     async fn look(&self, follower: &mut Follower, watch: &mut Watch, name: &str) -> Result<Option<Duration>> {
         let before = follower.next;
         let is_astray = |last: &Segment| follower.position.is_none_or(|at| at.timeline != last.to.timeline);
@@ -297,7 +306,8 @@ impl Standby {
         }
         if follower.next != before {
             watch.quiet_since = Instant::now();
-            // Who is told to does not wait for the leader to pause.
+            // Keep catching up, unless a failover was requested. A manual failover does not wait for the
+            // leader to go idle.
             if !watch.is_told {
                 return Ok(Some(Duration::ZERO));
             }
@@ -305,7 +315,7 @@ impl Standby {
         let (Some(last), Some(at)) = (follower.last.clone(), follower.position) else {
             return Ok(Some(self.ship.interval));
         };
-        // Clocks do not run at quite the same pace.
+        // Add 25% to the lease to allow for clock drift.
         let lease = last
             .lease_ms
             .map(|lease_ms| Duration::from_millis(lease_ms + lease_ms / 4));
@@ -315,7 +325,8 @@ impl Standby {
                 return Ok(Some(self.ship.interval.min(left.unwrap_or(Duration::MAX))));
             }
             if !reviews {
-                // What it has just read may be of a timeline that has a base.
+                // Run `review` before taking over, because the last segment may belong to a new timeline with
+                // its own base backup.
                 watch.reviewed = None;
                 return Ok(Some(Duration::ZERO));
             }
@@ -326,7 +337,7 @@ impl Standby {
                 from: at,
                 to: at,
                 until: follower.until,
-                // Others leave it the time to open its store.
+                // Extend the lease so that other standbys give this node time to open its store.
                 lease_ms: lease.map(|lease| (lease + OPENING).as_millis() as u64),
             };
             let object = Archive::encode_segment(&claim, &[])?;
@@ -335,9 +346,10 @@ impl Standby {
                 return Ok(Some(Duration::ZERO));
             }
         }
-        // A leader that lives learns of it with its next segment, or its lease runs out.
+        // Wait for the rest of the old lease. A running leader stops when its next segment write fails or
+        // when its lease expires.
         tokio::time::sleep(left.unwrap_or_default()).await;
-        // And has handed out timestamps until then.
+        // The old leader may have issued timestamps until its lease expired, so skip past them.
         let passed = last.until.plus(Duration::from_millis(last.lease_ms.unwrap_or(0)));
         follower
             .reached(at, if last.writer == name { last.until } else { passed })
@@ -350,10 +362,11 @@ impl Standby {
     }
 }
 
-/// From taking over to the first segment as a leader, at most.
+/// The maximum time between taking over and writing the first segment as the leader.
 const OPENING: Duration = Duration::from_secs(30);
 
-/// Goes to the end of the log, from wherever the replica is: by segments where they lead there, otherwise from a base.
+/// Brings the replica up to the end of the log. Applies segments if they continue from the replica's
+/// position, and otherwise loads the newest base backup first.
 async fn review(follower: &mut Follower) -> Result<()> {
     let (bases, last) = follower.archive.extent().await?;
     let (Some(newest), Some(last)) = (bases.last(), last) else {
@@ -361,7 +374,7 @@ async fn review(follower: &mut Follower) -> Result<()> {
         return Ok(());
     };
     let at = follower.position;
-    // The last base that it has all of tells where to look for what follows.
+    // The newest base backup that the replica already covers gives the segment number to resume from.
     let passed = bases
         .iter()
         .rfind(|base| at.is_some_and(|at| at.has_reached(base.position)));
@@ -377,7 +390,7 @@ async fn review(follower: &mut Follower) -> Result<()> {
         applied => {
             applied?;
             if follower.last.is_none() && follower.next == last.number + 1 {
-                // No segment has followed the base, and none may come.
+                // No segment follows the base backup yet, and the leader may never write one.
                 follower.last = Some(last);
             }
             tracing::info!(
@@ -387,7 +400,7 @@ async fn review(follower: &mut Follower) -> Result<()> {
             return Ok(());
         }
     };
-    // Nobody takes over with less than the log once had.
+    // Block failover, because a standby must not take over while it lacks records that were shipped.
     follower.last = None;
     if newest.first_segment > follower.next {
         follower.load(newest).await?;

@@ -1,4 +1,4 @@
-//! The store that writes the log: how it becomes that, and its segments.
+//! The leader: claims the log archive for a store and ships the store's log as segments.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,14 +17,16 @@ use crate::archive::{Archive, Segment};
 use crate::error::{Error, Result};
 use crate::{ShipOptions, bases, blocking};
 
-/// Nobody waits for it without a bound of his own.
+/// The retry policy for object store requests. It retries forever, because every caller that waits on
+/// shipping has its own timeout.
 pub(crate) const AGAIN: RetryPolicy =
     RetryPolicy::endless(Duration::from_millis(100), Duration::from_secs(2));
-/// Segments in the time of a lease, at least.
+/// The minimum number of segments written per lease period. Each segment renews the lease.
 const RENEWALS: u32 = 4;
-/// Without a lease, and with nothing to ship, a segment says so after this.
+/// Without a lease, an idle leader writes an empty segment at this interval to show that it has no new
+/// commits.
 const IDLE: Duration = Duration::from_secs(60);
-/// No segment is deleted so soon after it was written.
+/// A segment is never deleted within this time after it was written.
 const RECENT: Duration = Duration::from_secs(10);
 
 static LAG_MS: LazyLock<IntGauge> = LazyLock::new(|| {
@@ -38,7 +40,7 @@ static WAITING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
-/// An open store whose log is shipped.
+/// An open store that ships its log to the archive.
 pub struct Leader {
     pub store: Arc<EmbeddedStore>,
     log: StoreLog,
@@ -46,21 +48,24 @@ pub struct Leader {
     _shipping: AbortOnDropHandle<()>,
 }
 
-/// Files of a directory: its name, and the last epoch that it has begun.
+/// The name of the file that stores the data directory's writer id. The `EPOCH` file stores the last epoch
+/// that the directory started.
 const WRITER: &str = "writer";
 const EPOCH: &str = "epoch";
 
-/// The name under which the directory writes to logs, if it has one.
+/// Returns the writer id that the data directory puts in its segments, if it has one.
 pub(crate) fn known_writer(path: &Path) -> Option<String> {
     noted(path, WRITER)
 }
 
-/// The same, made if need be: of a directory that is open.
+/// Returns the data directory's writer id, creating one if necessary. The caller must have the directory
+/// open.
 pub(crate) fn writer(path: &Path) -> Result<String> {
     known_writer(path).map_or_else(|| note(path, WRITER, rng::hex_id()), Ok)
 }
 
-/// Did the directory write this, or is it a copy of the one that did, from before that was last started?
+/// Returns whether this data directory wrote the segment. A copy made before the writer's last restart has
+/// the same writer id but an older epoch, and does not count.
 fn has_written(path: &Path, segment: &Segment) -> bool {
     let epoch = noted(path, EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());
     known_writer(path).as_ref() == Some(&segment.writer) && epoch.is_none_or(|epoch| epoch >= segment.epoch)
@@ -70,7 +75,7 @@ fn noted(path: &Path, name: &str) -> Option<String> {
     std::fs::read_to_string(log_directory(path).join(name)).ok()
 }
 
-/// Makes the text a file beside the directory's log, durably and at once.
+/// Writes `text` atomically and durably to the file `name` in the store's log directory.
 fn note(path: &Path, name: &str, text: String) -> Result<String> {
     let directory = log_directory(path);
     let write = || {
@@ -87,8 +92,8 @@ fn note(path: &Path, name: &str, text: String) -> Result<String> {
 }
 
 impl Leader {
-    /// Opens the store in `path`, and ships its log to where there is none, or one that it has written last. Errors: `Refused` for
-    /// another's.
+    /// Opens the store in `path` and starts shipping its log. The archive must be empty, or this directory
+    /// must have written its last segment. Otherwise fails with `Refused`.
     pub async fn open(path: &Path, mut options: EmbeddedOptions, ship: &ShipOptions) -> Result<Leader> {
         let archive = Archive::new(&ship.storage);
         archive.probe().await?;
@@ -125,7 +130,7 @@ impl Leader {
             began: None,
         };
         log.show(|shown| (shown.place, shown.epoch) = (archive.place().to_owned(), shipper.epoch));
-        // The epoch rises before anything is written.
+        // Persist the new epoch before writing any segment with it.
         note(path, EPOCH, shipper.epoch.to_string())?;
         shipper.ship().await?;
         let fenced = CancellationToken::new();
@@ -137,20 +142,21 @@ impl Leader {
             _shipping: shipping,
         };
         if ship.sync {
-            // No commit could be acknowledged before there is a base.
+            // Wait for the first base backup, because no commit can be acknowledged without one.
             let based = leader.fenced.run_until_cancelled(leader.log.all_shipped());
             based.await.ok_or(Error::Fenced)?;
         }
         Ok(leader)
     }
 
-    /// Completes when another store has taken over. This one refuses everything from then on.
+    /// Completes when another store has taken over the log. This store rejects all requests from then on.
     pub async fn fenced(&self) -> Error {
         self.fenced.cancelled().await;
         Error::Fenced
     }
 
-    /// Closes the store, and ships what is left, for no longer than `timeout`: the rest is shipped after the next start.
+    /// Closes the store and waits up to `timeout` for the remaining log to be shipped. Any remainder is
+    /// shipped after the next start.
     pub async fn close(self, timeout: Duration) -> Result<()> {
         self.store.close().await?;
         let shipped = self.fenced.run_until_cancelled(self.log.all_shipped());
@@ -167,9 +173,9 @@ struct Shipper {
     options: ShipOptions,
     writer: String,
     epoch: u64,
-    /// The number of the segment that is being put, or will be.
+    /// The number of the segment that is being written or will be written next.
     next: Arc<AtomicU64>,
-    /// When it began to put the last one.
+    /// The time at which the last successful segment write started.
     began: Option<Instant>,
 }
 
@@ -188,13 +194,13 @@ impl Shipper {
         fenced.cancel();
     }
 
-    /// Ends when it is fenced.
+    /// Ships segments until this leader is fenced.
     async fn keep_shipping(&mut self) {
         let idle = self.options.lease.map_or(IDLE, |lease| lease / RENEWALS);
         loop {
             let since = self.began.map_or(idle, |began| began.elapsed());
             let pause = self.options.interval.min(idle.saturating_sub(since));
-            // Either is a reason to look.
+            // Check for new records both on a shipping request and on timeout.
             let _ = tokio::time::timeout(pause, self.log.wanted()).await;
             let is_due = self.began.is_none_or(|began| began.elapsed() >= idle);
             let mut more = is_due || self.log.shipped_to() != self.log.end();
@@ -217,7 +223,8 @@ impl Shipper {
         self.log.show(|shown| shown.error = Some(error.to_string()));
     }
 
-    /// Puts one segment. Whether there is more. Errors: `Fenced`; any other has put nothing.
+    /// Writes one segment and returns whether more records are waiting. Fails with `Fenced` if another store
+    /// has taken over. After any other error, the segment counts as not written.
     async fn ship(&mut self) -> Result<bool> {
         let (log, writer, epoch) = (self.log.clone(), self.writer.clone(), self.epoch);
         let (number, lease) = (self.next.load(Ordering::SeqCst), self.options.lease);
@@ -240,14 +247,15 @@ impl Shipper {
         });
         let (segment, object, more) = made.await?;
         let began = Instant::now();
-        // The same bytes until it is known whether they are there.
+        // Retry with identical bytes until the outcome is known, so that a write whose response was lost is
+        // recognised as our own.
         let mut attempts = AGAIN.begin();
         let is_ours = loop {
             let is_sure = self.began.is_some_and(|before| before.elapsed() < RECENT);
             match self.archive.append(number, object.clone(), is_sure).await {
                 Ok(true) if is_sure && began.elapsed() >= RECENT => {}
                 Ok(is_ours) => break is_ours,
-                // A server that starts is not to hang.
+                // Do not retry the first segment forever, because the server would hang at startup.
                 Err(error) if self.began.is_none() => return Err(error),
                 Err(error) => {
                     self.show(&error);
@@ -269,7 +277,7 @@ impl Shipper {
     }
 }
 
-/// Keeps the metrics, also while a request hangs.
+/// Updates the shipping metrics every second, even while an object store request hangs.
 async fn count(log: &StoreLog) {
     loop {
         let shipping = log.show(|_| ());

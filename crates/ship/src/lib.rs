@@ -1,15 +1,21 @@
-//! Log backup: the embedded store's log in an object store, so that it can be made again as it was at any moment ([`restore`]), and
-//! another machine can follow it and take its place ([`Standby`]).
+//! Log shipping: archives the embedded store's log in an object store. This allows point-in-time recovery
+//! ([`restore`]) and failover to another machine that follows the log ([`Standby`]).
 //!
-//! `archive` is what lies there: *segments* of the log under numbers without gaps, and *bases*, each of all that the store had at one
-//! position. `leader` writes segments, `bases` writes bases and deletes what is too old, unless `pins` keep it;
-//! `follower` applies both to a replica.
+//! - `archive` defines the stored objects. *Segments* are consecutively numbered pieces of the log. *Base
+//!   backups* hold the whole store at one log position.
+//! - `leader` writes segments.
+//! - `bases` writes base backups and deletes data that is older than the retention period.
+//! - `pins` protect data from deletion while a restore reads it.
+//! - `follower` applies base backups and segments to a replica.
 //!
-//! **One leader.** A segment is put only if there is none of its number. Whoever wants to lead puts the next one, with a greater
-//! epoch: from then on the former leader's next put is refused, and it stops. With `sync` nothing is acknowledged before its segment
-//! is there, so that is all it takes. Otherwise it takes a *lease*: the leader serves for so long after it began to put its last
-//! segment, and a standby waits longer than that after it has seen it. Each goes by its own monotonic clock: what the time of day is
-//! does not matter. (Fencing as SlateDB's write-ahead log has it.)
+//! **Fencing.** A segment is written with a conditional put, which fails if the segment number is taken. A
+//! node becomes the leader by writing the next segment with a higher epoch. The old leader's next put then
+//! fails, and it stops. This is the same scheme as in SlateDB's write-ahead log.
+//!
+//! With `sync`, fencing is sufficient, because no commit is acknowledged before its segment is stored.
+//! Otherwise a *lease* is needed. The leader serves requests only for the lease duration after it started
+//! writing its last segment, and a standby waits longer than that after seeing the segment. Each node uses
+//! its own monotonic clock, so wall-clock skew does not matter.
 
 mod archive;
 mod bases;
@@ -32,15 +38,16 @@ pub use pins::{pinned, pinned_since};
 #[derive(Debug, Clone)]
 pub struct ShipOptions {
     pub storage: ObjectStorage,
-    /// A commit is acknowledged once it is shipped.
+    /// Whether a commit is acknowledged only after it has been shipped to the object store.
     pub sync: bool,
-    /// So often what is new is shipped, and looked for by a standby.
+    /// The interval at which the leader ships new log records and a standby polls for them.
     pub interval: Duration,
-    /// The store serves no longer than this without having reached the object store, and a standby takes over by itself.
+    /// The maximum time that the leader keeps serving without reaching the object store. After it expires, a
+    /// standby takes over automatically.
     pub lease: Option<Duration>,
-    /// So far back the store can be made again.
+    /// How far into the past the store can be restored.
     pub retention: Duration,
-    /// So much of the log may wait on the store's disk.
+    /// The maximum size of the unshipped log that is buffered on the store's disk.
     pub spool_bytes: u64,
 }
 
@@ -57,7 +64,7 @@ impl ShipOptions {
     }
 }
 
-/// Runs what blocks, or takes a processor for long, on a thread for that.
+/// Runs blocking or CPU-intensive work on Tokio's blocking thread pool.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(ilmenite_store::Error::Bug(error.to_string()).into()))

@@ -1,5 +1,8 @@
-//! A restore tells whoever deletes what is old, in a place of logs or of backups, that it still reads: by an object there, since the
-//! two may have nothing else in common.
+//! Pins protect the backups or log segments that a restore is reading from being deleted by the retention
+//! policy.
+//!
+//! A pin is an object in the same storage location, because the restoring process and the deleting process
+//! may share nothing else.
 
 use std::time::Duration;
 
@@ -11,14 +14,14 @@ use crate::archive::{Archive, Pin};
 use crate::error::Result;
 
 const RENEWAL: Duration = Duration::from_secs(300);
-/// A pin counts while the time of day is so near to that of its renewal: one that is left behind holds no longer, and clocks may differ
-/// by almost as much.
+/// A pin is valid while its renewal time is within this duration of the wall clock. An abandoned pin
+/// therefore expires, and clock skew of almost this duration is tolerated.
 const LIFE: Duration = Duration::from_secs(3600);
-/// With deleting one: the restore may have been killed.
+/// The timeout for deleting a pin. It is short because the restore may have been killed.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// As long as `restore` takes, the backup or the base of `since` is kept in the place, with all that follows it. A place that takes
-/// no pin is read all the same.
+/// Runs `restore` while pinning the backup or base backup taken at `since`, and all later data. The restore
+/// proceeds even if the pin cannot be written, for example with read-only credentials.
 pub async fn pinned<T>(storage: &ObjectStorage, since: Timestamp, restore: impl Future<Output = T>) -> T {
     let (archive, name) = (Archive::new(storage), rng::hex_id());
     let renewing = async {
@@ -35,12 +38,13 @@ pub async fn pinned<T>(storage: &ObjectStorage, since: Timestamp, restore: impl 
         never = renewing => never,
         restored = restore => restored,
     };
-    // Or it runs out.
+    // If the deletion fails, the pin expires later.
     drop(tokio::time::timeout(PATIENCE, archive.delete_pin(&name)).await);
     restored
 }
 
-/// From when on restores need what the place has; `Timestamp::MAX`: none runs. Deletes pins that have run out.
+/// Returns the oldest timestamp that a running restore needs, or `Timestamp::MAX` if no restore is running.
+/// Also deletes expired pins.
 pub async fn pinned_since(storage: &ObjectStorage) -> Result<Timestamp> {
     let (archive, mut since) = (Archive::new(storage), Timestamp::MAX);
     for (name, pin) in archive.pins().await? {

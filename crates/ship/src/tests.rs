@@ -1,4 +1,4 @@
-//! Real stores and a real directory of objects, with faults between them.
+//! Tests log shipping with real stores, a local directory as the object store, and injected faults.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ type Rows = BTreeMap<Bytes, Bytes>;
 struct World {
     dir: tempfile::TempDir,
     ship: ShipOptions,
-    /// Between the first leader and the objects.
+    /// The faults injected into the first leader's object store requests.
     faults: Faults,
 }
 
@@ -73,7 +73,7 @@ impl World {
         Ok(rows(&EmbeddedStore::open(dir.path(), options()).unwrap()).await)
     }
 
-    /// The files below a directory of the objects, in order.
+    /// Returns the sorted paths of the archive's objects under the directory `of`.
     fn objects(&self, of: &str) -> Vec<PathBuf> {
         let groups = std::fs::read_dir(self.path("objects").join(of)).unwrap();
         let files = groups.flat_map(|group| std::fs::read_dir(group.unwrap().path()).into_iter().flatten());
@@ -151,7 +151,8 @@ async fn shipped(leader: &Leader) {
     until("all is shipped", || lag() == Some(0)).await;
 }
 
-/// One of all that changes a store.
+/// Applies a random operation: a commit, a staged transaction, an ingest, a range deletion or garbage
+/// collection.
 async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
     let mut writes = |count: usize| -> BTreeMap<_, _> {
         let write = |_| {
@@ -170,7 +171,7 @@ async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
         0 | 1 => {
             let mut stage = store.stage(ts, false).unwrap();
             let small = stage.write(mutations(&more)).await.unwrap();
-            // A replica meets the pieces while their fate is open.
+            // Wait so that the replica sees the staged writes before they are committed or rolled back.
             store.run_gc().unwrap();
             tokio::time::sleep(Duration::from_millis(20)).await;
             if rng.random() {
@@ -197,7 +198,8 @@ async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
     store.unlock(ts, None).await.unwrap();
 }
 
-/// F408, F435, F440.
+/// Point-in-time recovery reproduces every recorded state, across leader restarts and lost responses. A
+/// standby takes over with the latest state and fences the old leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_moment_comes_back_and_a_standby_has_the_last() {
     let (world, rng) = (World::new(), &mut StdRng::seed_from_u64(23));
@@ -215,14 +217,15 @@ async fn every_moment_comes_back_and_a_standby_has_the_last() {
     for step in 0..120 {
         change(&leader.store, rng).await;
         if step % 8 == 0 {
-            // What is no batch has no time: it belongs to the moment before the next.
+            // Log records other than commits have no timestamp and are restored up to the next commit.
+            // Enclose the recorded state in two commits to make it well defined.
             let ts = put(&leader.store, "s", &step.to_string()).await.unwrap();
             history.push((ts, rows(&leader.store).await));
             put(&leader.store, "s", "later").await.unwrap();
             world.faults.add(Rule::next(Op::Put, 1, Fault::LoseAnswer));
         }
         if step % 50 == 49 {
-            // With what is not shipped yet.
+            // Restart while part of the log is still unshipped.
             leader.close(Duration::ZERO).await.unwrap();
             tokio::time::sleep(Duration::from_millis(200)).await;
             world.faults.clear();
@@ -238,7 +241,7 @@ async fn every_moment_comes_back_and_a_standby_has_the_last() {
     told.notify_one();
     let second = following.await.unwrap().unwrap();
     assert!(rows(&second.store).await == last);
-    // The first learns of it as soon as it ships.
+    // The old leader discovers that it is fenced when it next ships a segment.
     drop(put(&leader.store, "s", "lost").await);
     leader.fenced().await;
     assert!(put(&leader.store, "s", "refused").await.is_err());
@@ -255,7 +258,8 @@ async fn every_moment_comes_back_and_a_standby_has_the_last() {
     }
 }
 
-/// F426.
+/// An object store outage does not block commits. If the spool overflows, a new base backup is written and a
+/// restore into the gap is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_go_on_while_the_object_store_is_away() {
     let mut world = World::new();
@@ -295,7 +299,7 @@ async fn commits_go_on_while_the_object_store_is_away() {
     }
 }
 
-/// F434.
+/// Changes made while log shipping was off reach the standby through a new base backup.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_was_changed_without_its_log_ships_a_new_base() {
     let world = World::new();
@@ -314,7 +318,7 @@ async fn a_store_that_was_changed_without_its_log_ships_a_new_base() {
     let leader = world.lead().await;
     shipped(&leader).await;
     let expected = rows(&leader.store).await;
-    // The base is the last thing that it has put.
+    // Stop the leader so that no segment follows the new base backup.
     drop(leader);
     told.notify_one();
     let second = tokio::time::timeout(Duration::from_secs(60), following)
@@ -323,7 +327,8 @@ async fn a_store_that_was_changed_without_its_log_ships_a_new_base() {
     assert_eq!(rows(&second.unwrap().unwrap().store).await, expected);
 }
 
-/// F441.
+/// Guards against split brain: a leader that cannot reach the object store stops serving before the standby
+/// takes over.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_that_is_cut_off_has_stopped_before_the_other_begins() {
     for sync in [false, true] {
@@ -346,7 +351,8 @@ async fn one_that_is_cut_off_has_stopped_before_the_other_begins() {
     }
 }
 
-/// F421, F423.
+/// A missing, misplaced or corrupt segment or base backup part fails the restore with an error that names the
+/// object.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_missing_swapped_or_flipped_is_named() {
     let world = World::new();
@@ -382,7 +388,8 @@ async fn what_is_missing_swapped_or_flipped_is_named() {
     assert_eq!(world.restored(None).await.unwrap().len(), 4);
 }
 
-/// F430, F431, F437.
+/// Expired segments and base backups are deleted, and every point within the retention period can still be
+/// restored.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_old_goes_and_the_rest_is_enough() {
     let mut world = World::new();
@@ -395,7 +402,7 @@ async fn what_is_too_old_goes_and_the_rest_is_enough() {
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(history.len() < 3000, "nothing is deleted");
     }
-    // While the store's time goes on: by that they are old.
+    // Check before closing the leader, because expiry is measured by the store's timestamps.
     assert!((2..=6).contains(&world.bases()), "{}", world.bases());
     leader.close(Duration::from_secs(60)).await.unwrap();
     let begin_ms = history[history.len() - 1].0.millis() - 400;
@@ -407,12 +414,13 @@ async fn what_is_too_old_goes_and_the_rest_is_enough() {
     {
         assert_eq!(world.restored(Some(*ts)).await.unwrap()[&b"t1a"[..]], value);
     }
-    // A writer that slept through all that finds its next number free, and must not take that for a yes.
+    // A stalled writer finds its next segment number free because that segment has expired. Its append must
+    // still fail.
     let archive = crate::archive::Archive::new(&world.ship.storage);
     assert!(!archive.append(2, "late".into(), false).await.unwrap());
 }
 
-/// Against F432 of docs/faults.md.
+/// The retention policy must not delete a base backup or segments while a restore is reading them.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_being_restored_outlasts_the_retention() {
     let mut world = World::new();
@@ -445,7 +453,7 @@ async fn what_is_being_restored_outlasts_the_retention() {
         }
     };
     write_until("bases pile up", &|| world.bases() > 8).await;
-    // Of one that has died long ago.
+    // An expired pin from a restore that crashed long ago must not prevent deletion.
     let stale = crate::archive::Pin {
         since: ts,
         renewed_ms: 0,

@@ -1,5 +1,7 @@
-//! The few operations that global sort needs of an object store, one request each, without retries: `ObjectStorage`
-//! puts retries, timeouts, counting and cancellation around them.
+//! Defines the object store operations that global sort needs, and implements them for cloud stores.
+//!
+//! Each operation is a single request without retries. `ObjectStorage` adds retries, timeouts, metrics and
+//! cancellation.
 
 use std::fmt;
 use std::ops::Range;
@@ -19,7 +21,7 @@ use object_store::{BackoffConfig, ClientOptions, GetOptions, GetRange, ObjectSto
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::uri::{Scheme, StorageUri};
 
-/// A failed request: what kind of failure, and the store's own text.
+/// A failed request, with the kind of failure and the object store's error message.
 #[derive(Debug, Clone)]
 pub struct BackendError {
     pub kind: StorageErrorKind,
@@ -49,37 +51,41 @@ pub struct ObjectEntry {
     pub bytes: u64,
 }
 
-/// Paths are relative to the bucket (or directory), with '/' between their segments.
+/// An object store client. Paths are relative to the bucket or directory, and their segments are separated by
+/// '/'.
 #[async_trait]
 pub trait Backend: Send + Sync + fmt::Debug + 'static {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()>;
 
-    /// Puts it unless there is one of that name: whether it did. Of two at once, one does.
+    /// Writes the object only if the path does not exist, and returns whether it was written. Of two
+    /// concurrent calls for one path, only one succeeds.
     async fn create(&self, path: &str, data: Bytes) -> BackendResult<bool>;
 
-    /// May return less than was asked for: the caller checks.
+    /// Reads a byte range. It may return fewer bytes than requested, so the caller must check the length.
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes>;
 
-    /// The last `bytes` bytes (or all, when there are fewer), and the length of the object.
+    /// Returns the last `bytes` bytes of the object (all of it if it is shorter) and the object's total
+    /// length.
     async fn get_tail(&self, path: &str, bytes: u64) -> BackendResult<(Bytes, u64)>;
 
-    /// All objects under the path `prefix`, taken as whole segments. Nothing there: an empty list.
+    /// Lists all objects under `prefix`, which is matched as whole path segments. A missing prefix gives an
+    /// empty list.
     async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>>;
 
-    /// The next segments under `prefix` that have objects below them.
+    /// Lists the names of the non-empty directories directly under `prefix`.
     async fn list_directories(&self, prefix: &str) -> BackendResult<Vec<String>>;
 
-    /// An object that is not there counts as deleted. At most [`MAX_DELETES`] paths.
+    /// Deletes at most [`MAX_DELETES`] objects. A missing object is not an error.
     async fn delete(&self, paths: &[String]) -> BackendResult<()>;
 
-    /// The least length of a part of a run that is worth a request.
+    /// Returns the smallest size of a run part that justifies a separate request.
     fn min_part_bytes(&self) -> usize;
 }
 
-/// Most paths in one [`Backend::delete`]: S3's limit for one request.
+/// The maximum number of paths in one [`Backend::delete`] call. This is S3's limit per request.
 pub(crate) const MAX_DELETES: usize = 1000;
 
-/// S3, Google Cloud Storage or Azure, by `object_store`.
+/// A backend for S3, Google Cloud Storage or Azure, built on the `object_store` crate.
 #[derive(Clone)]
 pub(crate) struct CloudBackend {
     store: Arc<dyn ObjectStore>,
@@ -92,7 +98,8 @@ impl fmt::Debug for CloudBackend {
 }
 
 impl CloudBackend {
-    /// No request is made: wrong keys show at the first.
+    /// Creates the client without sending a request, so invalid credentials are detected only by the first
+    /// request.
     pub(crate) fn open(uri: &StorageUri, request_timeout: Duration) -> Result<CloudBackend> {
         install_crypto();
         let fail = |error: object_store::Error| {
@@ -151,7 +158,7 @@ impl CloudBackend {
 
 fn s3_builder(uri: &StorageUri, request_timeout: Duration) -> Result<AmazonS3Builder> {
     let mut builder = match (uri.get("access-key"), uri.get("secret-access-key")) {
-        // A session token of the environment must not be mixed with the URI's keys.
+        // Ignore the environment, because its session token must not be combined with the URI's access keys.
         (Some(id), Some(secret)) => AmazonS3Builder::new()
             .with_access_key_id(id)
             .with_secret_access_key(secret),
@@ -170,7 +177,7 @@ fn s3_builder(uri: &StorageUri, request_timeout: Duration) -> Result<AmazonS3Bui
             .with_virtual_hosted_style_request(true);
     } else if let Some(endpoint) = uri.get("endpoint") {
         let endpoint = endpoint.trim_end_matches('/');
-        // In virtual-hosted style, the bucket is part of the host's name.
+        // In virtual-hosted style, the bucket is part of the host name.
         let endpoint = match endpoint.split_once("://") {
             Some((scheme, host)) if !path_style => format!("{scheme}://{}.{host}", uri.bucket),
             Some(_) => endpoint.to_string(),
@@ -204,7 +211,7 @@ fn s3_builder(uri: &StorageUri, request_timeout: Duration) -> Result<AmazonS3Bui
         .with_client_options(client_options(request_timeout)))
 }
 
-/// Retries are made, counted and shown in one place only: `ObjectStorage`.
+/// Disables the client library's retries, because `ObjectStorage` performs, counts and reports all retries.
 fn no_retry() -> RetryConfig {
     RetryConfig {
         backoff: BackoffConfig::default(),
@@ -220,16 +227,16 @@ fn client_options(request_timeout: Duration) -> ClientOptions {
         .with_connect_timeout(request_timeout.min(Duration::from_secs(10)))
 }
 
-/// TLS by rustls with ring, unless the process has chosen already.
+/// Installs ring as the rustls crypto provider, unless the process already has a provider.
 fn install_crypto() {
     if rustls::crypto::CryptoProvider::get_default().is_none() {
-        // Losing a race to install it means that one is installed.
+        // An error means that another thread installed a provider first, which is fine.
         drop(rustls::crypto::ring::default_provider().install_default());
     }
 }
 
-/// The object's name letter by letter. (`Path::from` would write some letters of a user's prefix as `%7E` and the like,
-/// and lists would then name other objects than were put.)
+/// Converts a path without escaping it. `Path::from` would percent-encode some characters of a user's prefix
+/// (such as `~` to `%7E`), and listings would then return different names than were written.
 fn object(path: &str) -> BackendResult<Path> {
     Path::parse(path).map_err(|error| BackendError::new(StorageErrorKind::Invalid, error.to_string()))
 }
@@ -272,7 +279,7 @@ impl Backend for CloudBackend {
         let path = object(path)?;
         let get = |range| self.store.get_opts(&path, GetOptions::new().with_range(range));
         let result = match get(Some(GetRange::Suffix(bytes))).await {
-            // Azure's are counted from the start alone.
+            // Azure does not support suffix ranges, so compute the offset from the object's size.
             Err(object_store::Error::NotSupported { .. }) => {
                 let total = self
                     .store
@@ -318,7 +325,7 @@ impl Backend for CloudBackend {
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => {
                     let error = BackendError::from(error);
-                    // Deleting in a bucket that is not there is another matter than an object that is not.
+                    // A missing object counts as deleted, but a missing bucket is an error.
                     let object_gone =
                         error.kind == StorageErrorKind::NotFound || error.detail.contains("code: NoSuchKey");
                     if !object_gone {
@@ -345,7 +352,8 @@ impl From<object_store::Error> for BackendError {
     }
 }
 
-/// The error's text with those of its causes that it does not repeat itself.
+/// Returns the error's message followed by the messages of its causes, omitting causes that the text already
+/// contains.
 fn full_text(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -365,7 +373,8 @@ fn classify(error: &object_store::Error, text: &str) -> StorageErrorKind {
     match error {
         E::NotFound { .. } => StorageErrorKind::NotFound,
         E::PermissionDenied { .. } | E::Unauthenticated { .. } => StorageErrorKind::Permission,
-        // Of a request that is not conditional a 409 says that another one on the same object is under way.
+        // For an unconditional request, HTTP 409 means that another request on the same object is in
+        // progress.
         E::AlreadyExists { .. } => StorageErrorKind::Transient,
         E::Generic { .. } => classify_generic(error, text),
         E::InvalidPath { .. }
@@ -378,7 +387,8 @@ fn classify(error: &object_store::Error, text: &str) -> StorageErrorKind {
     }
 }
 
-/// The status codes of other errors are not part of the library's interface, only of its text.
+/// Classifies a generic error by its message, because `object_store` does not expose the HTTP status code in
+/// its API.
 fn classify_generic(error: &object_store::Error, text: &str) -> StorageErrorKind {
     let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
     if says(&["QuotaExceeded", "StorageFull", "InsufficientStorage"]) {
@@ -410,7 +420,7 @@ fn classify_generic(error: &object_store::Error, text: &str) -> StorageErrorKind
             _ => StorageErrorKind::Invalid,
         };
     }
-    // The whole object, or another part of it, in answer to a ranged get: the next answer may be the right one.
+    // The server answered a range request with the whole object or the wrong range. A retry may succeed.
     if says(&["Received non-partial response", "Content-Range", "Requested "]) {
         return StorageErrorKind::Transient;
     }

@@ -1,4 +1,4 @@
-//! One budget of memory for all index builds of a node.
+//! The memory budget that all index builds on a node share.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,8 +10,10 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{Error, Result};
 use crate::metrics::METRICS;
 
-/// Bytes shared by all builds of a node. A piece of work takes all it needs in one acquisition, in the order of
-/// asking, so no two can each hold what the other waits for; and it waits cancellably.
+/// A byte budget shared by all index builds on a node.
+///
+/// Each unit of work acquires all of its memory in one request, and requests are granted in FIFO order, so
+/// they cannot deadlock. Waiting can be cancelled.
 #[derive(Clone)]
 pub struct MemoryBudget {
     inner: Arc<Inner>,
@@ -35,7 +37,7 @@ struct Waiter {
     granted: oneshot::Sender<Result<()>>,
 }
 
-/// What a budget is doing now.
+/// A snapshot of a memory budget's limit, usage and wait queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BudgetStatus {
     pub limit_bytes: u64,
@@ -62,7 +64,7 @@ impl MemoryBudget {
         }
     }
 
-    /// What each of `slots` pieces of work running at once may take.
+    /// Returns each slot's share of the budget when `slots` units of work run concurrently.
     pub fn share(&self, slots: usize) -> u64 {
         self.inner.state.lock().limit / slots.max(1) as u64
     }
@@ -78,8 +80,8 @@ impl MemoryBudget {
         }
     }
 
-    /// Changes the limit. What is held beyond a lower one is not taken away, but nothing more is given until it is
-    /// back below; those waiting for more than the new limit are told.
+    /// Changes the limit. Lowering it does not revoke existing grants, but blocks new ones until usage falls
+    /// below the limit. Waiting requests that exceed the new limit fail.
     pub fn set_limit(&self, limit_bytes: u64) {
         METRICS.memory_limit.set(limit_bytes as i64);
         let mut state = self.inner.state.lock();
@@ -95,7 +97,8 @@ impl MemoryBudget {
         state.grant();
     }
 
-    /// Waits until `bytes` are free and all who asked before have theirs. More than the limit is an error at once.
+    /// Waits until `bytes` bytes are free and all earlier requests have been granted. A request that exceeds
+    /// the limit fails immediately.
     pub async fn acquire(&self, bytes: u64, cancel: &CancellationToken) -> Result<MemoryGrant> {
         let (id, granted) = {
             let mut state = self.inner.state.lock();
@@ -116,7 +119,8 @@ impl MemoryBudget {
             state.grant();
             (id, receiver)
         };
-        // Leaves the queue, or gives back what was granted unseen, when this future is dropped or cancelled.
+        // If this future is dropped or cancelled, the guard removes the request from the queue or releases a
+        // grant that was never received.
         let mut place = Place {
             budget: self,
             id,
@@ -140,7 +144,8 @@ impl MemoryBudget {
         }
     }
 
-    /// If so much is free now, whoever waits: for what its holder can do without, and gives back when it is in others' way.
+    /// Acquires `bytes` bytes if they are free, bypassing the queue. Use this only for optional memory that
+    /// the holder releases when other requests are waiting.
     pub fn try_acquire(&self, bytes: u64) -> Option<MemoryGrant> {
         let mut state = self.inner.state.lock();
         state.held = state
@@ -169,7 +174,7 @@ impl std::fmt::Debug for MemoryBudget {
 }
 
 impl State {
-    /// Gives those first in the queue what they asked for, as far as it goes.
+    /// Grants requests from the front of the queue while they fit within the limit.
     fn grant(&mut self) {
         while let Some(first) = self.waiting.front() {
             if self.held.saturating_add(first.bytes) > self.limit {
@@ -178,7 +183,7 @@ impl State {
             let Some(waiter) = self.waiting.pop_front() else {
                 break;
             };
-            // Who has gone meanwhile has left the queue already, or gives back in `Place::drop`.
+            // A cancelled waiter has either left the queue already, or releases the grant in `Place::drop`.
             if waiter.granted.send(Ok(())).is_ok() {
                 self.held += waiter.bytes;
                 self.peak = self.peak.max(self.held);
@@ -220,7 +225,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Bytes of a budget; given back when dropped.
+/// Memory acquired from a budget. It is released on drop.
 #[derive(Debug)]
 pub struct MemoryGrant {
     budget: MemoryBudget,
@@ -232,7 +237,7 @@ impl MemoryGrant {
         self.bytes
     }
 
-    /// Gives a part back early.
+    /// Reduces the grant to `bytes` and releases the rest.
     pub fn shrink_to(&mut self, bytes: u64) {
         if bytes < self.bytes {
             self.budget.release(self.bytes - bytes);

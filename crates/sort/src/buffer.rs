@@ -1,5 +1,7 @@
-//! Entries in memory, within a budget, and their sorting: bytes in an arena of chunks, and for each entry 16 bytes that
-//! the sort moves instead of them.
+//! An in-memory sort buffer with a size limit.
+//!
+//! Keys and values are stored in an arena of chunks. Each entry has a 16-byte slot, and sorting moves only
+//! the slots.
 
 use ilmenite_base::background;
 
@@ -7,51 +9,53 @@ use crate::error::{Error, Result};
 use crate::format::MAX_ENTRY_BYTES;
 use crate::run::{common_prefix_len, key_word};
 
-/// Lengths of key and value, before them in the arena.
+/// The size of the header that precedes each entry in the arena and holds its key and value lengths.
 pub(crate) const RECORD_HEADER: usize = 8;
 
-/// Where an entry lies, and eight bytes of its key.
+/// An entry's position in the arena, with eight cached bytes of its key.
 #[derive(Debug, Clone, Copy, Default)]
 struct Slot {
-    /// While sorting: bytes of the key in which it may differ from the entries around it. Equal keys have equal words at any time.
+    /// The abbreviated key: the key bytes that the current sort pass compares. Equal keys always have equal
+    /// words.
     word: u64,
     chunk: u32,
     offset: u32,
 }
 
-/// Slots allocated at first.
+/// The initial capacity of the slot array.
 const FIRST_SLOTS: usize = 64;
 
 pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
 
-/// Equal words up to here are told apart word by word; longer common parts by whole comparisons.
+/// The maximum recursion depth when sorting by 8-byte key words. Groups that are still tied at this depth are
+/// sorted by comparing whole keys.
 const MAX_WORDS: usize = 64;
 
-/// Of so many words behind the keys' common prefix the first one is made.
+/// The number of 8-byte words after the keys' common prefix from which the first abbreviated key is drawn.
 const WINDOW_WORDS: usize = 3;
 
-/// Groups of so many or fewer entries with equal words are sorted by whole comparisons.
+/// A group of tied entries up to this size is sorted by comparing whole keys.
 const SMALL_GROUP: usize = 12;
 
-/// Slots sorted, or partitioned, between two offers of the processor to others: a fifth of a millisecond.
+/// The number of slots to sort or partition before yielding the CPU. This takes about 0.2 ms.
 const PIECE: usize = 8 << 10;
-/// Keys looked at between two such offers.
+/// The number of keys to read before yielding the CPU.
 const PIECE_KEYS: usize = 1 << 10;
 
-/// See [`SortBuffer::touch`].
+/// The number of entries that [`SortBuffer::touch`] prefetches in one call.
 pub(crate) const TOUCHED_AT_ONCE: usize = 64;
 const MAX_TOUCHED_LINES: usize = 4;
 const CACHE_LINE_BYTES: usize = 64;
 
 pub(crate) struct SortBuffer {
     chunks: Vec<Vec<u8>>,
-    /// The chunk being filled; those before are full.
+    /// The index of the chunk being filled. All earlier chunks are full.
     filling: usize,
     chunk_bytes: usize,
     slots: Vec<Slot>,
-    /// Capacities of the chunks.
+    /// The total capacity of the chunks.
     arena_bytes: usize,
-    /// Of an entry there, as of the last sort.
+    /// The average size of an entry in the arena at the time of the last sort.
     typical_bytes: usize,
     limit_bytes: usize,
     order: Order,
@@ -61,12 +65,14 @@ fn chunk_bytes_for(limit_bytes: usize) -> usize {
     (limit_bytes / 16).clamp(4 << 10, 1 << 20)
 }
 
-/// To what so many slots grow: the first that there is room for.
+/// Returns two candidate capacities for growing the slot array, the preferred one first. The caller uses the
+/// first that fits.
 fn more_slots(slots: usize) -> [usize; 2] {
     [(slots * 2).max(FIRST_SLOTS), slots + slots / 4 + 16]
 }
 
-/// How many entries of so many bytes a buffer with that limit takes, until its chunks are full or its slots cannot grow. At least 1.
+/// Predicts how many entries of `entry_bytes` bytes fit in a buffer limited to `limit_bytes`, before the
+/// chunks are full or the slot array cannot grow. The result is at least 1.
 pub(crate) fn entries_held(limit_bytes: usize, entry_bytes: usize) -> usize {
     let record = RECORD_HEADER + entry_bytes;
     let chunk = chunk_bytes_for(limit_bytes).max(record);
@@ -93,7 +99,8 @@ pub(crate) fn put_record(chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     chunk.extend_from_slice(value);
 }
 
-/// Offsets, keys and values, as far as they are whole.
+/// Iterates over the offset, key and value of each record in a chunk, stopping at the first incomplete
+/// record.
 pub(crate) fn records(chunk: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8])> {
     let mut rest = chunk;
     std::iter::from_fn(move || {
@@ -106,12 +113,12 @@ pub(crate) fn records(chunk: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8]
     })
 }
 
-/// What is known of the keys that were pushed.
+/// Properties of the keys pushed so far, which let the sort skip work.
 #[derive(Clone, Copy)]
 struct Order {
-    /// No key is less than the one before it.
+    /// Whether the keys were pushed in non-decreasing order.
     ascending: bool,
-    /// Length of the prefix that all share.
+    /// The length of the prefix that all keys share.
     common: usize,
 }
 
@@ -132,7 +139,7 @@ impl Order {
 }
 
 impl SortBuffer {
-    /// Never holds more than `limit_bytes` of capacity.
+    /// Creates a buffer whose allocated capacity never exceeds `limit_bytes`.
     pub(crate) fn new(limit_bytes: usize) -> SortBuffer {
         SortBuffer {
             chunks: Vec::new(),
@@ -146,7 +153,8 @@ impl SortBuffer {
         }
     }
 
-    /// Of so many entries, which stay where they are. Nothing more can be pushed.
+    /// Creates a buffer over existing chunks that hold `entries` records, without copying them. No further
+    /// entries can be pushed.
     pub(crate) fn of_chunks(chunks: Vec<Vec<u8>>, entries: usize) -> SortBuffer {
         let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), Order::OF_NONE, None);
         for (bytes, chunk) in chunks.iter().zip(0..) {
@@ -176,12 +184,13 @@ impl SortBuffer {
         self.slots.is_empty()
     }
 
-    /// Memory held, by capacity.
+    /// Returns the allocated memory in bytes, including unused capacity.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.arena_bytes + self.slots.capacity() * SLOT_BYTES
     }
 
-    /// Adds an entry. `Ok(false)`: it does not fit, nothing has changed; sort, take the entries away and clear.
+    /// Adds an entry. Returns `Ok(false)` without adding it if the buffer is full. The caller must then sort,
+    /// drain and clear the buffer.
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> Result<bool> {
         let len = key.len().saturating_add(value.len());
         if len > MAX_ENTRY_BYTES {
@@ -209,7 +218,8 @@ impl SortBuffer {
         Ok(true)
     }
 
-    /// Room for one more slot. Growing holds the old and the new array at once, which has to fit the limit, too.
+    /// Ensures capacity for one more slot. While the array grows, the old and the new array must fit within
+    /// the limit together.
     fn reserve_slot(&mut self) -> bool {
         let capacity = self.slots.capacity();
         if self.slots.len() < capacity {
@@ -218,7 +228,8 @@ impl SortBuffer {
         let held = self.arena_bytes + capacity * SLOT_BYTES;
         for wanted in more_slots(capacity) {
             if capacity == 0 || held + wanted * SLOT_BYTES <= self.limit_bytes {
-                // Megabytes, into memory that nobody has touched yet.
+                // Copy in pieces and yield in between, because this writes megabytes to fresh pages, which
+                // causes page faults.
                 let mut grown = Vec::with_capacity(wanted);
                 for piece in self.slots.chunks(PIECE) {
                     background::let_others_run();
@@ -231,7 +242,8 @@ impl SortBuffer {
         false
     }
 
-    /// Makes `chunks[filling]` have room for `len` more bytes.
+    /// Ensures that `chunks[filling]` has space for `len` more bytes. Returns `false` if that would exceed
+    /// the limit.
     fn reserve_bytes(&mut self, len: usize) -> bool {
         while let Some(chunk) = self.chunks.get(self.filling) {
             if chunk.capacity() - chunk.len() >= len {
@@ -247,7 +259,7 @@ impl SortBuffer {
             if !self.is_empty() {
                 return false;
             }
-            // An entry longer than the chunks kept from before: give them up for it.
+            // The entry is larger than the retained empty chunks, so free them to make space for it.
             self.chunks = Vec::new();
             self.arena_bytes = 0;
             self.slots = Vec::with_capacity(FIRST_SLOTS);
@@ -274,14 +286,15 @@ impl SortBuffer {
         self.entry(slot).0
     }
 
-    /// The entry at `index`, in pushed order, or after `sort` in that of keys, then values.
+    /// Returns the entry at `index`. Entries are in insertion order before `sort`, and ordered by key and
+    /// then value after it.
     #[inline]
     pub(crate) fn get(&self, index: usize) -> (&[u8], &[u8]) {
         self.entry(&self.slots[index])
     }
 
-    /// Reads entries from `from` on into the processor's cache. In sorted order each lies somewhere else, and waiting for
-    /// [`TOUCHED_AT_ONCE`] at the same time takes little longer than waiting for one.
+    /// Prefetches the entries starting at `from` into the CPU cache. In sorted order, entries are scattered
+    /// across the arena, and [`TOUCHED_AT_ONCE`] overlapping cache misses take little longer than one.
     pub(crate) fn touch(&self, from: usize) {
         let to = self.slots.len().min(from + TOUCHED_AT_ONCE);
         self.touch_slots(self.slots.get(from..to).unwrap_or_default());
@@ -293,7 +306,7 @@ impl SortBuffer {
         for slot in slots {
             let record = &self.chunks[slot.chunk as usize][slot.offset as usize..];
             let record = record.get(..bytes).unwrap_or(record);
-            // It begins anywhere in a line: a short one, too, often ends in the next.
+            // Records are not aligned, so even a short record often ends in the next cache line.
             sum ^= record.last().unwrap_or(&0);
             for line in record.iter().step_by(CACHE_LINE_BYTES) {
                 sum ^= line;
@@ -302,7 +315,7 @@ impl SortBuffer {
         std::hint::black_box(sum);
     }
 
-    /// Sorts by key, then value. Returns whether there was nothing to do.
+    /// Sorts by key, then by value. Returns whether the keys were already in order.
     pub(crate) fn sort(&mut self) -> bool {
         if self.slots.len() < 2 {
             return true;
@@ -310,7 +323,7 @@ impl SortBuffer {
         self.typical_bytes = self.chunks.iter().map(Vec::len).sum::<usize>() / self.slots.len();
         let mut slots = std::mem::take(&mut self.slots);
         if self.order.ascending {
-            // Equal keys may still be out of the order of their values.
+            // Entries with equal keys may still need to be ordered by value.
             self.order_equal_keys(&mut slots);
         } else {
             self.sort_all(&mut slots);
@@ -319,14 +332,18 @@ impl SortBuffer {
         std::mem::replace(&mut self.order.ascending, true)
     }
 
-    /// `false`: the keys of these entries differ, which is known without a look at them.
+    /// Compares the cached key words of two entries. `false` proves that the keys differ, without reading
+    /// them from the arena.
     #[inline]
     pub(crate) fn may_be_equal(&self, a: usize, b: usize) -> bool {
         self.slots[a].word == self.slots[b].word
     }
 
-    /// The first word of each key is of the first bytes in which any differ: numbers in keys have many that are the same in all, and each
-    /// further word is a miss of the processor's cache. So far the slots are in the order of the arena.
+    /// Sorts all slots, which must still be in arena order.
+    ///
+    /// The first abbreviated key is built from the first eight byte positions at which any keys differ.
+    /// Encoded integers contain many bytes that are the same in all keys, and every further pass costs a
+    /// cache miss per entry.
     fn sort_all(&self, slots: &mut [Slot]) {
         let common = self.order.common;
         let words = |slot: &Slot| -> [u64; WINDOW_WORDS] {
@@ -347,14 +364,15 @@ impl SortBuffer {
         let differing = differing.map(u64::to_be_bytes);
         let differing = differing.as_flattened().iter().zip(common..);
         let mut places = differing.filter(|(bits, _)| **bits != 0).map(|(_, at)| at);
-        // Where there are fewer, any other does that comes no earlier.
+        // If fewer than eight positions differ, pad with the last position of the window. Any position that
+        // is not earlier would preserve the order.
         let places: [usize; 8] =
             std::array::from_fn(|_| places.next().unwrap_or(common + 8 * WINDOW_WORDS - 1));
         let word = |key: &[u8]| u64::from_be_bytes(places.map(|at| key.get(at).copied().unwrap_or(0)));
         self.sort_by(slots, word, places[7] + 1, 0);
     }
 
-    /// Sorts entries whose keys are equal up to `at`, by words from there.
+    /// Sorts entries whose keys are equal up to offset `at`, using the key words from that offset on.
     fn sort_from(&self, slots: &mut [Slot], at: usize, depth: usize) {
         if slots.len() <= SMALL_GROUP || depth == MAX_WORDS {
             slots.sort_unstable_by(|a, b| self.entry(a).cmp(&self.entry(b)));
@@ -364,7 +382,8 @@ impl SortBuffer {
         self.sort_by(slots, |key| key_word(key, at), at + 8, depth);
     }
 
-    /// How far from `at` on all these keys are the same. Those of a long value that many rows have differ only in their handles.
+    /// Returns the length of the prefix that all these keys share from offset `at`. Skipping it helps when
+    /// many rows have the same long indexed value, so that their keys differ only in the row handle.
     fn shared_bytes(&self, slots: &[Slot], at: usize) -> usize {
         let rest = |slot| self.key(slot).get(at..).unwrap_or_default();
         let mut shared = rest(&slots[0]);
@@ -381,7 +400,8 @@ impl SortBuffer {
         shared.len()
     }
 
-    /// By words that order keys as their bytes before `end` do, and then by the rest.
+    /// Sorts by `word`, which must order keys like their bytes before offset `end`, and then breaks ties by
+    /// the remaining bytes.
     fn sort_by(&self, slots: &mut [Slot], word: impl Fn(&[u8]) -> u64, end: usize, depth: usize) {
         for piece in slots.chunks_mut(PIECE_KEYS) {
             background::let_others_run();
@@ -403,7 +423,8 @@ impl SortBuffer {
                 continue;
             }
             if group.iter().all(|slot| self.key(slot).len() <= end) {
-                // Nothing follows: keys of one length are equal, a shorter one was filled up with zeroes.
+                // No key bytes remain. Keys of the same length are equal, and a shorter key tied only because
+                // of zero padding, so sort by length and then value.
                 group.sort_unstable_by(|a, b| self.tail(a).cmp(&self.tail(b)));
             } else {
                 self.sort_from(group, end, depth + 1);
@@ -431,22 +452,23 @@ impl SortBuffer {
         }
     }
 
-    /// Puts the entry at `from` in the place of the one at `to`, which is not after it.
+    /// Overwrites the entry at index `to` with the entry at `from`. Requires `to <= from`.
     pub(crate) fn move_entry(&mut self, from: usize, to: usize) {
         self.slots[to] = self.slots[from];
     }
 
-    /// Forgets the entries from `len` on.
+    /// Removes the entries from index `len` on.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.slots.truncate(len);
     }
 
-    /// Forgets the entries, keeps the memory.
+    /// Removes all entries but keeps the allocated memory for reuse.
     pub(crate) fn clear(&mut self) {
         for chunk in &mut self.chunks {
             chunk.clear();
         }
-        // A chunk made for one huge entry would be wasted on small ones, and could keep a later huge one out.
+        // Free oversized chunks. They would be wasted on small entries, and could leave no space for a later
+        // large entry.
         let chunk_bytes = self.chunk_bytes;
         self.chunks.retain(|chunk| chunk.capacity() <= 2 * chunk_bytes);
         self.arena_bytes = self.chunks.iter().map(Vec::capacity).sum();
@@ -456,19 +478,21 @@ impl SortBuffer {
     }
 }
 
-/// Sorts by the slots' words: a large number of them in pieces, between which others may run.
+/// Sorts slots by their key words, yielding the CPU regularly.
 ///
-/// A quicksort down to pieces for the standard library's sort; the partition without branches is Lomuto's, as N. Lomuto
-/// and B. Stroustrup, "Branchless Lomuto Partitioning" have it.
+/// Quicksort splits the slots into pieces that are small enough for the standard library's sort. The
+/// partitioning is the branchless variant of Lomuto's scheme.
 fn sort_by_word(mut slots: &mut [Slot]) {
-    // Pivots may be bad all the time, by intent; the standard library's sort is not impressed.
+    // Limit the number of rounds, because adversarial input can make every pivot bad. The standard library's
+    // sort is O(n log n) in the worst case.
     let mut rounds = 2 * slots.len().max(2).ilog2();
     while slots.len() > PIECE && rounds > 0 {
         rounds -= 1;
         let pivot = median_word(slots);
         let mut at = partition(slots, |word| word < pivot);
         if at == 0 {
-            // The pivot is the least: all that equal it come first, and are in order.
+            // The pivot is the minimum. Move all slots equal to it to the front, where they are already
+            // sorted.
             at = partition(slots, |word| word <= pivot);
             slots = &mut slots[at..];
             continue;
@@ -486,7 +510,7 @@ fn sort_by_word(mut slots: &mut [Slot]) {
     slots.sort_unstable_by_key(|slot| slot.word);
 }
 
-/// Of some words spread over the slots.
+/// Returns the median key word of an evenly spaced sample of the slots.
 fn median_word(slots: &[Slot]) -> u64 {
     let mut words = [0; 63];
     let step = slots.len() / words.len();
@@ -497,7 +521,7 @@ fn median_word(slots: &[Slot]) -> u64 {
     words[words.len() / 2]
 }
 
-/// Moves the slots that go `left` to the front; how many they are.
+/// Moves the slots whose word satisfies `left` to the front, and returns their number.
 fn partition(slots: &mut [Slot], left: impl Fn(u64) -> bool) -> usize {
     let mut at = 0;
     for index in 0..slots.len() {
@@ -521,7 +545,7 @@ fn length(record: &[u8], at: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// What makes pivots bad, and what needs more than one piece.
+    /// Covers patterns that produce bad pivots, with enough slots to need several pieces.
     #[test]
     fn words_in_any_pattern_are_sorted() {
         let n = 5 * PIECE as u64 + 7;

@@ -1,4 +1,4 @@
-//! Equal keys in a sorted stream: found, counted, shown, never silently dropped.
+//! Detects, counts and samples duplicate keys in a sorted stream. Every removed entry is accounted for.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,43 +6,44 @@ use serde::{Deserialize, Serialize};
 use crate::run::hex_bytes;
 use ilmenite_store::EntryDigest;
 
-/// How many duplicates are kept with their keys and values; the rest is counted.
+/// The maximum number of duplicates whose keys and values are retained. Further duplicates are only counted.
 pub const MAX_DUPLICATE_SAMPLES: usize = 100;
 
-/// Most bytes that the samples together take.
+/// The maximum total size of the retained samples.
 const MAX_SAMPLE_BYTES: usize = 4 << 20;
 
-/// What to do with equal keys.
+/// The policy for entries with equal keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DuplicatePolicy {
-    /// They all pass.
+    /// All entries are kept.
     Allow,
-    /// The first passes. One with another value is reported. One with the same value is left out as the same entry
-    /// read twice when `collapse_equal`, else reported, too.
+    /// Only the first entry for a key is kept, and later entries are reported as conflicts. With
+    /// `collapse_equal`, a later entry with the same value is treated as the same entry read twice and is not
+    /// a conflict.
     Detect { collapse_equal: bool },
 }
 
-/// Two entries with one key.
+/// Two entries with the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Duplicate {
     #[serde(with = "hex_bytes")]
     pub key: Bytes,
-    /// The value of the entry that stayed in the stream.
+    /// The value of the entry that was kept.
     #[serde(with = "hex_bytes")]
     pub first: Bytes,
     #[serde(with = "hex_bytes")]
     pub second: Bytes,
 }
 
-/// What was left out of a stream. What went in = what came out + `conflicting` + `collapsed`.
+/// The entries removed from a sorted stream. The invariant is: input = output + `conflicting` + `collapsed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Duplicates {
-    /// The first of them.
+    /// The first conflicts found.
     pub samples: Vec<Duplicate>,
-    /// All entries reported as duplicates.
+    /// The digest of all entries reported as conflicts.
     pub conflicting: EntryDigest,
-    /// Entries left out because the very same entry was there already.
+    /// The digest of the entries that were removed because an identical entry preceded them.
     pub collapsed: EntryDigest,
 }
 
@@ -66,7 +67,7 @@ impl Duplicates {
     fn keep(&mut self, sample: Duplicate) {
         if self.samples.len() < MAX_DUPLICATE_SAMPLES {
             let held: usize = self.samples.iter().map(Duplicate::bytes).sum();
-            // One sample is always kept, so that the error can name it.
+            // Always keep one sample, so that the error message can show the duplicate key.
             if self.samples.is_empty() || held + sample.bytes() <= MAX_SAMPLE_BYTES {
                 self.samples.push(sample);
             }
@@ -80,7 +81,7 @@ impl Duplicate {
     }
 }
 
-/// Applies the policy to neighbours of a sorted stream.
+/// Applies a duplicate policy to adjacent entries of a sorted stream.
 #[derive(Debug)]
 pub(crate) struct DuplicateFilter {
     policy: DuplicatePolicy,
@@ -95,13 +96,13 @@ impl DuplicateFilter {
         }
     }
 
-    /// Whether neighbours have to be compared at all.
+    /// Returns whether the policy requires comparing adjacent keys.
     #[inline]
     pub(crate) fn detects(&self) -> bool {
         self.policy != DuplicatePolicy::Allow
     }
 
-    /// Called for an entry with the key of the one that passed before it. Whether this one passes, too.
+    /// Handles an entry whose key equals that of the last kept entry. Returns whether to keep this entry too.
     #[cold]
     pub(crate) fn equal_keys(&mut self, key: &[u8], first: &[u8], second: &[u8]) -> bool {
         let DuplicatePolicy::Detect { collapse_equal } = self.policy else {

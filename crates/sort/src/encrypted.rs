@@ -1,13 +1,14 @@
-//! An object store that sees nothing of what is in its objects, and can change nothing unnoticed but cut their ends off (which
-//! the formats notice).
+//! Client-side encryption of objects. The object store cannot read their contents. It also cannot modify them
+//! undetected, except by truncation, which the file formats detect.
 //!
 //! ```text
 //! object := unit*
-//! unit   := salt (16 bytes), 64 KiB or the rest by AES-256-GCM, tag (16 bytes)
+//! unit   := salt (16 bytes), up to 64 KiB encrypted with AES-256-GCM, tag (16 bytes)
 //! ```
 //!
-//! The key of a unit is HMAC-SHA256 of its salt by the user's key: no key is used twice, however much is stored. Its additional data
-//! are the object's path below the prefix and its number: it is worth nothing elsewhere, but all of a prefix can be moved.
+//! Each unit's key is the HMAC-SHA256 of its salt under the user's key, so no key is reused, however much
+//! data is stored. The associated data is the object's path relative to the prefix, and the unit number. A
+//! unit is therefore invalid at any other position, but a whole prefix can be moved.
 
 use std::fmt;
 use std::ops::Range;
@@ -54,7 +55,7 @@ fn unreadable() -> BackendError {
 }
 
 impl Encrypted {
-    /// `key`: as the URI has it.
+    /// Wraps a backend. `key` is the URI's encryption key, as 64 hexadecimal digits.
     pub(crate) fn new(inner: Arc<dyn Backend>, prefix: &str, key: &str) -> Result<Encrypted> {
         let wrong = || Error::InvalidUri(format!("'{ENCRYPTION_KEY}' must be 64 hexadecimal digits"));
         let key = hex::decode(key).ok().filter(|key| key.len() == 32);
@@ -97,7 +98,7 @@ impl Encrypted {
         Ok(out.into())
     }
 
-    /// `first`: the number of the unit that `stored` begins with.
+    /// Decrypts consecutive units. `first` is the number of the first unit in `stored`.
     fn open(&self, path: &str, first: u64, stored: &[u8]) -> BackendResult<Bytes> {
         let mut out = Vec::with_capacity(stored.len());
         for (unit, number) in stored.chunks(STORED as usize).zip(first..) {

@@ -1,26 +1,26 @@
-//! Errors of global sort, each with a class that says what to do about it.
+//! Errors of global sort. Each has an error class that determines how callers handle it.
 
 use ilmenite_base::ErrorClass;
 use thiserror::Error;
 
 use crate::metrics::Op;
 
-/// What is wrong with a request to an object store.
+/// The reason why an object store request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StorageErrorKind {
-    /// The object or the bucket is not there.
+    /// The object or the bucket does not exist.
     NotFound,
-    /// Wrong keys, or keys without the right to do this.
+    /// The credentials are invalid or lack the permission for this operation.
     Permission,
-    /// The store says that the request itself is wrong.
+    /// The object store rejected the request as invalid.
     Invalid,
-    /// Overload, a lost connection, a timeout, a truncated answer: may pass by itself.
+    /// Overload, a lost connection, a timeout or a truncated response. A retry may succeed.
     Transient,
-    /// What came is not what was written: on the way it may have become so, and be well the next time.
+    /// The data read differs from the data written. A retry may succeed if it was corrupted in transit.
     Damaged,
-    /// The disk or the quota is full.
+    /// The disk is full or the quota is exhausted.
     OutOfSpace,
-    /// None of the above.
+    /// Any other failure.
     Other,
 }
 
@@ -40,10 +40,11 @@ impl StorageErrorKind {
 
 #[derive(Debug, Clone, Error)]
 pub enum Error {
-    /// A storage URI that cannot be used. Contains no secret.
+    /// The storage URI is invalid. The message contains no credentials.
     #[error("invalid storage URI: {0}")]
     InvalidUri(String),
-    /// A request failed, after `attempts` tries. `detail` is the store's own text, without secrets.
+    /// A request failed after `attempts` attempts. `detail` is the object store's message, with credentials
+    /// removed.
     #[error("object storage: {op} of '{path}' failed after {attempts} attempt(s): {detail}")]
     Storage {
         op: Op,
@@ -52,7 +53,7 @@ pub enum Error {
         detail: String,
         attempts: u32,
     },
-    /// Bytes of an object are not those that were written, however often they are read.
+    /// An object is corrupt, and reading it again did not help.
     #[error("damaged object '{path}': {detail}")]
     Damaged { path: String, detail: String },
     #[error("{what} too large: {size} bytes where {limit} are allowed")]
@@ -61,7 +62,7 @@ pub enum Error {
         size: u64,
         limit: u64,
     },
-    /// The work cannot be done in the memory it was given.
+    /// The operation needs more memory than its budget allows.
     #[error("memory budget too small for {what}: {needed} bytes needed, {budget} bytes given")]
     BudgetTooSmall {
         what: &'static str,

@@ -1,5 +1,5 @@
-//! What sorting will put on the storage, and in how many requests, before there is anything to sort: by the sizes that writers
-//! and readers choose, for keys that come in any order.
+//! Estimates the objects, bytes and requests of a sort before it starts. The model uses the same sizes as the
+//! real writers and readers, and assumes that keys arrive in random order.
 
 use crate::buffer::entries_held;
 use crate::error::Result;
@@ -9,38 +9,38 @@ use crate::reader::{ReadOptions, ReaderNeeds};
 use crate::storage::ObjectStorage;
 use crate::writer::{RunEncoder, WriterOptions, ZSTD_LEVEL};
 
-/// What an entry takes in a block beside its bytes: its lengths.
+/// The per-entry overhead in a block, for the key and value lengths.
 const LENGTH_BYTES: u64 = 2;
-/// What a block takes in a run's footer beside its first key.
+/// The per-block overhead in a run's footer, excluding the block's first key.
 const BLOCK_INFO_BYTES: u64 = 30;
 
-/// Entries that are to be sorted, and how.
+/// The input size and the resources of a planned sort.
 #[derive(Debug, Clone, Copy)]
 pub struct Unsorted {
     pub entries: u64,
-    /// Of keys and values.
+    /// The total size of the keys and values.
     pub bytes: u64,
-    /// Those who sort about equal parts of them, each with so much memory.
+    /// The number of sorters. Each sorts an equal share of the input in `sorter_bytes` of memory.
     pub sorters: u64,
     pub sorter_bytes: usize,
-    /// What is sorted in memory by a single one need not be written.
+    /// Whether a single sorter may skip writing runs if all entries fit in its memory.
     pub in_memory_allowed: bool,
-    /// Of each who merges runs, where they are too many.
+    /// The memory budget of each merge subtask, used if there are too many runs to read together.
     pub merger_bytes: usize,
-    /// Ranges in which runs are read in the end, each with so much memory.
+    /// The number of key ranges in which the final runs are read, each with `reader_bytes` of memory.
     pub ranges: u64,
     pub reader_bytes: usize,
-    /// Stored bytes for each of keys and values.
+    /// The ratio of stored bytes to raw key and value bytes.
     pub stored_share: f64,
 }
 
-/// What comes of it on the storage.
+/// The estimated object storage usage of a sort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Forecast {
     pub objects: u64,
     pub stored_bytes: u64,
     pub requests: u64,
-    /// Groups of runs that are merged before they can be read at once.
+    /// The number of groups of runs that must be merged before the final read.
     pub merges: u64,
 }
 
@@ -53,11 +53,11 @@ impl std::ops::AddAssign for Forecast {
     }
 }
 
-/// Runs of about equal length, each over all keys.
+/// A modelled set of equally sized runs, each spanning the whole key space.
 #[derive(Clone, Copy)]
 struct Runs {
     number: u64,
-    /// That each consists of; and the raw bytes of one of them.
+    /// The number of files per run. `file_bytes` is the uncompressed size of each file.
     files: u64,
     file_bytes: u64,
     part_bytes: u64,
@@ -75,23 +75,24 @@ impl Runs {
             number,
             files,
             file_bytes,
-            // Whole blocks.
+            // Objects end at block boundaries.
             part_bytes: writer.part_bytes.next_multiple_of(BLOCK_RAW_BYTES) as u64,
             needs: ReaderNeeds {
                 max_block_bytes: BLOCK_RAW_BYTES + key_bytes as usize,
                 footer_bytes: footer as usize,
-                // At most: blocks are compressed only while the storage is slower than who writes.
+                // This is an upper bound, because blocks are compressed only while the storage is slower than
+                // the writer.
                 stored_bytes: file_bytes as usize,
             },
         }
     }
 
-    /// Each is one request, too.
+    /// Returns the number of objects, which is also the number of put requests.
     fn objects(&self) -> u64 {
         self.number * self.files * (self.file_bytes / self.part_bytes + 1)
     }
 
-    /// Requests that read all of them in so many ranges.
+    /// Returns the number of get requests needed to read all runs in `ranges` key ranges.
     fn read(&self, ranges: u64, budget_bytes: usize) -> u64 {
         let options = ReadOptions::for_budget(budget_bytes, self.number as usize, self.needs);
         let request = options.map_or(ReadOptions::MIN_REQUEST_BYTES, |options| options.request_bytes) as u64;
@@ -99,14 +100,15 @@ impl Runs {
             self.file_bytes / self.part_bytes,
             self.file_bytes % self.part_bytes,
         );
-        // And one for the footer.
+        // Add one request for the footer.
         let of_file = parts * self.part_bytes.div_ceil(request) + rest.div_ceil(request) + 1;
-        // Where a range ends, a footer and an object are asked for once more.
+        // At each range boundary, one footer and one object are requested again.
         self.number * (self.files * of_file + 2 * (ranges - 1))
     }
 }
 
-/// What is stored for each byte of these entries, which are in order, while the storage is slower than who writes.
+/// Returns the ratio of stored bytes to raw bytes for a sorted sample of entries, assuming that all blocks
+/// are compressed.
 pub fn stored_share<'e>(entries: impl IntoIterator<Item = (&'e [u8], &'e [u8])>) -> Result<f64> {
     let mut encoder = RunEncoder::new(BLOCK_RAW_BYTES, Some(ZSTD_LEVEL))?;
     for (key, value) in entries {
@@ -129,7 +131,7 @@ impl Unsorted {
         let sorters = self.sorters.max(1);
         let buffer = self.sorter_bytes.saturating_sub(writer.memory_bytes());
         let held = entries_held(buffer, self.bytes.div_ceil(self.entries) as usize);
-        // Each full buffer is a run.
+        // Each full buffer is spilled as one run.
         let spills = self.entries.div_ceil(sorters).div_ceil(held as u64);
         if spills == 1 && sorters == 1 && self.in_memory_allowed {
             return Forecast::default();
@@ -137,7 +139,7 @@ impl Unsorted {
         let mut runs = Runs::new(sorters * spills, self, &writer);
         let (mut objects, mut gets, mut merges) = (runs.objects(), 0, 0);
         if runs.number > fan_in_for(self.reader_bytes, runs.needs) as u64 {
-            // Merged in groups first.
+            // There are too many runs to read together, so they are merged in groups first.
             let budget = merge_read_budget(self.merger_bytes);
             let groups = runs.number.div_ceil(fan_in_for(budget, runs.needs).max(2) as u64);
             gets += runs.read(1, budget * groups as usize);

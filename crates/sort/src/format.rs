@@ -1,10 +1,11 @@
-//! The run file: sorted entries in checksummed blocks, and a footer that tells where each block begins and with what.
+//! The run file format: sorted entries in checksummed blocks, followed by a footer with each block's offset
+//! and first key.
 //!
-//! All integers are little-endian. There is no header: a file is read from its end.
+//! All integers are little-endian. There is no header, so a reader starts at the end of the file.
 //!
 //! ```text
 //! file    := block*  footer  trailer
-//! block   := the entries one after another, compressed (zstd) where that is wanted and shorter, else as they are
+//! block   := entry*, compressed with zstd if compression is enabled and makes the block smaller
 //! entry   := key_len varint, value_len varint, key bytes, value bytes      (varint: LEB128, at most 5 bytes)
 //!
 //! footer  := entries u64, raw_bytes u64 (keys and values), digest_sum u128,
@@ -12,18 +13,19 @@
 //! bytes   := len u32, the bytes
 //! block_info := offset u64, stored_len u32, raw_len u32, entries u32, checksum u64 (xxh3_64 of the stored bytes),
 //!            first_key bytes
-//!            stored as it is when stored_len = raw_len, compressed when stored_len < raw_len
+//!            uncompressed when stored_len = raw_len, compressed when stored_len < raw_len
 //!
 //! trailer := footer_len u64, footer checksum u64 (xxh3_64), version u32,
 //!            trailer checksum u32 (low half of xxh3_64 of the 20 bytes before it), magic 8 bytes     (32 bytes)
 //! ```
 //!
-//! A long file is stored as several objects, cut between blocks (`RunMeta::parts`). Each goes up in one put, so that a crash leaves
-//! nothing that a list does not show; each has a narrow range of keys, so that it is mostly read by one, once, and whole. They are cut by
-//! raw bytes: how many there will be does not depend on compression.
+//! A large file is stored as several objects, split at block boundaries (`RunMeta::parts`). Each object is
+//! uploaded with a single put, so a crash leaves no multipart upload that a listing would miss. Each object
+//! covers a narrow key range, so it is usually read once and in full by a single reader. The split points
+//! depend on uncompressed sizes, so the number of objects does not depend on compression.
 //!
-//! Every byte of the file is covered by one of the checksums or is one of the fixed bytes: a change of any is found.
-//! Blocks lie without gaps from offset 0; keys ascend (equal ones may be neighbours) through the whole file.
+//! Every byte of the file is either covered by a checksum or has a fixed value, so any corruption is
+//! detected. Blocks are contiguous from offset 0, and keys are in non-decreasing order throughout the file.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -31,20 +33,22 @@ use xxhash_rust::xxh3::xxh3_64;
 use ilmenite_store::EntryDigest;
 
 pub const MAGIC: [u8; 8] = *b"ILMRUN\r\n";
-/// Raised, too, when what the entries are changes for those who use them: since 3 their keys lack the index's prefix.
+/// The format version. It is also incremented when the meaning of the entries changes: since version 3, keys
+/// omit the index prefix.
 pub const VERSION: u32 = 3;
 pub const TRAILER_BYTES: usize = 32;
 
-/// Longest key plus value that a run can hold: whole rows are among them, which a store takes up to 256 MiB.
+/// The maximum combined size of a key and value in a run. Runs may hold whole rows, which the store accepts
+/// up to 256 MiB.
 pub const MAX_ENTRY_BYTES: usize = 257 << 20;
 
-/// A block is closed once it has so many raw bytes, so it can be longer by one entry.
+/// The uncompressed size at which a block is closed. A block can exceed it by one entry.
 pub const BLOCK_RAW_BYTES: usize = 128 << 10;
 
-/// Most raw bytes of a block that a reader accepts.
+/// The maximum uncompressed block size that a reader accepts.
 const MAX_BLOCK_RAW_BYTES: usize = MAX_ENTRY_BYTES + BLOCK_RAW_BYTES + 16;
 
-/// What is wrong with a file, without its name.
+/// The result of decoding. The error describes the corruption but does not include the file name.
 pub(crate) type FormatResult<T> = std::result::Result<T, String>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +66,7 @@ impl BlockInfo {
         self.offset + u64::from(self.stored_len)
     }
 
-    /// Whether these are the bytes that were written.
+    /// Verifies the length and checksum of the block's stored bytes.
     pub(crate) fn check(&self, stored: &[u8]) -> FormatResult<()> {
         if stored.len() != self.stored_len as usize || xxh3_64(stored) != self.checksum {
             return Err(format!("the checksum of the block at {} is wrong", self.offset));
@@ -81,7 +85,7 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// Footer and trailer as they stand at the end of the file.
+    /// Encodes the footer and the trailer as they are stored at the end of the file.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let keys: usize = self.blocks.iter().map(|block| block.first_key.len() + 32).sum();
         let mut out = Vec::with_capacity(keys + self.min_key.len() + self.max_key.len() + 80);
@@ -111,7 +115,7 @@ impl Footer {
         out
     }
 
-    /// From the footer's bytes as checked by [`Trailer::check`]. `file_bytes` is the length of the whole file.
+    /// Decodes a footer that [`Trailer::check`] has verified. `file_bytes` is the length of the whole file.
     pub(crate) fn decode(data: &Bytes, file_bytes: u64) -> FormatResult<Footer> {
         let mut reader = Reader { data, at: 0 };
         let digest = EntryDigest {
@@ -122,7 +126,8 @@ impl Footer {
         let min_key = reader.bytes()?;
         let max_key = reader.bytes()?;
         let count = reader.u32()? as usize;
-        // Each block takes at least 32 bytes here: a wrong count must not reserve memory.
+        // Each block description takes at least 32 bytes. Check the count first, so that a corrupt count
+        // cannot cause a huge allocation.
         if count > data.len() / 32 {
             return Err(format!(
                 "{count} blocks do not fit a footer of {} bytes",
@@ -177,10 +182,11 @@ impl Footer {
         })
     }
 
-    /// The indexes of the blocks that can hold keys of `[start, end)`; an empty `end` is no bound.
+    /// Returns the indexes of the blocks that may contain keys in `[start, end)`. An empty `end` means
+    /// unbounded.
     pub fn blocks_of(&self, start: &[u8], end: &[u8]) -> std::ops::Range<usize> {
-        // The block before the first that begins at or after `start` may reach into the range, as may, when keys are
-        // repeated, none before it.
+        // Start at the last block whose first key is less than `start`, because it may extend into the range.
+        // No earlier block can, even with duplicate keys.
         let first = self
             .blocks
             .partition_point(|block| &block.first_key[..] < start)
@@ -194,7 +200,7 @@ impl Footer {
     }
 }
 
-/// The fixed-length end of a file.
+/// The fixed-size trailer at the end of a run file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Trailer {
     pub footer_len: u64,
@@ -202,7 +208,7 @@ pub(crate) struct Trailer {
 }
 
 impl Trailer {
-    /// From the end of a file, of which at least [`TRAILER_BYTES`] are needed.
+    /// Decodes the trailer from the tail of a file, which must be at least [`TRAILER_BYTES`] long.
     pub(crate) fn decode(tail: &[u8]) -> FormatResult<Trailer> {
         let Some(trailer) = tail.last_chunk::<TRAILER_BYTES>() else {
             return Err(format!("{} bytes are too few for a run file", tail.len()));
@@ -298,7 +304,7 @@ fn get_varint(data: &[u8], at: &mut usize) -> Option<u32> {
     None
 }
 
-/// One entry within a decoded block.
+/// The offsets of one entry within a decoded block.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EntryPosition {
     pub key: usize,
@@ -306,7 +312,7 @@ pub(crate) struct EntryPosition {
     pub end: usize,
 }
 
-/// The entry that begins at `at` of a decoded block.
+/// Locates the entry that starts at offset `at` of a decoded block. Returns `None` if it is malformed.
 #[inline]
 pub(crate) fn entry_at(block: &[u8], mut at: usize) -> Option<EntryPosition> {
     let key_len = get_varint(block, &mut at)? as usize;
@@ -316,10 +322,11 @@ pub(crate) fn entry_at(block: &[u8], mut at: usize) -> Option<EntryPosition> {
     (end <= block.len()).then_some(EntryPosition { key: at, value, end })
 }
 
-/// Decodes one block, which [`BlockInfo::check`] has accepted, into `out`, whose content is replaced.
+/// Decodes a block that [`BlockInfo::check`] has verified, replacing the contents of `out`.
 pub(crate) fn decode_block(info: &BlockInfo, stored: &[u8], out: &mut Vec<u8>) -> FormatResult<()> {
     thread_local! {
-        /// One for each of many runs would take a fifth of their readers' memory.
+        /// The decompressor is shared per thread, because one per run would take a fifth of each reader's
+        /// memory.
         static DECOMPRESSOR: std::cell::RefCell<zstd::bulk::Decompressor<'static>> = Default::default();
     }
     out.clear();

@@ -1,14 +1,28 @@
-//! Global sort: sorted runs on object storage, merging, and ranges, within a fixed memory budget.
+//! Global sort: an external merge sort that stores its sorted runs on object storage and works within a fixed
+//! memory budget.
 //!
-//! Knows nothing of tasks or indexes: its entries are a key and a value, both bytes.
+//! The crate does not depend on tasks or indexes. An entry is a key and a value, both byte strings. Data
+//! flows through these steps:
 //!
-//! The way of the data: [`RunSorter`] takes entries in any order and leaves sorted runs ([`RunMeta`]) on an
-//! [`ObjectStorage`], or hands them out sorted when all fitted in memory; [`needs_merge`] and [`merge_groups`] decide
-//! whether and how [`merge_runs`] has to make fewer runs of them; [`plan_ranges`] cuts the keys into ranges, and
-//! [`Merge`] reads one range of all runs in order. The planners are pure functions of the `RunMeta`s. What fits in the memory of
-//! several needs no runs: see [`Parcel`].
+//! 1. [`RunSorter`] accepts entries in any order and writes sorted runs ([`RunMeta`]) to an
+//!    [`ObjectStorage`]. If all entries fit in memory, it can return them without writing a run.
+//! 2. [`needs_merge`] decides whether too many runs overlap to be read together. If so, [`merge_groups`]
+//!    groups them and [`merge_runs`] merges each group.
+//! 3. [`plan_ranges`] splits the key space into ranges.
+//! 4. [`Merge`] reads one range from all runs in key order.
+//!
+//! The planning functions depend only on the runs' metadata. Data that fits in the combined memory of several
+//! workers can be shuffled between them without runs: see [`Parcel`].
+//!
+//! The main modules are:
+//!
+//! - `sorter`, `buffer` and `duplicates`: in-memory sorting, spilling and duplicate key detection.
+//! - `format`, `writer`, `reader` and `run`: the run file format and run metadata.
+//! - `merge`, `plan` and `forecast`: merging, planning and cost estimation.
+//! - `storage`, `backend`, `local`, `encrypted` and `uri`: object store access.
+//! - `budget`: the node's memory budget.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod backend;

@@ -1,6 +1,8 @@
-//! A directory as an object store. An object appears whole and (unless the directory is only for the time until the
-//! machine's next start) on disk, or not at all: it is written under another name, synced, and renamed. Unlike `object_store`'s own, unfinished uploads show in lists, so that the clean-up after
-//! a crash finds them.
+//! An object store backend on a local directory.
+//!
+//! Writes are atomic: an object is written under a temporary name, synced and renamed. Scratch directories
+//! skip the sync, because they need not survive a reboot. Unlike the local backend of `object_store`, this
+//! one lists unfinished uploads, so that cleanup after a crash can find them.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -17,9 +19,9 @@ use ilmenite_base::{background, rng};
 use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
 use crate::error::StorageErrorKind;
 
-/// What the names of unfinished uploads end in.
+/// The file name suffix of unfinished uploads.
 const UNFINISHED: &str = ".unfinished";
-/// Written or read between two offers of the processor to others: a whole object takes milliseconds.
+/// The number of bytes to write or read before yielding the CPU, because a whole object takes milliseconds.
 const PIECE_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone)]
@@ -29,8 +31,7 @@ pub(crate) struct LocalBackend {
 }
 
 impl LocalBackend {
-    /// Makes the directory when it is missing.
-    /// `sync`: what is there outlives a crash of the machine.
+    /// Opens the directory, creating it if necessary. With `sync`, written objects survive a machine crash.
     pub(crate) fn open(root: &Path, sync: bool) -> BackendResult<LocalBackend> {
         fs::create_dir_all(root).map_err(|error| failed("create directory", root, &error))?;
         let root = root
@@ -39,7 +40,8 @@ impl LocalBackend {
         Ok(LocalBackend { root, sync })
     }
 
-    /// Only plain segments are joined, so that no path leads out of the directory.
+    /// Maps an object path to a file path. Rejects `.` and `..` segments, so that no path can escape the
+    /// directory.
     fn file(&self, path: &str) -> BackendResult<PathBuf> {
         let mut file = self.root.clone();
         for segment in path.split('/').filter(|segment| !segment.is_empty()) {
@@ -75,7 +77,8 @@ pub(crate) fn classify_io(error: &io::Error) -> StorageErrorKind {
     }
 }
 
-/// Set once nobody waits for the work any more: it must not make an object appear then.
+/// A flag that is set when the caller stops waiting for a write. The write must not publish its object after
+/// that.
 #[derive(Clone, Default)]
 struct Abandoned(Arc<AtomicBool>);
 
@@ -88,7 +91,7 @@ impl Abandoned {
     }
 }
 
-/// Lives in the future that waits.
+/// A guard owned by the calling future. Dropping it marks the write as abandoned.
 struct Waiting(Abandoned);
 
 impl Drop for Waiting {
@@ -109,7 +112,8 @@ async fn blocking<T: Send + 'static>(
     }
 }
 
-/// Creates the file and the directories above it. A clean-up may be removing one of these, empty, right now.
+/// Creates the file and its parent directories. Retries because a concurrent cleanup may remove a parent
+/// directory while it is empty.
 fn create(path: &Path) -> io::Result<File> {
     let mut tries = 0;
     loop {
@@ -131,7 +135,7 @@ fn create(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Who waits for the file is held back for that, so this thread need not be.
+/// Yields the CPU without being throttled, because the task that waits for this file is already throttled.
 fn let_others_run() {
     let _urgent = background::urgent();
     background::let_others_run();
@@ -151,7 +155,8 @@ fn remove_if_there(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Directories are no objects: an empty one goes, too. A full one stays, which is no error.
+/// Removes the file's empty parent directories, because an object store has no empty directories. Stops at
+/// the first directory that is not empty.
 fn remove_empty_parents(file: &Path, root: &Path) {
     let mut parent = file.parent();
     while let Some(dir) = parent.filter(|dir| dir.starts_with(root) && *dir != root) {
@@ -195,7 +200,7 @@ fn read_at(path: &Path, range: impl FnOnce(u64) -> Range<u64>) -> BackendResult<
         .map_err(|error| failed("open", path, &error))?
         .len();
     let range = range(total);
-    // A range past the end gives what there is; how much that is, the caller checks.
+    // A range past the end of the file returns the available bytes. The caller checks the length.
     let len = range.end.min(total).saturating_sub(range.start);
     let mut data = Vec::with_capacity(len as usize);
     let mut read = || -> io::Result<usize> {
@@ -215,7 +220,7 @@ fn read_at(path: &Path, range: impl FnOnce(u64) -> Range<u64>) -> BackendResult<
 }
 
 impl LocalBackend {
-    /// Whether the object appeared: it does not where there is one, unless it `replaces` that.
+    /// Writes an object atomically. Returns `false` if the object already exists and `replaces` is not set.
     async fn write(&self, path: &str, data: Bytes, replaces: bool) -> BackendResult<bool> {
         let target = self.file(path)?;
         let staged = self.file(&format!("{path}.{}{UNFINISHED}", rng::hex_id()))?;
@@ -234,7 +239,7 @@ impl LocalBackend {
                 }
                 abandoned.check()?;
                 if !replaces {
-                    // Unlike a new name, a second one is refused where it is taken.
+                    // Unlike a rename, creating a hard link fails if the target exists.
                     fs::hard_link(&staged, &target)?;
                     fs::remove_file(&staged)?;
                     return sync_name(&target, sync);
@@ -243,7 +248,7 @@ impl LocalBackend {
                 sync_name(&target, sync)
             };
             let Err(error) = write() else { return Ok(true) };
-            // The first error is the one to report.
+            // Ignore cleanup errors, so that the original error is reported.
             drop(remove_if_there(&staged));
             remove_empty_parents(&staged, &root);
             match error.kind() {

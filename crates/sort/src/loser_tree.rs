@@ -1,16 +1,17 @@
-//! A tournament tree: after the winner moves on, one comparison per level finds the next.
+//! A loser tree (tournament tree) for k-way merging. After the winner advances, one comparison per level
+//! finds the next winner.
 
-/// Slots `0..k` compete; `less(a, b)` says whether the slot `a` goes before `b`, and must be a total order (ties by
-/// number), with the empty slots last.
+/// A tournament among the slots `0..k`. The comparator `less(a, b)` returns whether slot `a` sorts before
+/// slot `b`. It must be a total order that breaks ties by slot number and puts empty slots last.
 #[derive(Debug, Default)]
 pub(crate) struct LoserTree {
-    /// `[0]` is the winner, `[i]` the loser of the match at the inner node `i`.
+    /// `nodes[0]` is the overall winner, and `nodes[i]` is the loser of the match at inner node `i`.
     nodes: Vec<u32>,
     leaves: usize,
 }
 
 impl LoserTree {
-    /// Plays all matches anew.
+    /// Rebuilds the tree for `slots` slots by replaying all matches.
     pub(crate) fn rebuild(&mut self, slots: usize, less: impl Fn(usize, usize) -> bool) {
         self.leaves = slots;
         self.nodes.clear();
@@ -18,7 +19,8 @@ impl LoserTree {
         if slots < 2 {
             return;
         }
-        // Winners of the inner nodes, from the bottom: node i has the children 2i and 2i+1, leaf j is node k+j.
+        // Compute the winners of the inner nodes bottom-up. Node i has the children 2i and 2i+1, and leaf j
+        // is node k+j.
         let mut winners = vec![0u32; slots];
         for node in (1..slots).rev() {
             let child = |index: usize, winners: &[u32]| match index.checked_sub(slots) {
@@ -38,7 +40,7 @@ impl LoserTree {
         self.nodes.first().map_or(0, |&winner| winner as usize)
     }
 
-    /// The winner's slot has changed: finds the new winner.
+    /// Finds the new winner after the current winner's slot has changed.
     #[inline]
     pub(crate) fn replay(&mut self, less: impl Fn(usize, usize) -> bool) {
         if self.leaves < 2 {
@@ -48,7 +50,7 @@ impl LoserTree {
         let mut node = (self.leaves + winner) / 2;
         while node > 0 {
             let other = self.nodes[node] as usize;
-            // Who wins is a matter of chance, which a processor cannot foresee.
+            // Select without branching, because the CPU cannot predict the outcome of the comparison.
             let loser;
             (winner, loser) =
                 std::hint::select_unpredictable(less(other, winner), (other, winner), (winner, other));

@@ -1,4 +1,5 @@
-//! Merging runs: a loser tree over readers of a key range, each reading ahead within the budget.
+//! Merges sorted runs with a loser tree. Each run's reader covers one key range and reads ahead within the
+//! memory budget.
 
 use std::collections::VecDeque;
 
@@ -19,14 +20,14 @@ use ilmenite_store::EntryDigest;
 
 #[derive(Debug, Clone)]
 pub struct MergeOptions {
-    /// For all readers together; the caller's batch is not in it.
+    /// The memory budget for all run readers together, excluding the caller's batch.
     pub budget_bytes: usize,
-    /// About so many bytes a batch.
+    /// The approximate size of each output batch.
     pub batch_bytes: usize,
     pub duplicates: DuplicatePolicy,
 }
 
-/// A run that is being opened before its turn.
+/// A background task that opens a run before the merge needs it.
 struct Opening(JoinHandle<Result<Option<RunReader>>>);
 
 impl Drop for Opening {
@@ -35,37 +36,39 @@ impl Drop for Opening {
     }
 }
 
-/// The entries of several runs in key order, in batches. Runs are opened only when the stream reaches their first key,
-/// so that any number of runs one after the other is read like one.
+/// Streams the entries of several runs in key order, in batches. A run is opened only when the stream nears
+/// its first key, so a sequence of non-overlapping runs costs no more memory than one run and the next.
 pub struct Merge {
     storage: ObjectStorage,
     range: KeyRange,
     read: ReadOptions,
     batch_bytes: usize,
     cancel: CancellationToken,
-    /// Runs not yet opened, by their first keys.
+    /// The runs that are not open yet, sorted by first key.
     waiting: VecDeque<RunMeta>,
     opening: Option<Opening>,
-    /// The leaves of the tree.
+    /// The run readers, one per leaf of the loser tree.
     readers: Vec<Option<RunReader>>,
-    /// Of each the 16 bytes of its key past what all keys share, or the greatest: by themselves, since most matches need no more. Of the
-    /// entries of several indexes, 8 would be alike too often.
+    /// For each reader, the 16 bytes of its current key after the common prefix, or `u128::MAX` if the reader
+    /// is exhausted. They are stored separately because they decide most comparisons. Eight bytes would tie
+    /// too often when the runs hold entries of several indexes.
     words: Vec<u128>,
     open: usize,
     max_open: usize,
     tree: LoserTree,
     common: usize,
     filter: DuplicateFilter,
-    /// Put before all keys that are handed out.
+    /// The prefix that is prepended to every output key.
     key_prefix: Vec<u8>,
     emitted: EntryDigest,
-    /// The last entry that passed, without the prefix, when the batch that holds it has gone.
+    /// The last entry of the previous batch, without `key_prefix`, for detecting duplicates across batches.
     last: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Merge {
-    /// Over those of `runs` that reach into `range` (an empty end is no bound). Fails when more of them overlap than
-    /// can be read at once in the budget: merge them in groups first.
+    /// Creates a merge over the runs that overlap `range`. An empty range end means unbounded. Fails if more
+    /// runs overlap each other than the budget can read concurrently. They must then be merged in groups
+    /// first.
     pub fn new(
         storage: &ObjectStorage,
         runs: &[RunMeta],
@@ -82,7 +85,7 @@ impl Merge {
         let overlap = overlap_in(&runs, &range);
         let needs = ReaderNeeds::of(&runs);
         let budget = options.budget_bytes;
-        // One more than overlap, when the budget allows, so that the next in line is opened in time.
+        // If the budget allows, reserve one extra reader so that the next run can be opened ahead of time.
         let spare = usize::from(runs.len() > overlap);
         let with_spare =
             ReadOptions::for_budget(budget, overlap + spare, needs).map(|read| (read, overlap + spare));
@@ -129,7 +132,8 @@ impl Merge {
         })
     }
 
-    /// Hands out keys with `key_prefix` before them, which runs, range, digest and duplicates do without.
+    /// Prepends `key_prefix` to every output key. The runs, the range, the digest and the reported duplicates
+    /// use keys without the prefix.
     pub fn with_key_prefix(self, key_prefix: &[u8]) -> Merge {
         Merge {
             key_prefix: key_prefix.to_vec(),
@@ -137,8 +141,9 @@ impl Merge {
         }
     }
 
-    /// Replaces the batch's content with the next entries, keys ascending; `false` means the end.
-    /// Must be called within a runtime, and uses the processor between its waits: best by `Handle::block_on` on a
+    /// Replaces the contents of `batch` with the next entries in key order. Returns `false` at the end.
+    ///
+    /// This needs a Tokio runtime and is CPU-intensive, so prefer calling it through `Handle::block_on` on a
     /// blocking thread.
     pub async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
@@ -195,12 +200,12 @@ impl Merge {
         self.readers.iter().flatten().map(RunReader::memory_bytes).sum()
     }
 
-    /// Entries that passed so far.
+    /// Returns the digest of the entries emitted so far.
     pub fn emitted(&self) -> EntryDigest {
         self.emitted
     }
 
-    /// What was left out so far.
+    /// Returns the duplicates removed so far.
     pub fn duplicates(&self) -> &Duplicates {
         &self.filter.found
     }
@@ -209,7 +214,7 @@ impl Merge {
         self.filter.found
     }
 
-    /// The winner's reader goes to its next entry.
+    /// Advances the winning reader to its next entry and updates the loser tree.
     async fn advance(&mut self, winner: usize) -> Result<()> {
         let Some(reader) = &mut self.readers[winner] else {
             return Ok(());
@@ -224,7 +229,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Opens the waiting runs whose turn has come: those that may hold a key not greater than the winner's.
+    /// Opens every waiting run that may contain a key less than or equal to the current winner's key.
     async fn open_due(&mut self) -> Result<()> {
         while self.is_due() {
             self.open_next().await?;
@@ -311,19 +316,20 @@ fn less(readers: &[Option<RunReader>], words: &[u128], a: usize, b: usize) -> bo
     }
 }
 
-/// What came of merging runs into fewer.
+/// The result of merging a group of runs.
 #[derive(Debug)]
 pub struct MergeOutput {
-    /// Without overlap, in key order.
+    /// The output runs, which are in key order and do not overlap.
     pub runs: Vec<RunMeta>,
-    /// What `runs` hold.
+    /// The digest of the entries in `runs`.
     pub emitted: EntryDigest,
     pub duplicates: Duplicates,
 }
 
-/// Merges `runs` into new ones named `{prefix}/{number}.run`, within `budget_bytes` for reading and writing together.
-/// The merged runs stay: the caller deletes them once the output is recorded. For a blocking thread or a task of its
-/// own: it uses the processor between its waits. Must be called within a runtime.
+/// Merges `runs` into new runs named `{prefix}/{number}.run`, using at most `budget_bytes` for reading and
+/// writing together. The caller deletes the input runs after recording the output.
+///
+/// This needs a Tokio runtime and is CPU-intensive, so run it on a blocking thread or in a dedicated task.
 pub async fn merge_runs(
     storage: &ObjectStorage,
     runs: &[RunMeta],
@@ -368,12 +374,13 @@ fn merge_writer_options(budget_bytes: usize, storage: &ObjectStorage) -> WriterO
     WriterOptions::for_budget(budget_bytes, storage)
 }
 
-/// Runs of ordinary entries that can be read at once in `budget_bytes`. At least 1.
+/// Returns how many runs of typical entries can be read concurrently within `budget_bytes`. The result is at
+/// least 1.
 pub fn merge_fan_in(budget_bytes: usize) -> usize {
     fan_in_for(budget_bytes, ReaderNeeds::TYPICAL)
 }
 
-/// The least budget in which a [`Merge`] reads these runs.
+/// Returns the smallest memory budget with which a [`Merge`] can read these runs.
 pub fn least_merge_bytes(runs: &[RunMeta]) -> usize {
     overlap(runs) * ReadOptions::least_bytes(ReaderNeeds::of(runs))
 }
@@ -382,9 +389,10 @@ pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderNeeds) -> usize {
     (budget_bytes / ReadOptions::least_bytes(needs).max(1)).max(1)
 }
 
-/// What of `budget_bytes` is left for reading when merged runs are also written.
+/// Returns the part of `budget_bytes` that remains for reading when the merge also writes output runs.
 pub(crate) fn merge_read_budget(budget_bytes: usize) -> usize {
-    // The pure planner does not know the store: the largest parts that a writer would choose for the budget.
+    // The planner does not know the object store, so assume the largest part size that a writer could choose
+    // for this budget.
     let part_bytes = (budget_bytes / 12).clamp(5 << 20, MAX_PART_BYTES);
     let writer = WriterOptions {
         part_bytes,

@@ -1,4 +1,4 @@
-//! What is counted: requests and bytes to object stores, for each handle and for the whole process, and the memory held.
+//! Metrics for object store requests and bytes, per handle and per process, and for the memory budget.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ilmenite_base::metrics::*;
 use serde::{Deserialize, Serialize};
 
-/// An operation on an object store: one request, or for `List` one listing.
+/// An object store operation. Each is one request, except that a `List` may span several pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Op {
     Put,
@@ -28,7 +28,8 @@ impl Op {
         }
     }
 
-    /// The fail point passed before the request is sent: an error injected here means it never was.
+    /// Returns the failpoint that fires before the request is sent. An error injected there simulates a
+    /// request that never arrived.
     pub fn failpoint_before(self) -> &'static str {
         match self {
             Op::Put => "sort::object_put::before",
@@ -38,7 +39,8 @@ impl Op {
         }
     }
 
-    /// The fail point passed after a request that succeeded: an error injected here means the answer was lost.
+    /// Returns the failpoint that fires after a successful request. An error injected there simulates a lost
+    /// response.
     pub fn failpoint_after(self) -> &'static str {
         match self {
             Op::Put => "sort::object_put::after",
@@ -55,7 +57,7 @@ impl fmt::Display for Op {
     }
 }
 
-/// Requests made and bytes moved through one handle since it was made.
+/// The requests and bytes counted by one storage handle since its creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestStats {
     pub get: u64,
@@ -64,7 +66,7 @@ pub struct RequestStats {
     pub delete: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
-    /// Requests that were repeated after a transient error (each counted above, too).
+    /// The number of retried requests. Retries are also included in the per-operation counts.
     pub retries: u64,
 }
 
@@ -145,7 +147,8 @@ pub(crate) struct Metrics {
     pub memory_waiters: IntGauge,
 }
 
-/// Registered with prometheus' default registry on first use; [`register_metrics`] makes that happen at start-up.
+/// The process-wide metrics, registered with the default Prometheus registry on first use.
+/// [`register_metrics`] forces this at startup.
 pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let metrics = Metrics {
         requests: counters(
@@ -188,12 +191,12 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     metrics
 });
 
-/// Requests of this process to object storage that had to be repeated.
+/// Returns the number of object store requests that this process has retried.
 pub fn object_retries() -> u64 {
     METRICS.retries.get()
 }
 
-/// Makes the metrics appear, as zeroes, before the first use of object storage.
+/// Registers the metrics, so that they are exported as zeros before object storage is first used.
 pub fn register_metrics() {
     LazyLock::force(&METRICS);
 }

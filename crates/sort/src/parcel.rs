@@ -1,8 +1,8 @@
-//! Sorting without runs, where all entries fit in memory: they are split by ranges of keys as they come, into [`Parcel`]s, and
-//! whoever has all parcels of a range sorts them where they lie.
+//! An in-memory shuffle sort that writes no runs. Entries are partitioned by key range into [`Parcel`]s as
+//! they arrive. The worker that receives all batches of a range sorts them in place.
 //!
 //! ```text
-//! parcel := (key's length (u32, little-endian), value's length (the same), key, value)*
+//! batch := (key length (u32, little-endian), value length (u32, little-endian), key, value)*
 //! ```
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::run::separator;
 use crate::sorter::SortedEntries;
 
-/// Entries in any order.
+/// A shuffle batch: serialized entries in no particular order.
 #[derive(Debug, Default)]
 pub struct Parcel {
     bytes: Vec<u8>,
@@ -20,7 +20,7 @@ pub struct Parcel {
 }
 
 impl Parcel {
-    /// What an entry takes beside key and value while it is sorted.
+    /// The memory overhead per entry during sorting, in addition to its key and value.
     pub const ENTRY_BYTES: usize = RECORD_HEADER + SLOT_BYTES;
 
     pub fn with_capacity(capacity_bytes: usize) -> Parcel {
@@ -30,7 +30,7 @@ impl Parcel {
         }
     }
 
-    /// `None`: these are not the bytes of one.
+    /// Parses a serialized batch. Returns `None` if the bytes are malformed.
     pub fn from_bytes(bytes: Vec<u8>) -> Option<Parcel> {
         let (mut entries, mut end) = (0, 0);
         for (offset, key, value) in records(&bytes) {
@@ -43,7 +43,7 @@ impl Parcel {
         self.bytes
     }
 
-    /// Would it have no more than so many bytes with that entry?
+    /// Returns whether the batch would stay within `limit_bytes` after adding this entry.
     #[inline]
     pub fn has_room(&self, key: &[u8], value: &[u8], limit_bytes: usize) -> bool {
         self.bytes.len() + RECORD_HEADER + key.len() + value.len() <= limit_bytes
@@ -59,14 +59,16 @@ impl Parcel {
         self.entries
     }
 
-    /// For keeping it: gives back the room that it does not need, unless that is little. Returns what it takes while it is sorted.
+    /// Prepares the batch for being retained by freeing spare capacity beyond 1/16 of its length. Returns the
+    /// memory that the batch needs during sorting.
     pub fn settle(&mut self) -> usize {
         self.bytes.shrink_to(self.bytes.len() + self.bytes.len() / 16);
         self.bytes.capacity() + self.entries * SLOT_BYTES
     }
 }
 
-/// With what was left out. Takes no more memory than [`Parcel::settle`] has said.
+/// Sorts the entries of all batches, and returns them with the duplicates that were removed. Uses no more
+/// memory than [`Parcel::settle`] reported.
 pub fn sort_parcels(parcels: Vec<Parcel>, policy: DuplicatePolicy) -> (SortedEntries, Duplicates) {
     let entries = parcels.iter().map(Parcel::entries).sum();
     let mut buffer = SortBuffer::of_chunks(parcels.into_iter().map(Parcel::into_bytes).collect(), entries);
@@ -75,10 +77,10 @@ pub fn sort_parcels(parcels: Vec<Parcel>, policy: DuplicatePolicy) -> (SortedEnt
     (SortedEntries::new(buffer, &mut filter), filter.found)
 }
 
-/// Where all but the first of at most so many ranges begin that have about equal parts of the sample, which is in order. Ascending.
+/// Returns ascending split keys that divide a sorted sample into at most `ranges` ranges of about equal size.
 pub fn split_points(sample: &[&[u8]], ranges: usize) -> Vec<Bytes> {
     let keys = (1..ranges).filter_map(|nth| sample.get(nth * sample.len() / ranges));
-    // Equal keys stay together.
+    // Move each split to the first occurrence of its key, so that equal keys stay in one range.
     let firsts = keys.map(|key| sample.partition_point(|other| other < key));
     let mut points: Vec<Bytes> = firsts
         .filter(|at| *at > 0)

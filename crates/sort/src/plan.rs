@@ -1,4 +1,5 @@
-//! Planning from what is recorded of the runs: pure functions, the same answer on every node.
+//! Plans merges and ingest ranges from run metadata. The functions are pure, so every node computes the same
+//! plan.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,14 +12,15 @@ use crate::merge::{fan_in_for, merge_read_budget};
 use crate::reader::ReaderNeeds;
 use crate::run::{RunMeta, hex_bytes, overlap};
 
-/// Whether runs have to be merged before they can be ingested, and why, for the log and the job's row.
+/// Whether runs must be merged before ingestion, with the reason to show in the log and the job status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     pub merge: bool,
     pub reason: String,
 }
 
-/// `budget_bytes`: what one ingesting subtask may use for reading runs.
+/// Decides whether the runs need a merge step. `budget_bytes` is the memory that one ingest subtask may use
+/// for reading runs.
 pub fn needs_merge(runs: &[RunMeta], budget_bytes: usize) -> Decision {
     let overlap = overlap(runs);
     let fan_in = fan_in_for(budget_bytes, ReaderNeeds::of(runs));
@@ -32,22 +34,25 @@ pub fn needs_merge(runs: &[RunMeta], budget_bytes: usize) -> Decision {
     Decision { merge, reason }
 }
 
-/// Groups of runs to merge, each within `budget_bytes` for one subtask, reading and writing. As few as possible: the
-/// runs that come out of different groups overlap each other, those of one group do not. After merging, ask
-/// [`needs_merge`] again: very many runs take a second round. Runs that overlap nothing are merged all the same, as
-/// part of a group. Empty input, or input without overlap: no groups.
+/// Divides runs into groups that one subtask can each merge within `budget_bytes`, including reading and
+/// writing. Returns no groups if no runs overlap.
+///
+/// The number of groups is minimal, because the output runs of different groups overlap, while those of one
+/// group do not. Call [`needs_merge`] again after merging, because a very large number of runs needs a second
+/// round. A run that overlaps no other is still merged as part of a group.
 pub fn merge_groups(runs: &[RunMeta], budget_bytes: usize) -> Vec<Vec<RunMeta>> {
     let overlap = overlap(runs);
     if overlap < 2 {
         return Vec::new();
     }
-    // Merging one run at a time would never end.
+    // A fan-in of 1 would never reduce the number of runs.
     let fan_in = fan_in_for(merge_read_budget(budget_bytes), ReaderNeeds::of(runs)).max(2);
     let groups = overlap.div_ceil(fan_in);
     let lanes_per_group = overlap.div_ceil(groups);
 
-    // Lanes: rows of runs that do not overlap. Taking runs by first key and the lane that ended first, there are never
-    // more lanes than the greatest overlap; a group of lanes overlaps as many times as it has lanes.
+    // Assign runs to lanes, where a lane is a sequence of non-overlapping runs. Taking runs in order of first
+    // key and reusing the lane that ended first needs no more lanes than the maximum overlap. A group's
+    // overlap is at most its number of lanes.
     let mut order: Vec<&RunMeta> = runs.iter().collect();
     order.sort_by(|a, b| (&a.min_key, &a.max_key, &a.path).cmp(&(&b.min_key, &b.max_key, &b.path)));
     let mut lanes = 0;
@@ -73,17 +78,18 @@ pub fn merge_groups(runs: &[RunMeta], budget_bytes: usize) -> Vec<Vec<RunMeta>> 
     grouped
 }
 
-/// A piece of the key space to ingest.
+/// A key range to ingest, with its estimated size.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedRange {
     #[serde(with = "hex_bytes")]
     pub start: Bytes,
-    /// Exclusive.
+    /// The exclusive end key.
     #[serde(with = "hex_bytes")]
     pub end: Bytes,
-    /// Estimated raw bytes; over all ranges they add up to those of the runs.
+    /// The estimated size of the keys and values. The estimates of all ranges add up to the exact total of
+    /// the runs.
     pub bytes: u64,
-    /// Estimated; over all ranges they add up to those of the runs.
+    /// The estimated number of entries. The estimates of all ranges add up to the exact total of the runs.
     pub entries: u64,
 }
 
@@ -96,9 +102,11 @@ impl PlannedRange {
     }
 }
 
-/// Cuts the keys of `runs` into ranges of about `target_bytes`: contiguous, disjoint, from the first key to just after
-/// the last. A cut is made at a region's boundary when one lies where the range has between a half and one and a half
-/// of the target, else where some run's histogram has a boundary. No runs: no ranges.
+/// Splits the keys of `runs` into contiguous, disjoint ranges of about `target_bytes`, from the first key to
+/// just after the last. Returns no ranges if there are no runs.
+///
+/// A range ends at a region boundary if there is one between 0.5 and 1.5 times the target size. Otherwise it
+/// ends at a histogram bucket boundary of one of the runs.
 pub fn plan_ranges(runs: &[RunMeta], target_bytes: u64, region_boundaries: &[Bytes]) -> Vec<PlannedRange> {
     let Some(min) = runs.iter().map(|run| &run.min_key).min() else {
         return Vec::new();
@@ -109,7 +117,7 @@ pub fn plan_ranges(runs: &[RunMeta], target_bytes: u64, region_boundaries: &[Byt
     let target = target_bytes.max(1);
     let end = after_key(max);
 
-    // Where something begins: (key, bytes, entries, a region's boundary).
+    // The candidate split points, as (key, bytes, entries, is a region boundary).
     let mut points: Vec<(&Bytes, u64, u64, bool)> = runs
         .iter()
         .flat_map(|run| run.histogram.iter())
@@ -141,7 +149,7 @@ pub fn plan_ranges(runs: &[RunMeta], target_bytes: u64, region_boundaries: &[Byt
             boundary |= point.3;
             index += 1;
         }
-        // With a boundary still to come, give it the chance to be the cut.
+        // If a region boundary is still ahead, let the range grow further so that it can end there.
         let boundary_ahead = last_boundary.is_some_and(|last| last >= index);
         let patience = if boundary_ahead {
             target + target / 2
@@ -171,7 +179,7 @@ pub fn plan_ranges(runs: &[RunMeta], target_bytes: u64, region_boundaries: &[Byt
     ranges
 }
 
-/// The first key after `key`.
+/// Returns the smallest key that is greater than `key`.
 pub fn after_key(key: &[u8]) -> Bytes {
     let mut after = Vec::with_capacity(key.len() + 1);
     after.extend_from_slice(key);

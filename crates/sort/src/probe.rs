@@ -1,4 +1,4 @@
-//! Tries out, before it is relied on, everything that a build will ask of an object store.
+//! Checks that an object store supports every operation that an index build needs, before the store is used.
 
 use bytes::Bytes;
 use ilmenite_base::{RetryPolicy, rng};
@@ -10,21 +10,21 @@ use crate::retry::{INTERACTIVE, INTERACTIVE_TIMEOUT};
 use crate::storage::ObjectStorage;
 
 impl ObjectStorage {
-    /// Puts, reads by range, lists and deletes an object, under a unique name that is gone afterwards.
-    /// The first failure is returned, with the store's own text.
+    /// Writes, range-reads, lists and deletes a uniquely named test object. Returns the first failure, with
+    /// the object store's error message.
     pub async fn probe(&self, cancel: &CancellationToken) -> Result<()> {
         let probing = self.with_retry(INTERACTIVE, INTERACTIVE_TIMEOUT);
         let directory = format!("probe-{}", rng::hex_id());
         let path = format!("{directory}/object");
         let result = probing.try_all(&directory, &path, cancel).await;
         if result.is_err() {
-            // Best effort, and quick: the reason to report is the first error.
+            // Clean up with one attempt and ignore failures, because the original error is the one to report.
             let one_try = RetryPolicy {
                 max_attempts: 1,
                 ..INTERACTIVE
             };
             let cleaning = self.with_retry(one_try, INTERACTIVE_TIMEOUT);
-            // By name first: perhaps it is lists that fail.
+            // Delete by name first, because listing may be the operation that fails.
             drop(cleaning.delete(&[path], cancel).await);
             drop(cleaning.delete_prefix(&directory, cancel).await);
         }

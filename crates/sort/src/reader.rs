@@ -1,4 +1,4 @@
-//! Reading a key range of a run file by ranged gets, ahead of where the reader is.
+//! Reads a key range of a run file, using range requests with read-ahead.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -17,7 +17,7 @@ use crate::run::{RunMeta, key_word};
 use crate::storage::ObjectStorage;
 use crate::writer::MAX_PART_BYTES;
 
-/// Reads and checks the footer of a run: one ranged get.
+/// Reads and verifies a run's footer with one range request.
 pub async fn read_footer(
     storage: &ObjectStorage,
     run: &RunMeta,
@@ -62,7 +62,8 @@ fn decode_tail(tail: &Bytes, file_bytes: u64) -> FormatResult<Footer> {
     Footer::decode(&tail.slice(..body.len()), file_bytes)
 }
 
-/// Whether an answer is the blocks asked for: here, so that a damaged one is asked for again.
+/// Verifies that a response contains the requested blocks. This runs inside the retry loop, so that a corrupt
+/// response is fetched again.
 fn check_blocks(blocks: &[BlockInfo], fetched: &[u8]) -> FormatResult<()> {
     let mut rest = fetched;
     for block in blocks {
@@ -75,19 +76,21 @@ fn check_blocks(blocks: &[BlockInfo], fetched: &[u8]) -> FormatResult<()> {
     Ok(())
 }
 
-/// How a reader reads.
+/// The request size and read-ahead depth of a run reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadOptions {
-    /// Least raw bytes of a request, where the object has them.
+    /// The minimum uncompressed size that one request covers, unless the object ends first.
     pub request_bytes: usize,
-    /// Requests under way ahead of the one being consumed.
+    /// The number of requests in flight ahead of the response being consumed.
     pub ahead: usize,
 }
 
 impl ReadOptions {
-    /// So short only where runs are many, and as many requests under way: that is faster than to write and read all once more.
+    /// The smallest request size. It is used only when there are many runs, and therefore many concurrent
+    /// requests, which is still faster than an extra merge pass.
     pub(crate) const MIN_REQUEST_BYTES: usize = 256 << 10;
-    /// Requests to a disk of our own cost less than the memory does that longer ones would touch.
+    /// The maximum request size for a local scratch directory. Extra requests to a local disk cost less than
+    /// the memory that larger requests would touch.
     const SCRATCH_REQUEST_BYTES: usize = 1 << 20;
     const MAX_AHEAD: usize = 2;
     const LEAST: ReadOptions = ReadOptions {
@@ -102,16 +105,17 @@ impl ReadOptions {
         }
     }
 
-    /// Memory of one reader of a run: the request consumed and those ahead, each at most a block longer than wanted,
-    /// a decoded block, and the sparse index.
+    /// Returns the memory of one run reader: the current and read-ahead responses (each up to one block
+    /// larger than `request_bytes`), one decoded block, and the sparse index.
     pub(crate) fn memory_bytes(&self, needs: ReaderNeeds) -> usize {
         let request = self.request_bytes + needs.max_block_bytes;
-        // A short run is never more than itself in memory.
+        // The responses never take more memory than the whole run.
         let requests = ((self.ahead + 1) * request).min(needs.stored_bytes);
         requests + needs.max_block_bytes + 3 * needs.footer_bytes
     }
 
-    /// The best options with which `readers` readers of such runs stay within the budget; `None`: there are none.
+    /// Returns the best options with which `readers` readers stay within the budget, or `None` if even the
+    /// minimum does not fit.
     pub(crate) fn for_budget(budget_bytes: usize, readers: usize, needs: ReaderNeeds) -> Option<ReadOptions> {
         let share = budget_bytes / readers.max(1);
         if Self::LEAST.memory_bytes(needs) > share {
@@ -119,7 +123,8 @@ impl ReadOptions {
         }
         let mut best = Self::LEAST;
         loop {
-            // Longer requests first, up to whole objects: where memory is short there are many readers, each with one under way.
+            // Increase the request size, up to whole objects, before the read-ahead depth. When memory is
+            // tight there are many readers, which already provide concurrency.
             let better = if best.request_bytes < MAX_PART_BYTES {
                 ReadOptions {
                     request_bytes: best.request_bytes * 2,
@@ -140,13 +145,13 @@ impl ReadOptions {
         }
     }
 
-    /// Memory of a reader at its least.
+    /// Returns the minimum memory of one reader.
     pub(crate) fn least_bytes(needs: ReaderNeeds) -> usize {
         Self::LEAST.memory_bytes(needs)
     }
 }
 
-/// What of runs decides how much memory a reader takes: the worst of several.
+/// The properties of runs that determine a reader's memory use. Each is the maximum over a set of runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReaderNeeds {
     pub max_block_bytes: usize,
@@ -155,7 +160,7 @@ pub(crate) struct ReaderNeeds {
 }
 
 impl ReaderNeeds {
-    /// Runs of ordinary entries, as long as they get.
+    /// The values for full-size runs of typical entries.
     pub(crate) const TYPICAL: ReaderNeeds = ReaderNeeds {
         max_block_bytes: BLOCK_RAW_BYTES + 4096,
         footer_bytes: 256 << 10,
@@ -177,7 +182,7 @@ impl ReaderNeeds {
     }
 }
 
-/// A ranged get under way.
+/// A range request in flight.
 struct Fetch {
     blocks: Range<usize>,
     task: JoinHandle<Result<Bytes>>,
@@ -193,19 +198,19 @@ impl Drop for Fetch {
 pub(crate) struct RunReader {
     storage: ObjectStorage,
     run: RunMeta,
-    /// See `RunMeta::object_starts`.
+    /// The file offset at which each of the run's objects starts. See `RunMeta::object_starts`.
     starts: Vec<u64>,
     options: ReadOptions,
     cancel: CancellationToken,
-    /// Those of the range, in order.
+    /// The blocks that overlap the key range, in order.
     blocks: Arc<[BlockInfo]>,
-    /// Blocks before this are requested.
+    /// The index of the first block that has not been requested yet.
     next_request: usize,
     fetches: VecDeque<Fetch>,
-    /// The answer being consumed, and the blocks in it that are not decoded yet.
+    /// The unconsumed part of the current response. `fetched_blocks` holds the indexes of its blocks.
     fetched: Bytes,
     fetched_blocks: Range<usize>,
-    /// It is kept whole until the next one is waited for.
+    /// The full size of the current response, which stays allocated until the reader waits for the next one.
     #[cfg(test)]
     answer_bytes: usize,
     block: Vec<u8>,
@@ -215,7 +220,8 @@ pub(crate) struct RunReader {
 }
 
 impl RunReader {
-    /// Opens a run and stands on its first entry with a key of `[start, end)`; `None` when there is none.
+    /// Opens a run, positioned at its first entry in `[start, end)`. Returns `None` if there is no such
+    /// entry.
     pub(crate) async fn open(
         storage: &ObjectStorage,
         run: &RunMeta,
@@ -273,7 +279,8 @@ impl RunReader {
         (u128::from(key_word(key, at)) << u64::BITS) | u128::from(key_word(key, at + 8))
     }
 
-    /// Goes to the next entry if it is in the block at hand. `false`: the block is used up, call `next_block`.
+    /// Advances to the next entry of the current block. Returns `false` if the block is exhausted, and the
+    /// caller must then call `next_block`.
     #[inline]
     pub(crate) fn advance_in_block(&mut self) -> Result<bool> {
         if self.entries_left == 0 {
@@ -287,10 +294,11 @@ impl RunReader {
         Ok(!self.past_end())
     }
 
-    /// Whether the current key is at or after the end of the range; if so, ends the reader.
+    /// Returns whether the current key is at or after the end of the range, and if so finishes the reader.
     #[inline]
     fn past_end(&mut self) -> bool {
-        // The next block begins before the end.
+        // Only the last block needs the check, because every selected block starts before the end of the
+        // range.
         let is_in_last_block = self.fetched_blocks.start == self.blocks.len();
         if !is_in_last_block || self.end.is_empty() || self.key() < &self.end[..] {
             return false;
@@ -307,14 +315,15 @@ impl RunReader {
         self.fetched = Bytes::new();
     }
 
-    /// Fetches and decodes the next block and goes to its first entry; `false` at the end of the range.
+    /// Fetches and decodes the next block and moves to its first entry. Returns `false` at the end of the
+    /// range.
     pub(crate) async fn next_block(&mut self) -> Result<bool> {
         while self.fetched_blocks.is_empty() {
             self.request_ahead();
             let Some(mut fetch) = self.fetches.pop_front() else {
                 return Ok(false);
             };
-            // Before waiting: what was consumed is not kept beside what comes.
+            // Free the consumed response before waiting for the next one, to stay within the memory budget.
             self.fetched = Bytes::new();
             self.fetched = match (&mut fetch.task).await {
                 Ok(result) => result?,
@@ -375,7 +384,7 @@ impl RunReader {
         }
     }
 
-    /// Memory held, by capacity; what is under way counts as arrived.
+    /// Returns the allocated memory in bytes, counting requests in flight as if they had completed.
     #[cfg(test)]
     pub(crate) fn memory_bytes(&self) -> usize {
         let under_way = self.fetches.iter().map(|fetch| {

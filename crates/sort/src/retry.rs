@@ -1,4 +1,5 @@
-//! Retries of requests to object storage: bounded in count and time, jittered, visible.
+//! Retry policies and retry observers for object store requests. Retries use jitter and are limited in number
+//! and time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,17 +9,17 @@ use ilmenite_base::RetryPolicy;
 use crate::error::StorageErrorKind;
 use crate::metrics::Op;
 
-/// How requests are tried again, unless told otherwise.
+/// The default retry policy.
 pub(crate) const PATIENT: RetryPolicy = RetryPolicy {
     max_attempts: 12,
     max_elapsed: Duration::from_secs(120),
     base_delay: Duration::from_millis(100),
     max_delay: Duration::from_secs(15),
 };
-/// A single request that takes longer is given up, and counts as a transient failure.
+/// The timeout of a single request. A timeout counts as a transient failure.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// For questions that a user waits for: a wrong address must not take minutes to report.
+/// The retry policy for requests that a user is waiting for, so that a wrong address is reported quickly.
 pub(crate) const INTERACTIVE: RetryPolicy = RetryPolicy {
     max_attempts: 3,
     max_elapsed: Duration::from_secs(10),
@@ -27,26 +28,27 @@ pub(crate) const INTERACTIVE: RetryPolicy = RetryPolicy {
 };
 pub(crate) const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A request that failed and will be tried again.
+/// A failed request that will be retried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryEvent {
     pub op: Op,
     pub path: String,
-    /// The try that failed, from 1.
+    /// The number of the failed attempt, starting at 1.
     pub attempt: u32,
     pub max_attempts: u32,
     pub kind: StorageErrorKind,
-    /// The store's own text, without secrets.
+    /// The object store's error message, with credentials removed.
     pub error: String,
-    /// The pause before the next try.
+    /// The delay before the next attempt.
     pub next_try_in: Duration,
 }
 
-/// Told of each retry, so that it can stand in a job's row while it lasts. Called on the request's task: must not block.
+/// Receives every retry, so that a job's status can show ongoing storage problems. It is called on the
+/// request's task and must not block.
 pub trait RetryObserver: Send + Sync + 'static {
     fn on_retry(&self, event: &RetryEvent);
 
-    /// The request of an earlier `on_retry` has succeeded.
+    /// Called when a request that was reported to `on_retry` has succeeded.
     fn on_recovered(&self, op: Op, path: &str) {
         let _ = (op, path);
     }

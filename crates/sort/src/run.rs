@@ -1,4 +1,4 @@
-//! What a row of a subtask keeps of a run file: enough to plan with, without reading any file.
+//! Run metadata, as stored in a subtask's record. It is sufficient for planning without reading any run file.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,34 +7,36 @@ use ilmenite_store::{EntryDigest, KeyRange};
 
 use crate::format::BlockInfo;
 
-/// Most buckets in a run's histogram.
+/// The maximum number of buckets in a run's histogram.
 pub const MAX_BUCKETS: usize = 64;
 
-/// A run file on object storage. Serialises compactly (keys in hex); the sparse index stays in the file's footer.
+/// The metadata of a run file on object storage. It serializes compactly, with keys in hexadecimal. The
+/// sparse index stays in the file's footer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunMeta {
-    /// Of its last object, relative to the storage's prefix.
+    /// The path of the run's last object, relative to the storage prefix.
     pub path: String,
-    /// The objects before that one, `{path}.0` and on; and the raw bytes of blocks at which each of them ends.
+    /// The number of objects before the last one, named `{path}.0`, `{path}.1` and so on. Each ends once its
+    /// blocks reach `part_bytes` uncompressed bytes.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub parts: u32,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub part_bytes: u32,
     #[serde(with = "hex_bytes")]
     pub min_key: Bytes,
-    /// Inclusive.
+    /// The largest key in the run (an inclusive bound).
     #[serde(with = "hex_bytes")]
     pub max_key: Bytes,
-    /// Entries, their raw bytes, and their digest.
+    /// The number, uncompressed size and checksum of the run's entries.
     pub digest: EntryDigest,
-    /// Of all its objects.
+    /// The total size of the run's objects.
     pub stored_bytes: u64,
-    /// Length of footer and trailer, so that one ranged get fetches them.
+    /// The length of the footer and trailer, so that one range request can fetch both.
     pub footer_bytes: u64,
     pub blocks: u32,
-    /// The largest block decoded: a reader's buffer.
+    /// The decoded size of the largest block, which determines a reader's buffer size.
     pub max_block_bytes: u32,
-    /// How the entries spread over the keys: at most [`MAX_BUCKETS`] buckets, in key order.
+    /// The key distribution, as at most [`MAX_BUCKETS`] buckets in key order.
     pub histogram: Vec<Bucket>,
 }
 
@@ -47,7 +49,7 @@ pub(crate) fn part_path(run: &str, part: u32) -> String {
 }
 
 impl RunMeta {
-    /// The paths of its objects, in order.
+    /// Returns the paths of the run's objects, in order.
     pub fn objects(&self) -> impl Iterator<Item = String> {
         (0..=self.parts).map(|number| self.object(number))
     }
@@ -59,7 +61,8 @@ impl RunMeta {
         }
     }
 
-    /// Where in the file each of its objects begins, by all of its blocks.
+    /// Returns the file offset at which each of the run's objects starts. `blocks` must be all blocks of the
+    /// run.
     pub(crate) fn object_starts(&self, blocks: &[BlockInfo]) -> Vec<u64> {
         let (mut starts, mut raw_bytes) = (vec![0], 0);
         for block in blocks {
@@ -76,30 +79,31 @@ impl RunMeta {
         self.digest.entries
     }
 
-    /// Bytes of keys and values.
+    /// Returns the uncompressed size of the keys and values.
     pub fn raw_bytes(&self) -> u64 {
         self.digest.bytes
     }
 
-    /// Whether the run can hold keys of `[start, end)`; an empty `end` is no bound.
+    /// Returns whether the run may contain keys in `[start, end)`. An empty `end` means unbounded.
     pub fn intersects(&self, start: &[u8], end: &[u8]) -> bool {
         &self.max_key[..] >= start && (end.is_empty() || &self.min_key[..] < end)
     }
 }
 
-/// Neighbouring entries of a run.
+/// A histogram bucket, which summarizes consecutive entries of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
-    /// No key of the bucket is less, every key of the bucket before is: as short as that allows.
+    /// The bucket's lower bound: the shortest key that is greater than all keys of the previous bucket and
+    /// not greater than any key of this one.
     #[serde(with = "hex_bytes")]
     pub start: Bytes,
     pub entries: u64,
-    /// Raw bytes.
+    /// The uncompressed size of the bucket's keys and values.
     pub bytes: u64,
 }
 
-/// Collects buckets of about equal bytes while their number is not known: once there are too many, pairs are joined
-/// and each takes twice as much from then on.
+/// Builds a histogram with buckets of about equal size from a stream of unknown length. When the bucket limit
+/// is reached, adjacent pairs are merged and the bucket size doubles.
 #[derive(Debug)]
 pub(crate) struct HistogramBuilder {
     buckets: Vec<Bucket>,
@@ -114,7 +118,7 @@ impl HistogramBuilder {
         }
     }
 
-    /// Adds a block. `start` is wanted only where a bucket begins.
+    /// Adds a block. `start` is called only if the block begins a new bucket.
     pub(crate) fn add(&mut self, entries: u64, bytes: u64, start: impl FnOnce() -> Bytes) {
         match self.buckets.last_mut() {
             Some(last) if last.bytes < self.bucket_bytes => {
@@ -154,14 +158,15 @@ impl HistogramBuilder {
     }
 }
 
-/// The shortest key that is greater than `before` and not greater than `key` (`before` < `key`; otherwise `key`).
+/// Returns the shortest key that is greater than `before` and not greater than `key`. Expects `before < key`,
+/// and returns `key` if they are equal.
 pub(crate) fn separator(before: &[u8], key: &[u8]) -> Bytes {
     let common = common_prefix_len(before, key);
-    // At `common`, `key` goes on with a greater byte, or `before` has ended.
+    // At offset `common`, either `key` has a greater byte or `before` has ended.
     Bytes::copy_from_slice(&key[..(common + 1).min(key.len())])
 }
 
-/// How many of their first bytes are equal.
+/// Returns the length of the common prefix of two byte strings.
 #[inline]
 pub fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     let len = a.len().min(b.len());
@@ -179,7 +184,8 @@ pub fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     at
 }
 
-/// The 8 bytes of `key` from `at` as a number that orders like them; what the key lacks counts as zero.
+/// Returns the 8 bytes of `key` from offset `at` as a big-endian integer, which preserves their order.
+/// Missing bytes count as zero.
 #[inline]
 pub(crate) fn key_word(key: &[u8], at: usize) -> u64 {
     let rest = key.get(at..).unwrap_or_default();
@@ -208,12 +214,12 @@ pub(crate) mod hex_bytes {
     }
 }
 
-/// The greatest number of runs with one key in common, judged by their first and last keys.
+/// Returns the maximum number of runs whose key ranges contain any one key.
 pub(crate) fn overlap(runs: &[RunMeta]) -> usize {
     overlap_in(runs, &KeyRange::default())
 }
 
-/// The same within a key range, for runs that all reach into it.
+/// Returns the maximum number of runs that cover any one key within `range`. All runs must overlap `range`.
 pub(crate) fn overlap_in(runs: &[RunMeta], range: &KeyRange) -> usize {
     let mut starts: Vec<&[u8]> = runs
         .iter()
@@ -225,7 +231,7 @@ pub(crate) fn overlap_in(runs: &[RunMeta], range: &KeyRange) -> usize {
     ends.sort_unstable();
     let (mut ended, mut most) = (0, 0);
     for (begun, start) in starts.iter().enumerate() {
-        // Last keys are inclusive: a run that ends at `start` still covers it.
+        // End keys are inclusive, so a run that ends at `start` still covers it.
         while ends.get(ended).is_some_and(|end| end < start) {
             ended += 1;
         }

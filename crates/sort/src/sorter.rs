@@ -1,5 +1,5 @@
-//! `RunSorter`: takes entries in any order, and leaves them sorted: in memory when they fit, else as runs on object
-//! storage.
+//! `RunSorter` accepts entries in any order and sorts them. The result stays in memory if it fits, and is
+//! otherwise spilled as runs to object storage.
 
 use ilmenite_base::background;
 use ilmenite_store::KvBatch;
@@ -13,39 +13,43 @@ use crate::storage::ObjectStorage;
 use crate::writer::{RunSetWriter, WriterOptions};
 use ilmenite_store::EntryDigest;
 
-/// How often, in entries, work on the processor looks whether it was cancelled.
+/// The number of entries that a CPU-bound loop processes between cancellation checks.
 pub(crate) const CANCEL_CHECK_ENTRIES: usize = 1 << 14;
 
 #[derive(Debug, Clone)]
 pub struct SorterOptions {
-    /// All the memory that the sorter may take: buffer, its index, and parts being uploaded.
+    /// The sorter's total memory budget, covering the buffer, its slot array and the parts being uploaded.
     pub budget_bytes: usize,
-    /// Objects are named `{prefix}/{number}.run`: unique to the sorter.
+    /// The path prefix of the output runs, which are named `{prefix}/{number}.run`. It must be unique to this
+    /// sorter.
     pub prefix: String,
     pub duplicates: DuplicatePolicy,
-    /// Hand the entries out without writing them, when all of them fit.
+    /// Whether to return the entries in memory, without writing runs, if they all fit.
     pub in_memory_allowed: bool,
 }
 
-/// What came of sorting.
+/// The result of a sort.
 #[derive(Debug)]
 pub struct SortOutput {
     pub run: SortedRun,
-    /// All entries pushed. Less `duplicates.conflicting` and `duplicates.collapsed` it is what `run` holds.
+    /// The digest of all input entries. `run` holds these entries minus `duplicates.conflicting` and
+    /// `duplicates.collapsed`.
     pub pushed: EntryDigest,
     pub duplicates: Duplicates,
-    /// The entries came in order: nothing was sorted.
+    /// Whether the input was already in key order.
     pub was_sorted: bool,
 }
 
 #[derive(Debug)]
 pub enum SortedRun {
     InMemory(SortedEntries),
-    /// None, when nothing was pushed and holding in memory is not allowed.
+    /// The runs on object storage. The list is empty if there was no input and in-memory output is not
+    /// allowed.
     Stored(Vec<RunMeta>),
 }
 
-/// Sorts within a budget. For a thread, or at least a task, of its own: it sorts and encodes between its waits for uploads.
+/// An external sorter with a memory budget. Sorting and encoding are CPU-intensive, so run it on a dedicated
+/// thread, or at least in a dedicated task.
 pub struct RunSorter {
     options: SorterOptions,
     buffer: SortBuffer,
@@ -56,12 +60,12 @@ pub struct RunSorter {
     pushed: EntryDigest,
     filter: DuplicateFilter,
     was_sorted: bool,
-    /// The last key of the run before: sorted input continues it.
+    /// The last key of the previous run, used to detect input that is sorted across runs.
     last_key: Option<Vec<u8>>,
 }
 
 impl RunSorter {
-    /// The least budget with which runs can be written to `storage`.
+    /// Returns the smallest memory budget with which runs can be written to `storage`.
     pub fn min_budget_bytes(storage: &ObjectStorage) -> usize {
         let writer = WriterOptions::for_budget(0, storage).memory_bytes();
         writer + writer / 2
@@ -96,7 +100,8 @@ impl RunSorter {
         })
     }
 
-    /// Adds an entry, if there is room for it. `false`: the buffer is full, and `spill_and_push` has to make room.
+    /// Adds an entry if it fits. Returns `false` if the buffer is full, and the caller must then call
+    /// `spill_and_push`.
     #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<bool> {
         let added = self.buffer.push(key, value)?;
@@ -106,7 +111,7 @@ impl RunSorter {
         Ok(added)
     }
 
-    /// Sorts the buffer and writes it as a run; then adds the entry.
+    /// Sorts the buffer, writes it as a run, and then adds the entry.
     pub async fn spill_and_push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.spill().await?;
         if self.push(key, value)? {
@@ -119,7 +124,7 @@ impl RunSorter {
         })
     }
 
-    /// `push`, and `spill_and_push` where that is needed.
+    /// Adds an entry, spilling the buffer first if it is full.
     #[inline]
     pub async fn add(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         match self.push(key, value)? {
@@ -128,17 +133,18 @@ impl RunSorter {
         }
     }
 
-    /// Entries pushed so far.
+    /// Returns the digest of the entries pushed so far.
     pub fn pushed(&self) -> EntryDigest {
         self.pushed
     }
 
-    /// Duplicates found so far: only within runs already written.
+    /// Returns the duplicates found so far. Only duplicates within a single run that was already written are
+    /// included.
     pub fn duplicates_found(&self) -> &Duplicates {
         &self.filter.found
     }
 
-    /// Memory held by buffer and index, by capacity.
+    /// Returns the memory allocated for the buffer and its slot array, in bytes.
     pub fn buffer_memory_bytes(&self) -> usize {
         self.buffer.memory_bytes()
     }
@@ -188,8 +194,8 @@ impl RunSorter {
         }
     }
 
-    /// Writes what is in the buffer and waits until all runs so far are on storage: what a checkpoint may rely on.
-    /// Afterwards nothing can be handed out in memory.
+    /// Spills the buffer and waits until all runs are uploaded, so that a checkpoint can refer to them. Once
+    /// a run has been written, the result can no longer be returned in memory.
     pub async fn settle(&mut self) -> Result<Vec<RunMeta>> {
         self.spill().await?;
         match &mut self.writer {
@@ -198,8 +204,8 @@ impl RunSorter {
         }
     }
 
-    /// Sorts and writes the rest and waits for all uploads; or, when nothing was written so far, hands out the
-    /// entries in memory.
+    /// Sorts and writes the remaining entries and waits for all uploads. If no run has been written and
+    /// in-memory output is allowed, returns the entries in memory instead.
     pub async fn finish(mut self) -> Result<SortOutput> {
         if self.cancel.is_cancelled() {
             return Err(Error::Cancelled);
@@ -230,7 +236,7 @@ impl RunSorter {
     }
 }
 
-/// Whether the entry at `index` stays in the stream in which the one at `kept` is the last.
+/// Returns whether to keep the entry at `index`, given that `kept` is the index of the last entry kept.
 fn passes(filter: &mut DuplicateFilter, buffer: &SortBuffer, kept: Option<usize>, index: usize) -> bool {
     let Some(kept) = kept.filter(|kept| filter.detects() && buffer.may_be_equal(*kept, index)) else {
         return true;
@@ -240,11 +246,11 @@ fn passes(filter: &mut DuplicateFilter, buffer: &SortBuffer, kept: Option<usize>
     first_key != key || filter.equal_keys(key, first, value)
 }
 
-/// Sorted entries in memory, duplicates left out as the policy has it.
+/// Sorted entries in memory, with duplicates removed according to the policy.
 pub struct SortedEntries {
     buffer: SortBuffer,
     digest: EntryDigest,
-    /// Put before all keys that batches get.
+    /// The prefix that is prepended to every key in the output batches.
     key_prefix: Vec<u8>,
     next: usize,
 }
@@ -276,7 +282,7 @@ impl SortedEntries {
         }
     }
 
-    /// Batches have keys with `key_prefix` before them.
+    /// Prepends `key_prefix` to every key in the output batches.
     pub fn with_key_prefix(self, key_prefix: &[u8]) -> SortedEntries {
         SortedEntries {
             key_prefix: key_prefix.to_vec(),
@@ -292,7 +298,7 @@ impl SortedEntries {
         self.len() == 0
     }
 
-    /// Of the entries that batches have got so far.
+    /// Returns the digest of the entries returned in batches so far.
     pub fn digest(&self) -> EntryDigest {
         self.digest
     }
@@ -305,12 +311,13 @@ impl SortedEntries {
         (0..self.len()).map(|index| self.get(index))
     }
 
-    /// Memory held, by capacity.
+    /// Returns the allocated memory in bytes, including unused capacity.
     pub fn memory_bytes(&self) -> usize {
         self.buffer.memory_bytes()
     }
 
-    /// Replaces the batch's content with the next entries, about `batch_bytes` of them; `false` means the end.
+    /// Replaces the contents of `batch` with about `batch_bytes` of the next entries. Returns `false` at the
+    /// end.
     pub fn next_batch(&mut self, batch: &mut KvBatch, batch_bytes: usize) -> bool {
         batch.clear();
         while self.next < self.len() && (batch.is_empty() || batch.bytes() < batch_bytes) {
@@ -326,7 +333,7 @@ impl SortedEntries {
         !batch.is_empty()
     }
 
-    /// Begins again at the first entry.
+    /// Restarts iteration at the first entry.
     pub fn rewind(&mut self) {
         (self.next, self.digest) = (0, EntryDigest::default());
     }

@@ -1,4 +1,5 @@
-//! `ObjectStorage`: a handle on a prefix of an object store, with retries, timeouts, cancellation and counting.
+//! `ObjectStorage` is a handle to a prefix in an object store. It adds retries, timeouts, cancellation and
+//! request counters to a backend.
 
 use std::fmt;
 use std::future::Future;
@@ -20,35 +21,36 @@ use crate::metrics::{Op, RequestCounters, RequestStats};
 use crate::retry::{ObserverRef, PATIENT, REQUEST_TIMEOUT, RetryEvent, RetryObserver};
 use crate::uri::{ENCRYPTION_KEY, Scheme, Secrets, StorageUri};
 
-/// How long a request that makes an object visible may still finish after a cancel. Dropped at once it might succeed
-/// unseen, after the clean-up.
+/// How long to wait for an in-flight put after cancellation. If the request were dropped immediately, it
+/// could still create its object after cleanup has run.
 const PUBLISH_GRACE: Duration = Duration::from_secs(2);
 
-/// What was damaged on its way is well soon; what is damaged where it lies stays so.
+/// The maximum number of attempts for a read that returns corrupt data. Corruption in transit disappears
+/// within a few retries, while corruption at rest never does.
 const DAMAGED_READS: u32 = 5;
 
-/// Listing and deleting again before giving up on a prefix in which objects stay or keep appearing.
+/// The number of list-and-delete rounds before giving up on a prefix whose objects remain or keep appearing.
 const DELETE_ROUNDS: u32 = 4;
 
-/// A handle on a prefix of an object store. Clones share the counters; [`ObjectStorage::handle`] starts new ones.
-/// All paths are relative to the prefix.
+/// A handle to a prefix in an object store. All paths are relative to the prefix. Clones share request
+/// counters, while [`ObjectStorage::handle`] creates new ones.
 #[derive(Clone)]
 pub struct ObjectStorage {
     backend: Arc<dyn Backend>,
     location: Arc<Location>,
     counters: Arc<RequestCounters>,
     retry: RetryPolicy,
-    /// A single request that takes longer is given up, and counts as a transient failure.
+    /// The timeout of a single request. A timeout counts as a transient failure.
     request_timeout: Duration,
     observer: Option<ObserverRef>,
 }
 
 struct Location {
-    /// Joined before every path, without slashes at its ends.
+    /// The prefix prepended to every path, without leading or trailing slashes.
     prefix: String,
     redacted_uri: String,
     secrets: Secrets,
-    /// A directory of this node only, chosen by ourselves.
+    /// Whether this is a node-local scratch directory rather than a location that the user configured.
     scratch: bool,
 }
 
@@ -65,12 +67,13 @@ impl fmt::Display for ObjectStorage {
 }
 
 impl ObjectStorage {
-    /// Opens a storage URI (see [`crate::uri`]). For the cloud stores no request is made yet: [`Self::probe`] does.
+    /// Opens a storage URI (see [`crate::uri`]). No request is sent to a cloud store yet. Use [`Self::probe`]
+    /// to test access.
     pub fn from_uri(uri: &str) -> Result<ObjectStorage> {
         Self::open(&StorageUri::parse(uri)?)
     }
 
-    /// The same, of one that is parsed.
+    /// Opens a storage URI that has already been parsed.
     pub fn open(uri: &StorageUri) -> Result<ObjectStorage> {
         let (backend, prefix): (Arc<dyn Backend>, String) = match uri.scheme {
             Scheme::File => {
@@ -98,8 +101,8 @@ impl ObjectStorage {
         ))
     }
 
-    /// A scratch directory of this node, for builds without a storage URI. Made when missing. What is in it is not
-    /// synced: after a crash of the machine nobody may rely on it.
+    /// Opens a node-local scratch directory, creating it if necessary. Index builds without a storage URI use
+    /// it. Writes are not synced, so the contents must not be trusted after a machine crash.
     pub fn local(directory: &Path) -> Result<ObjectStorage> {
         let backend =
             LocalBackend::open(directory, false).map_err(|error| Error::InvalidUri(error.to_string()))?;
@@ -112,7 +115,7 @@ impl ObjectStorage {
         Ok(Self::new(Arc::new(backend), location))
     }
 
-    /// A handle on another implementation, under the given name.
+    /// Creates a handle for a custom backend, with `name` as its display name.
     pub fn with_backend(backend: Arc<dyn Backend>, name: &str) -> ObjectStorage {
         let location = Location {
             prefix: String::new(),
@@ -134,7 +137,7 @@ impl ObjectStorage {
         }
     }
 
-    /// The same store with counters of its own.
+    /// Returns a handle to the same location with separate request counters.
     pub fn handle(&self) -> ObjectStorage {
         ObjectStorage {
             counters: Arc::default(),
@@ -142,7 +145,7 @@ impl ObjectStorage {
         }
     }
 
-    /// The same store and counters, with retries told to `observer`.
+    /// Returns a handle with the same location and counters that reports retries to `observer`.
     pub fn with_observer(&self, observer: Arc<dyn RetryObserver>) -> ObjectStorage {
         ObjectStorage {
             observer: Some(observer),
@@ -150,7 +153,8 @@ impl ObjectStorage {
         }
     }
 
-    /// The same store and counters, with other bounds on requests.
+    /// Returns a handle with the same location and counters, but a different retry policy and request
+    /// timeout.
     pub(crate) fn with_retry(&self, retry: RetryPolicy, request_timeout: Duration) -> ObjectStorage {
         ObjectStorage {
             retry,
@@ -159,7 +163,8 @@ impl ObjectStorage {
         }
     }
 
-    /// The same store seen through `wrap`, with counters of its own: for tests that inject faults.
+    /// Returns a handle with separate counters whose backend is wrapped by `wrap`. Tests use this to inject
+    /// faults.
     pub fn wrapped(&self, wrap: impl FnOnce(Arc<dyn Backend>) -> Arc<dyn Backend>) -> ObjectStorage {
         ObjectStorage {
             backend: wrap(self.backend.clone()),
@@ -168,12 +173,12 @@ impl ObjectStorage {
         }
     }
 
-    /// The URI without its secrets.
+    /// Returns the URI with its credentials redacted.
     pub fn redacted_uri(&self) -> &str {
         &self.location.redacted_uri
     }
 
-    /// Whether this is a node's own scratch directory, which other nodes cannot read.
+    /// Returns whether this is a node-local scratch directory, which other nodes cannot read.
     pub fn is_scratch(&self) -> bool {
         self.location.scratch
     }
@@ -186,7 +191,7 @@ impl ObjectStorage {
         self.backend.min_part_bytes()
     }
 
-    /// The handle's secrets replaced in a text of any origin.
+    /// Redacts this handle's credentials in an arbitrary string.
     pub fn scrub(&self, text: &str) -> String {
         self.location.secrets.scrub(text)
     }
@@ -208,14 +213,16 @@ impl ObjectStorage {
         Ok(())
     }
 
-    /// Puts it unless there is another of that name: whether the object is this one now. Of two that differ, one only ever is.
+    /// Writes the object only if the path does not exist. Returns whether the stored object now equals
+    /// `data`. Of two calls with different data for one path, at most one returns `true`.
     pub async fn create(&self, path: &str, data: Bytes, cancel: &CancellationToken) -> Result<bool> {
         let full = self.full(path);
         let request = || async {
             if self.backend.create(&full, data.clone()).await? {
                 return Ok(true);
             }
-            // It may be that of an attempt whose answer was lost; or one that was under way, and came to nothing.
+            // The existing object may be from an earlier attempt whose response was lost, so compare it. If
+            // it is not found, the conflict was with a concurrent write that failed, so retry.
             match self.backend.get_tail(&full, data.len() as u64).await {
                 Ok((there, total)) => {
                     whole(&there, total.min(data.len() as u64))?;
@@ -232,7 +239,8 @@ impl ObjectStorage {
         Ok(created)
     }
 
-    /// Exactly the bytes of `range`, and such as `check` accepts: others are read again, and reported in the end.
+    /// Reads exactly the bytes of `range`. A response that is short or that `check` rejects is retried, and
+    /// becomes an error when the retries are exhausted.
     pub async fn get_range(
         &self,
         path: &str,
@@ -255,8 +263,8 @@ impl ObjectStorage {
         .await
     }
 
-    /// What `decode` makes of the last `bytes` bytes of an object (or the whole of a shorter one) and its length. Where
-    /// it can make nothing of them, they are read again, as by [`Self::get_range`].
+    /// Reads the last `bytes` bytes of an object (all of it if it is shorter) and passes them, with the
+    /// object's length, to `decode`. If decoding fails, the read is retried as in [`Self::get_range`].
     pub async fn get_tail<T>(
         &self,
         path: &str,
@@ -274,7 +282,8 @@ impl ObjectStorage {
         .await
     }
 
-    /// All objects under `prefix` (whole path segments), unfinished local uploads included.
+    /// Lists all objects under `prefix`, which is matched as whole path segments. Unfinished uploads in a
+    /// local directory are included.
     pub async fn list(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<ObjectEntry>> {
         let full = self.full(prefix);
         let mut entries = self
@@ -290,14 +299,14 @@ impl ObjectStorage {
         Ok(entries)
     }
 
-    /// The names directly under `prefix` that have objects below them: for finding what no task owns.
+    /// Lists the non-empty directories directly under `prefix`, for example to find data that no task owns.
     pub async fn list_directories(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<String>> {
         let full = self.full(prefix);
         self.run(Op::List, prefix, cancel, || self.backend.list_directories(&full))
             .await
     }
 
-    /// Deletes objects; those that are not there are no error.
+    /// Deletes objects. Missing objects are ignored.
     pub async fn delete(&self, paths: &[String], cancel: &CancellationToken) -> Result<()> {
         for chunk in paths.chunks(MAX_DELETES) {
             let full: Vec<String> = chunk.iter().map(|path| self.full(path)).collect();
@@ -308,8 +317,8 @@ impl ObjectStorage {
         Ok(())
     }
 
-    /// Deletes everything under `prefix` and makes sure by listing again that nothing is left.
-    /// Returns how many objects were deleted. An empty prefix is refused.
+    /// Deletes everything under `prefix`, and lists it again to verify that nothing remains. Returns the
+    /// number of deleted objects. An empty prefix is rejected.
     pub async fn delete_prefix(&self, prefix: &str, cancel: &CancellationToken) -> Result<u64> {
         if prefix.trim_matches('/').is_empty() {
             return Err(Error::Bug(
@@ -340,7 +349,7 @@ impl ObjectStorage {
         })
     }
 
-    /// One request with its retries.
+    /// Executes one request, retrying it according to the retry policy.
     async fn run<'a, T, F, Fut>(
         &'a self,
         op: Op,
@@ -411,7 +420,7 @@ impl ObjectStorage {
         }
     }
 
-    /// One try: bounded in time, given up on cancel. The outer error is `Cancelled`.
+    /// Executes one attempt with a timeout. The outer result fails only with `Cancelled`.
     async fn attempt<T>(
         &self,
         op: Op,
@@ -440,7 +449,7 @@ impl ObjectStorage {
     }
 }
 
-/// Less than was asked for is another answer cut short.
+/// Checks that a response has the expected length. A truncated response is a transient error.
 fn whole(data: &Bytes, wanted: u64) -> BackendResult<()> {
     if data.len() as u64 == wanted {
         return Ok(());
@@ -453,7 +462,8 @@ fn damaged(detail: String) -> BackendError {
     BackendError::new(StorageErrorKind::Damaged, detail)
 }
 
-/// Injected errors: `return(transient)`, `return(permission)`, `return(space)`…
+/// Runs a request between its two failpoints. They accept actions such as `return(transient)`,
+/// `return(permission)` and `return(space)`.
 async fn with_failpoints<T>(op: Op, request: impl Future<Output = BackendResult<T>>) -> BackendResult<T> {
     let (_before, _after) = (op.failpoint_before(), op.failpoint_after());
     fail::fail_point!(_before, |kind| Err(injected(kind)));
@@ -462,7 +472,8 @@ async fn with_failpoints<T>(op: Op, request: impl Future<Output = BackendResult<
     Ok(value)
 }
 
-// Whether it is used is decided by `fail`'s own feature, which another crate of the build may have turned on.
+// This function is used only if the `fail` crate's `failpoints` feature is enabled, which any crate in the
+// build can do.
 #[allow(dead_code)]
 fn injected(kind: Option<String>) -> BackendError {
     let kind = match kind.as_deref() {

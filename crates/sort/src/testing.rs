@@ -1,4 +1,5 @@
-//! An object store that fails on demand, for the tests of this crate and of those above (feature `testing`).
+//! An object store wrapper that injects faults, for tests in this crate and its dependents (feature
+//! `testing`).
 
 use std::fmt;
 use std::ops::Range;
@@ -14,35 +15,35 @@ use crate::error::StorageErrorKind;
 use crate::metrics::Op;
 use crate::storage::ObjectStorage;
 
-/// What happens to a request.
+/// A fault to inject into a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// It fails with the kind of error, unsent.
+    /// The request fails with this kind of error without being sent.
     Fail(StorageErrorKind),
-    /// It is carried out, but its answer is lost: a transient error.
+    /// The request is executed, but its response is replaced by a transient error.
     LoseAnswer,
-    /// It is carried out after a pause.
+    /// The request is executed after a delay.
     Delay(Duration),
-    /// A get returns only the first half.
+    /// A get returns only the first half of the data.
     Truncate,
-    /// A get returns one flipped bit.
+    /// A get returns the data with one bit flipped.
     FlipBit,
 }
 
-/// A fault and the requests it befalls.
+/// A fault and the requests to which it applies.
 #[derive(Debug, Clone, Copy)]
 pub struct Rule {
-    /// `None`: any.
+    /// The operation to match. `None` matches all operations.
     pub op: Option<Op>,
-    /// Matching requests that pass first.
+    /// The number of matching requests to let through before the fault starts.
     pub skip: u64,
-    /// Matching requests that are then befallen; `u64::MAX`: for ever.
+    /// The number of matching requests to inject the fault into. `u64::MAX` means all.
     pub times: u64,
     pub fault: Fault,
 }
 
 impl Rule {
-    /// The fault on the `n`-th matching request from now, from 1.
+    /// Injects the fault into the `n`-th matching request from now, counting from 1.
     pub fn nth(op: Op, n: u64, fault: Fault) -> Rule {
         Rule {
             op: Some(op),
@@ -52,7 +53,7 @@ impl Rule {
         }
     }
 
-    /// The fault on the next `times` matching requests.
+    /// Injects the fault into the next `times` matching requests.
     pub fn next(op: Op, times: u64, fault: Fault) -> Rule {
         Rule {
             op: Some(op),
@@ -62,7 +63,7 @@ impl Rule {
         }
     }
 
-    /// The fault on all matching requests from now on.
+    /// Injects the fault into all future matching requests.
     pub fn always(op: Op, fault: Fault) -> Rule {
         Rule {
             op: Some(op),
@@ -72,7 +73,7 @@ impl Rule {
         }
     }
 
-    /// 503 on the next `times` requests of any kind.
+    /// Fails the next `times` requests of any kind with HTTP 503.
     pub fn outage(times: u64) -> Rule {
         Rule {
             op: None,
@@ -82,12 +83,12 @@ impl Rule {
         }
     }
 
-    /// As of a key without the right to delete.
+    /// Simulates credentials that lack the delete permission.
     pub fn deny_deletes() -> Rule {
         Rule::always(Op::Delete, Fault::Fail(StorageErrorKind::Permission))
     }
 
-    /// As of a disk that has room for `writes` more writes.
+    /// Simulates a disk that is full after `writes` more writes.
     pub fn disk_full_after(op: Op, writes: u64) -> Rule {
         let fault = Fault::Fail(StorageErrorKind::OutOfSpace);
         Rule {
@@ -99,7 +100,7 @@ impl Rule {
     }
 }
 
-/// The rules in force, shared by all that use the store; and a log of what was asked.
+/// The active fault rules and a log of all requests. Clones share both.
 #[derive(Clone, Default)]
 pub struct Faults {
     rules: Arc<Mutex<Vec<Rule>>>,
@@ -119,12 +120,12 @@ impl Faults {
         self.rules.lock().clear();
     }
 
-    /// All requests that reached the store's door so far.
+    /// Returns all requests received so far, including those that were made to fail.
     pub fn requests(&self) -> Vec<(Op, String)> {
         self.requests.lock().clone()
     }
 
-    /// `storage` as seen through these faults.
+    /// Returns a handle to `storage` that injects these faults.
     pub fn wrap(&self, storage: &ObjectStorage) -> ObjectStorage {
         storage.wrapped(|inner| {
             Arc::new(FaultStore {
@@ -134,7 +135,8 @@ impl Faults {
         })
     }
 
-    /// The first rule that befalls this request; each matching rule counts it.
+    /// Logs the request and returns the fault of the first rule that fires. The request counts against the
+    /// `skip` of every matching rule.
     fn draw(&self, op: Op, path: &str) -> Option<Fault> {
         self.requests.lock().push((op, path.to_string()));
         let mut drawn = None;
@@ -163,7 +165,7 @@ impl fmt::Debug for Faults {
     }
 }
 
-/// A backend behind faults.
+/// A backend wrapper that injects faults.
 #[derive(Debug)]
 pub struct FaultStore {
     inner: Arc<dyn Backend>,

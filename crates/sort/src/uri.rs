@@ -1,4 +1,4 @@
-//! Storage URIs, as in TiDB's `tidb_cloud_storage_uri`, and keeping their secrets out of sight.
+//! Parses storage URIs, in the format of TiDB's `tidb_cloud_storage_uri`, and redacts their credentials.
 //!
 //! | scheme | parameters |
 //! |---|---|
@@ -7,12 +7,14 @@
 //! | `azure://`, `azblob://container/prefix` | `account-name`, `account-key`, `sas-token`, `endpoint` |
 //! | `file:///dir` | none |
 //!
-//! All know `encryption-key`: 64 hexadecimal digits, by which every object is encrypted before it leaves the process.
+//! Every scheme also accepts `encryption-key`: 64 hexadecimal digits, used to encrypt each object before it
+//! leaves the process.
 //!
-//! A prefix may have any letters; `?` is written `%3F`, and a `%` before two hexadecimal digits `%25`.
+//! A prefix may contain any characters. Write `?` as `%3F`, and write a `%` that precedes two hexadecimal
+//! digits as `%25`.
 //!
-//! Without keys in the URI, those of the environment or of the machine's role are used. A parameter that is not in
-//! this table is an error: ignoring one would be guessing.
+//! If the URI has no credentials, they are taken from the environment or the machine's role. An unknown
+//! parameter is an error, because ignoring it could silently change the intended behaviour.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -64,13 +66,14 @@ impl Scheme {
     }
 }
 
-/// A parsed storage URI. Shows itself without its secrets.
+/// A parsed storage URI. Its `Display` and `Debug` output is redacted.
 #[derive(Clone)]
 pub struct StorageUri {
     pub scheme: Scheme,
-    /// Bucket or container; empty for `file`.
+    /// The bucket or container name. It is empty for `file` URIs.
     pub bucket: String,
-    /// Path below the bucket without slashes at its ends, or for `file` the absolute directory.
+    /// The path within the bucket, without leading or trailing slashes. For `file` URIs, the absolute
+    /// directory path.
     pub prefix: String,
     parameters: BTreeMap<String, String>,
     redacted: String,
@@ -81,11 +84,12 @@ impl StorageUri {
     pub fn parse(uri: &str) -> Result<StorageUri> {
         let redacted = redact_uri(uri);
         let invalid = |detail: String| Error::InvalidUri(format!("{detail}: '{redacted}'"));
-        // It would become a part of objects' names, and the store be asked with whatever other credentials there are.
+        // Reject a secret that appears before the `?`. It would become part of the object names, and requests
+        // would use any ambient credentials instead.
         if uri.split('?').next().is_some_and(names_secret) {
             return Err(invalid("parameters stand behind a '?'".into()));
         }
-        // No store knows fragments: a '#' is a letter like others.
+        // Object stores have no URL fragments, so treat '#' as an ordinary character.
         let url = Url::parse(&uri.trim().replace('#', "%23")).map_err(|error| invalid(error.to_string()))?;
         let scheme = match url.scheme() {
             "s3" => Scheme::S3,
@@ -114,7 +118,8 @@ impl StorageUri {
         for (name, value) in url.query_pairs() {
             let name = parameter_name(&name);
             if name != ENCRYPTION_KEY && !scheme.parameters().contains(&name.as_str()) {
-                // Without the URI: it may be a secret's name, mistyped.
+                // Omit the URI from the message, because this may be a misspelled secret parameter whose
+                // value would not be redacted.
                 return Err(Error::InvalidUri(format!(
                     "unknown parameter '{name}' for {} (known: {})",
                     scheme.as_str(),
@@ -159,7 +164,7 @@ impl StorageUri {
                 return Err(invalid("the bucket is missing".into()));
             }
             let path = Path::from_url_path(url.path()).map_err(|error| invalid(error.to_string()))?;
-            // The client for Google's store writes names into URLs as they are.
+            // The Google Cloud Storage client does not escape object names in URLs.
             if scheme == Scheme::Gcs && path.as_ref().contains(['%', '?', '#']) {
                 return Err(invalid(
                     "a prefix with '%', '?' or '#' cannot be used on gcs".into(),
@@ -188,7 +193,7 @@ impl StorageUri {
         self.get(ENCRYPTION_KEY).is_some()
     }
 
-    /// A yes-or-no parameter.
+    /// Returns a boolean parameter, or `default` if it is not set.
     pub fn get_bool(&self, parameter: &str, default: bool) -> Result<bool> {
         match self.get(parameter) {
             None => Ok(default),
@@ -201,7 +206,8 @@ impl StorageUri {
         }
     }
 
-    /// The URI with `xxxxxx` for its secrets: the only form to store in a row, log or show.
+    /// Returns the URI with its secrets replaced by `xxxxxx`. Use only this form in status records, logs and
+    /// user-visible output.
     pub fn redacted(&self) -> &str {
         &self.redacted
     }
@@ -223,7 +229,7 @@ impl fmt::Debug for StorageUri {
     }
 }
 
-/// Strings that must not appear in any text that leaves this crate.
+/// The credentials that must be redacted from all text that leaves this crate.
 #[derive(Clone, Default)]
 pub(crate) struct Secrets(Vec<String>);
 
@@ -233,7 +239,7 @@ impl Secrets {
             return;
         }
         let encoded: String = url::form_urlencoded::byte_serialize(secret.as_bytes()).collect();
-        // A store may give back the value escaped for XML.
+        // An object store may echo the value with XML escaping.
         let escaped = secret
             .replace('&', "&amp;")
             .replace('<', "&lt;")
@@ -243,7 +249,8 @@ impl Secrets {
                 self.0.push(form);
             }
         }
-        // A secret inside of a longer one must not cut it in two.
+        // Replace longer secrets first, so that a secret contained in another does not leave the rest of the
+        // longer one visible.
         self.0.sort_by_key(|form| std::cmp::Reverse(form.len()));
     }
 

@@ -1,4 +1,5 @@
-//! Writing run files: encoding on the caller's thread, parts put meanwhile, each an object, a bounded number at once.
+//! Writes run files. Entries are encoded on the caller's thread, while finished parts are uploaded as
+//! separate objects with bounded concurrency.
 
 use bytes::Bytes;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
@@ -11,30 +12,34 @@ use crate::run::{HistogramBuilder, RunMeta, part_path, separator};
 use crate::storage::ObjectStorage;
 use ilmenite_store::EntryDigest;
 
-/// A run file is closed once it is so long. Few large ones: each is described in the plans that read it.
+/// The size at which a run file is closed. Files are large because each one adds metadata to every plan that
+/// reads it.
 pub const TARGET_RUN_BYTES: u64 = 256 << 20;
 
-/// Where memory suffices: beyond it a request costs little beside its bytes.
+/// The part size to use if memory allows. Above this size, the per-request overhead is already negligible.
 pub(crate) const MAX_PART_BYTES: usize = 8 << 20;
 
-/// The fastest of zstd's: it has the time that a slow storage leaves.
+/// The fastest standard zstd level, because compression should only use time that would be spent waiting for
+/// slow storage.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
-/// What zstd takes for compressing blocks at that level, rounded up.
+/// The memory that zstd needs to compress blocks at `ZSTD_LEVEL`, rounded up.
 const COMPRESSOR_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriterOptions {
-    /// Raw bytes of an object.
+    /// The uncompressed size of each part. A part is stored as one object.
     pub part_bytes: usize,
-    /// Parts under way at once.
+    /// The maximum number of concurrent part uploads.
     pub max_in_flight: usize,
     pub target_run_bytes: u64,
-    /// For blocks written while the storage is slower than the writer. `None`: all are stored as they are.
+    /// The compression level for blocks written while the storage is slower than the writer. `None` disables
+    /// compression.
     pub zstd_level: Option<i32>,
 }
 
 impl WriterOptions {
-    /// Options with which a writer takes about a third of `budget_bytes` (and of a large one less).
+    /// Returns options with which a writer uses about a third of `budget_bytes`, or less if the budget is
+    /// large.
     pub fn for_budget(budget_bytes: usize, storage: &ObjectStorage) -> WriterOptions {
         let least = storage.min_part_bytes().max(64 << 10);
         let most = MAX_PART_BYTES.max(least);
@@ -42,13 +47,13 @@ impl WriterOptions {
             part_bytes: (budget_bytes / 12).clamp(least, most),
             max_in_flight: 2,
             target_run_bytes: TARGET_RUN_BYTES,
-            // A disk of our own is faster than any compression.
+            // Writing to a local scratch disk is faster than compressing.
             zstd_level: (!storage.is_scratch()).then_some(ZSTD_LEVEL),
         }
     }
 
-    /// Memory that a writer takes: the part being filled, those under way, the sparse index with its encoded form,
-    /// the block being filled with its compressed form, and the compressor.
+    /// Returns the memory that a writer needs: the current and in-flight parts, the sparse index and its
+    /// encoding, the current block and its compressed copy, and the compressor.
     pub fn memory_bytes(&self) -> usize {
         (self.max_in_flight + 1) * (self.part_bytes + BLOCK_RAW_BYTES)
             + 2 * self.max_index_bytes()
@@ -56,30 +61,32 @@ impl WriterOptions {
             + COMPRESSOR_BYTES
     }
 
-    /// A file is closed, too, once its sparse index is so long: keys can be as long as values.
+    /// Returns the sparse index size at which a file is closed early. The limit is needed because keys can be
+    /// as long as values.
     fn max_index_bytes(&self) -> usize {
         self.part_bytes / 2
     }
 }
 
-/// Turns sorted entries into the bytes of a file. Does no I/O.
+/// Encodes sorted entries in the run file format. It does no I/O.
 pub(crate) struct RunEncoder {
     block: Vec<u8>,
     block_entries: u32,
     block_first_key: Vec<u8>,
     block_entry_bytes: u64,
     last_key: Vec<u8>,
-    /// The last key of the block before.
+    /// The last key of the previous block.
     closed_last_key: Vec<u8>,
     compressor: Option<zstd::bulk::Compressor<'static>>,
-    /// Whether blocks are compressed from here on, given a compressor.
+    /// Whether to compress the following blocks, provided that there is a compressor.
     pub compressing: bool,
     scratch: Vec<u8>,
-    /// Encoded, not yet taken; and what those blocks have raw.
+    /// The encoded blocks that have not been taken as a part yet. `pending_raw_bytes` is their uncompressed
+    /// size.
     pending: Vec<u8>,
     pending_raw_bytes: usize,
     part_bytes: usize,
-    /// Taken so far.
+    /// The number of parts taken so far.
     parts: u32,
     offset: u64,
     blocks: Vec<BlockInfo>,
@@ -174,7 +181,8 @@ impl RunEncoder {
         };
         let needed = self.pending.len() + stored.len();
         if needed > self.pending.capacity() {
-            // A whole part at once: to move megabytes later would keep the processor for milliseconds, without an offer to others.
+            // Reserve a whole part now. Reallocating megabytes later would occupy the CPU for milliseconds
+            // without yielding.
             let capacity = needed.max(self.part_bytes + BLOCK_RAW_BYTES);
             self.pending.reserve_exact(capacity - self.pending.len());
         }
@@ -196,7 +204,7 @@ impl RunEncoder {
         self.blocks.push(info);
         self.closed_last_key.clone_from(&self.last_key);
         self.block.clear();
-        // One huge entry must not keep its memory for the rest of the run.
+        // Shrink the buffers, so that one huge entry does not hold memory for the rest of the run.
         if self.block.capacity() > 4 * BLOCK_RAW_BYTES {
             self.block.shrink_to(BLOCK_RAW_BYTES);
             self.scratch = Vec::new();
@@ -206,7 +214,7 @@ impl RunEncoder {
         Ok(())
     }
 
-    /// Bytes of the file encoded so far.
+    /// Returns the number of file bytes encoded so far.
     pub(crate) fn encoded_bytes(&self) -> u64 {
         self.offset
     }
@@ -224,14 +232,15 @@ impl RunEncoder {
         self.block.capacity() + self.scratch.capacity() + self.pending.capacity() + self.index_bytes
     }
 
-    /// With its number. Readers count on each being taken as soon as it is there.
+    /// Takes the finished part and returns it with its number. This must be called as soon as a part is
+    /// complete, because readers recompute part boundaries from block sizes.
     pub(crate) fn take_part(&mut self) -> (u32, Vec<u8>) {
         (self.parts, self.pending_raw_bytes) = (self.parts + 1, 0);
         let next = Vec::with_capacity(self.part_bytes + BLOCK_RAW_BYTES);
         (self.parts - 1, std::mem::replace(&mut self.pending, next))
     }
 
-    /// The rest of the file, and what to remember of it. `path` becomes the name in the meta.
+    /// Returns the remaining bytes of the file and the run's metadata, with `path` as its name.
     pub(crate) fn finish(mut self, path: String) -> Result<(Vec<u8>, RunMeta)> {
         self.close_block()?;
         let first_key = self
@@ -267,8 +276,8 @@ impl RunEncoder {
     }
 }
 
-/// Writes one run file. `push` encodes; `flush` hands a finished part to the store; `finish` writes the rest.
-/// Dropped before that, its parts stay where they are, under its prefix.
+/// Writes one run file. `push` encodes entries, `flush` uploads a finished part, and `finish` uploads the
+/// rest. If the writer is dropped early, its uploaded parts remain under its prefix.
 struct RunWriter {
     storage: ObjectStorage,
     path: String,
@@ -299,7 +308,7 @@ impl RunWriter {
         })
     }
 
-    /// Takes the next entry, in key order. CPU only.
+    /// Encodes the next entry, which must be in key order. It does no I/O.
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         if self.encoder.has_part() {
             return Err(Error::Bug("a part of a run was not flushed".into()));
@@ -307,13 +316,14 @@ impl RunWriter {
         self.encoder.push(key, value)
     }
 
-    /// Whether the file has reached its intended length.
+    /// Returns whether the file or its sparse index has reached its size limit.
     fn is_full(&self) -> bool {
         self.encoder.encoded_bytes() >= self.options.target_run_bytes
             || self.encoder.index_bytes >= self.options.max_index_bytes()
     }
 
-    /// Whether the storage is slower than what writes: there is no room yet for another part under way.
+    /// Returns whether the storage is slower than the writer, meaning that the maximum number of uploads is
+    /// still in flight.
     fn storage_is_behind(&mut self) -> Result<bool> {
         while let Some(joined) = self.in_flight.try_join_next() {
             outcome(joined)?;
@@ -321,7 +331,7 @@ impl RunWriter {
         Ok(self.in_flight.len() >= self.options.max_in_flight)
     }
 
-    /// Until no more than so many parts are under way.
+    /// Waits until at most `parts` uploads are in flight.
     async fn wait_for(&mut self, parts: usize) -> Result<()> {
         while self.in_flight.len() > parts
             && let Some(joined) = self.in_flight.join_next().await
@@ -331,7 +341,7 @@ impl RunWriter {
         Ok(())
     }
 
-    /// Begins to put the part that is complete, after waiting for room among those under way.
+    /// Waits for a free upload slot, then starts uploading the finished part.
     async fn flush(&mut self) -> Result<()> {
         self.wait_for(self.options.max_in_flight - 1).await?;
         let (number, data) = self.encoder.take_part();
@@ -342,7 +352,8 @@ impl RunWriter {
         Ok(())
     }
 
-    /// Puts the rest, and waits for all. A run without entries is not written: `None`.
+    /// Uploads the rest of the file and waits for all uploads. Returns `None` for an empty run, which is not
+    /// written.
     async fn finish(mut self) -> Result<Option<RunMeta>> {
         if self.encoder.entries() == 0 {
             return Ok(None);
@@ -355,7 +366,8 @@ impl RunWriter {
     }
 }
 
-/// Writes a sorted stream as a row of run files, `{prefix}/{number}.run`, each near the intended length.
+/// Writes a sorted stream as a sequence of run files named `{prefix}/{number}.run`, each close to the target
+/// size.
 pub struct RunSetWriter {
     storage: ObjectStorage,
     prefix: String,
@@ -363,14 +375,16 @@ pub struct RunSetWriter {
     options: WriterOptions,
     cancel: CancellationToken,
     current: Option<RunWriter>,
-    /// Whether blocks are compressed: while the storage is slower than what writes, and until that is known.
+    /// Whether blocks are being compressed. This is true initially, and afterwards whenever the storage is
+    /// slower than the writer.
     compressing: bool,
-    /// The file before, whose last parts are under way.
+    /// The previous file, whose last parts are still being uploaded.
     finishing: Option<Finishing>,
     done: Vec<RunMeta>,
 }
 
-/// Ends its task when dropped: nothing appears after its owner gave up.
+/// The background task that finishes a file. It is aborted on drop, so that no object appears after the
+/// writer is abandoned.
 struct Finishing(JoinHandle<Result<Option<RunMeta>>>);
 
 impl Drop for Finishing {
@@ -400,12 +414,13 @@ impl RunSetWriter {
         }
     }
 
-    /// The number of the next file.
+    /// Returns the number of the next run file.
     pub fn next_number(&self) -> u32 {
         self.next_number
     }
 
-    /// Takes the next entry, in key order. CPU only. `true`: call `flush` before pushing more.
+    /// Encodes the next entry, which must be in key order, without doing I/O. If this returns `true`, call
+    /// `flush` before pushing again.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<bool> {
         let writer = match &mut self.current {
             Some(writer) => writer,
@@ -421,10 +436,10 @@ impl RunSetWriter {
         Ok(writer.encoder.has_part() || writer.is_full())
     }
 
-    /// Begins to upload what is complete.
+    /// Starts uploading the finished part, and closes the current file if it is full.
     pub async fn flush(&mut self) -> Result<()> {
         let finishing = self.finishing.as_ref().is_some_and(|task| !task.0.is_finished());
-        // One file at a time: its parts are what the memory was counted for.
+        // Upload one file at a time, because the memory budget covers only one file's parts.
         self.join_finishing().await?;
         if let Some(writer) = &mut self.current
             && writer.encoder.has_part()
@@ -439,17 +454,17 @@ impl RunSetWriter {
         Ok(())
     }
 
-    /// Lets the current file finish in the background; the next entry begins another.
+    /// Finishes the current file in the background. The next entry starts a new file.
     async fn start_finish(&mut self) -> Result<()> {
         if let Some(mut writer) = self.current.take() {
-            // The rest is one more part under way.
+            // The rest of the file needs an upload slot too.
             writer.wait_for(self.options.max_in_flight - 1).await?;
             self.finishing = Some(Finishing(tokio::spawn(writer.finish())));
         }
         Ok(())
     }
 
-    /// Ends the current run: the next entry may have any key. Its upload goes on in the background.
+    /// Ends the current run, so that the next entry may have any key. The upload continues in the background.
     pub async fn end_run(&mut self) -> Result<()> {
         self.join_finishing().await?;
         self.start_finish().await
@@ -462,14 +477,14 @@ impl RunSetWriter {
         Ok(())
     }
 
-    /// Ends the current run, waits until its objects are there, and returns all so far.
+    /// Ends the current run, waits until it is uploaded, and returns all runs written so far.
     pub async fn settle(&mut self) -> Result<&[RunMeta]> {
         self.end_run().await?;
         self.join_finishing().await?;
         Ok(&self.done)
     }
 
-    /// Waits until all objects are there.
+    /// Waits for all uploads and returns the runs.
     pub async fn finish(mut self) -> Result<Vec<RunMeta>> {
         self.settle().await?;
         Ok(std::mem::take(&mut self.done))

@@ -1,6 +1,7 @@
-//! The store's one trait. No engine's type appears in it, so that the embedded engine and TiKV look the same from
-//! above: timestamps, snapshots, pessimistic locks, conditional commits, regions, ingest at a timestamp, delete
-//! range, and holds on garbage collection.
+//! The `Store` trait and its request types: timestamps, snapshots, pessimistic locks, conditional commits,
+//! regions, bulk ingestion, range deletion and GC holds.
+//!
+//! No engine-specific type appears here, so callers use the embedded engine and TiKV in the same way.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, KvBatch, PendingIngests, Result};
 
-/// A point in the store's time, TiDB's form: milliseconds since 1970 << 18 | counter.
+/// An MVCC timestamp in TiDB's format: `(milliseconds since 1970 << 18) | logical counter`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Timestamp(pub u64);
@@ -31,7 +32,7 @@ impl Timestamp {
         self.0 >> Self::LOGICAL_BITS
     }
 
-    /// This time, later by `d` (to the millisecond).
+    /// Returns this timestamp advanced by `d`, truncated to whole milliseconds.
     pub fn plus(self, d: Duration) -> Self {
         Timestamp(
             self.0
@@ -60,7 +61,7 @@ impl fmt::Debug for Timestamp {
     }
 }
 
-/// Keys from `start`, inclusive, to `end`, exclusive. An empty `end` means "to the end of the key space".
+/// The keys from `start` (inclusive) to `end` (exclusive). An empty `end` means the end of the key space.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct KeyRange {
     pub start: Bytes,
@@ -75,7 +76,7 @@ impl KeyRange {
         }
     }
 
-    /// All keys that begin with `prefix`.
+    /// Returns the range of all keys that start with `prefix`.
     pub fn prefix(prefix: &[u8]) -> Self {
         KeyRange {
             start: Bytes::copy_from_slice(prefix),
@@ -83,7 +84,7 @@ impl KeyRange {
         }
     }
 
-    /// `key` alone.
+    /// Returns the range that contains only `key`.
     pub fn point(key: impl Into<Vec<u8>>) -> Self {
         let mut end = key.into();
         end.push(0);
@@ -94,7 +95,7 @@ impl KeyRange {
         }
     }
 
-    /// Is it of one key alone?
+    /// Returns whether the range contains exactly one key.
     pub fn is_point(&self) -> bool {
         self.end.strip_suffix(&[0]) == Some(&self.start[..])
     }
@@ -114,7 +115,8 @@ impl fmt::Debug for KeyRange {
     }
 }
 
-/// The first key after all keys that begin with `prefix`; empty when there is none.
+/// Returns the smallest key that is greater than all keys starting with `prefix`, or an empty key if there is
+/// none.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.last_mut() {
@@ -127,12 +129,13 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
     Bytes::new()
 }
 
-/// A contiguous piece of the key space, the unit of placement. Planning uses them; nothing's correctness rests on them.
+/// A contiguous key range that is the unit of data placement. Regions guide planning only, and correctness
+/// never depends on them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Region {
     pub id: u64,
     pub range: KeyRange,
-    /// An estimate, of all versions as stored.
+    /// The estimated stored size, including all MVCC versions.
     pub approximate_bytes: u64,
     pub approximate_keys: u64,
 }
@@ -140,14 +143,14 @@ pub struct Region {
 #[derive(Debug, Clone, Copy)]
 pub struct ScanOptions {
     pub reverse: bool,
-    /// Keys only: values come back empty.
+    /// Whether to return only keys, with empty values.
     pub key_only: bool,
-    /// At most so many pairs in all; `usize::MAX` for no limit.
+    /// The maximum total number of pairs. `usize::MAX` means no limit.
     pub limit: usize,
-    /// About so many bytes a batch.
+    /// The approximate size of each batch.
     pub batch_bytes: usize,
-    /// Past copies of rows that an engine may have in memory, and without making any: for checks of what is stored, and for
-    /// long reads.
+    /// Whether to bypass the engine's row cache, neither reading nor filling it. Used for consistency checks
+    /// of stored data and for long scans.
     pub bypass_cache: bool,
 }
 
@@ -163,49 +166,55 @@ impl Default for ScanOptions {
     }
 }
 
-/// An open scan. Each call replaces the batch's content with the next pairs, in scan order; `false` means the end.
+/// An open scan. Each `next_batch` call replaces the batch's contents with the next pairs in scan order, and
+/// returns `false` at the end.
 #[async_trait]
 pub trait Scan: Send {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool>;
 }
 
-/// What must hold of a key for a mutation of it to be committed.
+/// The conflict check that a key must pass for its mutation to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
-    /// Nothing: the caller holds a pessimistic lock on it, or on the row that owns it.
+    /// No check. The caller holds a pessimistic lock on the key, or on the row that the key belongs to.
     None,
-    /// No version newer than the transaction's start timestamp (optimistic).
+    /// The key must have no version newer than the transaction's start timestamp (optimistic concurrency
+    /// control).
     Unchanged,
-    /// No live value now (INSERT into a unique key), and unchanged.
+    /// The key must pass the `Unchanged` check and must currently have no value. Used for INSERT into a
+    /// unique key.
     MustNotExist,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mutation {
     pub key: Bytes,
-    /// `None` deletes.
+    /// The new value. `None` deletes the key.
     pub value: Option<Bytes>,
     pub check: Check,
 }
 
-/// A condition on a key that the transaction reads but does not write, checked atomically with the commit: fencing.
+/// A condition on a key's current value, checked atomically with the commit. The transaction need not write
+/// the key. Used for fencing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Precondition {
     pub key: Bytes,
-    /// The exact value it must have now; `None`: it must be absent.
+    /// The exact value that the key must have. `None` means that the key must not exist.
     pub value: Option<Bytes>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Durability {
-    /// Survives a crash once acknowledged.
+    /// The commit survives a crash once it is acknowledged.
     #[default]
     Sync,
-    /// May be lost in a crash: for rows that mean nothing after one (leases, progress figures).
+    /// The commit may be lost in a crash. Used for rows that are meaningless after a crash, such as leases
+    /// and progress counters.
     Relaxed,
 }
 
-/// Returns the current end of a lease, or `None` if the lease has lapsed since the transaction began.
+/// A callback that returns the current end of a lease, or `None` if the lease has lapsed since the
+/// transaction began.
 #[derive(Clone)]
 pub struct LeaseEnd(pub Arc<dyn Fn() -> Option<Timestamp> + Send + Sync>);
 
@@ -228,20 +237,23 @@ impl fmt::Debug for LeaseEnd {
 
 #[derive(Debug, Clone, Default)]
 pub struct CommitRequest {
-    /// The transaction's identity, from `Store::begin_timestamp`.
+    /// The start timestamp from `Store::begin_timestamp`, which identifies the transaction.
     pub start_ts: Timestamp,
-    /// Keys unique; any order.
+    /// The writes, in any order. Each key may occur only once.
     pub mutations: Vec<Mutation>,
     pub preconditions: Vec<Precondition>,
-    /// Refuse the commit when its timestamp would be greater: the end of the node's lease.
+    /// The commit fails if its timestamp would exceed this value, which is the end of the node's lease.
     pub max_commit_ts: Option<Timestamp>,
-    /// Lets an engine whose commits can wait for longer than a lease extend `max_commit_ts`.
+    /// Lets the engine extend `max_commit_ts` as the lease is renewed, for commits that can wait longer than
+    /// one lease period.
     pub lease: Option<LeaseEnd>,
     pub durability: Durability,
-    /// Whoever waits for the commit began to wait before the transaction began. So nothing that was acknowledged to him before
-    /// is later than `start_ts`, and the commit need not be either.
+    /// Whether the client was already waiting for this commit when the transaction began, as in autocommit.
+    /// Everything acknowledged to that client then precedes `start_ts`, so the engine needs no fresh
+    /// timestamp as a lower bound for the commit.
     pub at_once: bool,
-    /// What was ingested at this pending timestamp is committed with it: see [`PendingIngests`]. After an error it is still pending.
+    /// A pending ingest timestamp whose data is committed atomically with this transaction (see
+    /// [`PendingIngests`]). If the commit fails, the data stays pending.
     pub publishes: Option<Timestamp>,
 }
 
@@ -249,59 +261,70 @@ pub struct CommitRequest {
 pub struct LockRequest {
     pub start_ts: Timestamp,
     pub keys: Vec<Bytes>,
-    /// A version newer than this is a `WriteConflict` (the statement retries with a newer one).
+    /// A version newer than this timestamp causes a `WriteConflict`, after which the statement retries with a
+    /// newer timestamp.
     pub for_update_ts: Timestamp,
-    /// How long to wait for other holders; zero: NOWAIT.
+    /// The maximum time to wait for other lock holders. Zero means NOWAIT.
     pub wait: Duration,
-    /// Others may lock the keys so, too, and nobody may write them. An engine without such locks takes them for itself.
+    /// Whether to take shared locks, which block writers but not other shared lockers. An engine without
+    /// shared locks takes exclusive ones.
     pub shared: bool,
-    /// After a `WriteConflict` an engine that can holds the keys all the same: the statement tries again, and is not
-    /// overtaken for ever by those that lock fewer.
+    /// Whether to keep the locks after a `WriteConflict`, if the engine supports it. This prevents a retrying
+    /// statement from being starved by transactions that lock fewer keys.
     pub keep_on_conflict: bool,
 }
 
-/// Told what holds work up, and with `None` that it goes on as it should.
+/// A callback that receives the error that is stalling an operation, and `None` when the operation makes
+/// progress again.
 pub type Hindered = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
 
-/// Receives sorted pairs and makes all of them visible, as versions with one given commit timestamp, in `finish`.
-/// Dropping it without `finish` leaves nothing behind.
+/// A bulk write of sorted pairs. `finish` makes them all visible as versions with one given commit timestamp.
+/// Dropping the ingest without `finish` discards the data.
 #[async_trait]
 pub trait Ingest: Send {
-    /// Whom to tell what holds it up: stores that are away or busy. An engine within the process has nothing to tell.
+    /// Registers a callback that is notified of stalls, such as unreachable or busy storage nodes. An
+    /// in-process engine never calls it.
     fn tell(&mut self, _: Hindered) {}
 
-    /// Keys strictly ascending over all calls, and within the range; otherwise `Error::IngestOrder`.
+    /// Writes a batch. Keys must be within the range and strictly ascending across all calls, or this fails
+    /// with `Error::IngestOrder`.
     async fn write(&mut self, batch: &KvBatch) -> Result<()>;
     async fn finish(self: Box<Self>) -> Result<IngestSummary>;
 }
 
-/// Writes of a transaction too large for memory, put down in the store before it commits. Nobody sees them but through here;
-/// `Store::commit` commits them with the rest, all or nothing, and `Store::unlock(start_ts, None)` undoes them.
+/// The staged writes of a transaction that is too large for memory. They are written to the store before the
+/// commit, and are visible only through this trait.
+///
+/// `Store::commit` commits them atomically with the remaining writes. `Store::unlock(start_ts, None)` rolls
+/// them back.
 #[async_trait]
 pub trait Stage: Send + Sync {
-    /// Checks and writes mutations, sorted by key; those that come back have to stay in memory. After an error, or given up
-    /// half-way, the transaction can but be rolled back.
+    /// Checks and stages mutations, which must be sorted by key. Returns the mutations that could not be
+    /// staged and must stay in memory. After an error or cancellation, the transaction can only be rolled
+    /// back.
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>>;
 
-    /// May the transaction hold locks beside it? Otherwise the first `write` gives them back, checks that nobody has written
-    /// the keys since the transaction began, and it goes on as an optimistic one.
+    /// Returns whether the transaction can hold locks while it stages writes. If not, the first `write`
+    /// releases the locks, checks that the locked keys are unchanged since the transaction began, and the
+    /// transaction becomes optimistic.
     fn allows_locks(&self) -> bool {
         true
     }
 
-    /// Locks on these keys stay when they are written from now on: they are to be there still if that is undone.
+    /// Preserves the locks on these keys when the keys are staged later, so that they are still held if those
+    /// writes are undone.
     fn keep_locks(&mut self, _keys: &[Bytes]) {}
 
-    /// How often `write` was called.
+    /// Returns the number of `write` calls so far.
     fn written(&self) -> usize;
 
-    /// Undoes what `write` did but for its first `written` calls; the locks on those keys are given back, too.
+    /// Undoes all but the first `written` calls of `write`, and releases the locks on the undone keys.
     fn undo_to(&mut self, written: usize);
 
-    /// `Store::batch_get`, with what was written here over it, whenever that was.
+    /// Reads like `Store::batch_get`, with all staged writes overlaid regardless of `ts`.
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>>;
 
-    /// `Store::scan`, likewise.
+    /// Scans like `Store::scan`, with all staged writes overlaid regardless of `ts`.
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>>;
 }
 
@@ -311,15 +334,16 @@ pub struct IngestSummary {
     pub bytes: u64,
 }
 
-/// A promise not to garbage-collect versions visible at `ts`. Kept in the store: it survives restarts.
+/// Prevents garbage collection of the versions visible at `ts`. The hold is persisted in the store and
+/// survives restarts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcHold {
-    /// Who holds, e.g. `ddl/42`. Setting it again replaces the hold.
+    /// The holder's name, for example `ddl/42`. Setting a hold with the same id replaces the previous one.
     pub id: String,
     pub ts: Timestamp,
 }
 
-/// What an engine uses of its machine, for people.
+/// An engine's cache and disk usage, for monitoring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     pub cache_bytes: u64,
@@ -327,27 +351,29 @@ pub struct Usage {
     pub disk_free_bytes: u64,
 }
 
-/// How far an engine's log is shipped to an object store, for people.
+/// The status of an engine's log shipping to an object store, for monitoring.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Shipping {
-    /// The URI, without its secrets.
+    /// The URI of the log archive, with credentials redacted.
     pub place: String,
-    /// Commits wait for it.
+    /// Whether commits wait until they are shipped.
     pub is_sync: bool,
-    /// One more with each start, and each take-over.
+    /// The leader epoch, which increases with every restart and failover.
     pub epoch: u64,
-    /// The store can be made again as it was at any time between these two; zero: not yet.
+    /// The earliest restorable timestamp. The store can be restored to any time from `since` to `until`. Zero
+    /// means that nothing is restorable yet.
     pub since: Timestamp,
     pub until: Timestamp,
-    /// Otherwise `until` stands still, until a new base is shipped.
+    /// Whether the current log has a base backup. Without one, `until` does not advance.
     pub has_base: bool,
     pub waiting_bytes: u64,
-    /// What keeps it from going on.
+    /// The error that is currently blocking log shipping, if any.
     pub error: Option<String>,
 }
 
 impl Shipping {
-    /// The commits of so many milliseconds would be lost with the machine, at store time `now`. `None`: all would.
+    /// Returns how many milliseconds of commits would be lost if the machine failed at store time `now`.
+    /// `None` means that all data would be lost.
     pub fn lag_ms(&self, now: Timestamp) -> Option<u64> {
         match self.has_base && self.waiting_bytes == 0 {
             true => Some(0),
@@ -358,42 +384,48 @@ impl Shipping {
 
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
-    /// A timestamp to read at: everything acknowledged before the call is visible at it, nothing committed after
-    /// the call's return will ever be. Monotone.
+    /// Returns a snapshot timestamp. Every commit acknowledged before the call is visible at it, and no
+    /// commit made after the call returns is. Successive timestamps never decrease.
     async fn timestamp(&self) -> Result<Timestamp>;
 
-    /// A unique timestamp, to identify a transaction with, and as good to read at as one of `timestamp`.
-    /// It holds back garbage collection until `commit` succeeds, `unlock(start_ts, None)`, or it is too old.
+    /// Returns a unique timestamp that identifies a transaction and has the snapshot guarantees of
+    /// `timestamp`. It blocks garbage collection until `commit` succeeds, `unlock(start_ts, None)` is called,
+    /// or the transaction gets too old.
     async fn begin_timestamp(&self) -> Result<Timestamp>;
 
     async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>>;
 
-    /// As good as one of `timestamp`, but only to read one key at, and once: an engine may have it without asking anybody.
+    /// Returns a timestamp with the guarantees of `timestamp` for a single read of a single key. An engine
+    /// may be able to supply it without a network round trip.
     async fn timestamp_of_one(&self) -> Result<Timestamp> {
         self.timestamp().await
     }
 
-    /// One of a while ago, to lock at: if others were faster that is a `WriteConflict`, and one tries again with `timestamp`. An
-    /// engine may have it without asking anybody.
+    /// Returns a possibly stale timestamp for locking, which an engine may be able to supply without a
+    /// network round trip. If a key has a newer version, the lock fails with `WriteConflict` and the caller
+    /// retries with `timestamp`.
     async fn recent_timestamp(&self) -> Result<Timestamp> {
         self.timestamp().await
     }
 
-    /// The newest value.
+    /// Returns the latest committed value of the key.
     async fn newest(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let ts = self.timestamp_of_one().await?;
         self.get(key, ts).await
     }
 
-    /// In the order of `keys`.
+    /// Returns the values of `keys` at `ts`, in the same order as the keys.
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>>;
 
-    /// Opens a scan; the versions it may return are fixed here. Dropping it frees its resources.
+    /// Opens a scan. The set of versions that it can return is fixed by this call. Dropping the scan frees
+    /// its resources.
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>>;
 
-    /// Replaces the batch's content with the pairs of many ranges, which ascend and have no key in common, until it has about
-    /// `batch_bytes`; `first_only`: of each range its first pair. Removes from `ranges` what was read: from the front whole
-    /// ones, and the beginning of the one it ended in.
+    /// Replaces the contents of `batch` with about `batch_bytes` of pairs from `ranges`, which must be sorted
+    /// and disjoint. With `first_only`, reads only the first pair of each range.
+    ///
+    /// Ranges that were read completely are removed from the front of `ranges`, and a partly read range is
+    /// trimmed.
     async fn read_ranges(
         &self,
         ranges: &mut VecDeque<KeyRange>,
@@ -409,60 +441,73 @@ pub trait Store: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Every version of `key` committed at or after `since`, newest first: for reconciling. `None` is a delete marker.
+    /// Returns all versions of `key` committed at or after `since`, newest first, for reconciliation. A
+    /// `None` value is a delete marker.
     async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>>;
 
-    /// Locks all `keys` for the transaction, or none (but see `keep_on_conflict`), and returns their newest values, in order.
-    /// Keys it already holds are no conflict. Waiters are served in order; deadlocks are found.
+    /// Locks all `keys` or none of them (except with `keep_on_conflict`), and returns their latest values in
+    /// order. Keys that the transaction already holds do not conflict. Waiters are served in order, and
+    /// deadlocks are detected.
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>>;
 
-    /// Gives back the locks on `keys` (a statement rolled back), or with `None` all of them: the transaction ends, and once
-    /// that has succeeded a commit of it whose outcome was `Undetermined` has taken effect or never will.
+    /// Releases the locks on `keys`, as after a statement rollback. With `None`, releases all locks and ends
+    /// the transaction. Once that succeeds, a commit that returned `Undetermined` has either taken effect or
+    /// never will.
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()>;
 
-    /// All or nothing. Returns the commit timestamp once visible and (by `durability`) durable; frees the locks.
-    /// On any error nothing was written, except `Undetermined`; locks stay until `unlock`.
-    /// Writing a key on which another transaction holds a pessimistic lock is a `WriteConflict` at once, never a wait.
+    /// Commits atomically and releases the transaction's locks. Returns the commit timestamp once the writes
+    /// are visible and as durable as `durability` requires.
+    ///
+    /// After any error except `Undetermined`, nothing was written. After an error, the locks remain until
+    /// `unlock`. Writing a key that another transaction has locked fails immediately with `WriteConflict` and
+    /// never waits.
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp>;
 
-    /// Returns the keys that the transaction has locked, if this engine commits a locked but unwritten key as a Lock
-    /// record. Such a record hides a version that is ingested below it later (see [`crate::lock_records`]), so a
-    /// transaction must write these keys if a job may be ingesting them. Other engines return nothing.
+    /// Returns the keys that the transaction has locked, if this engine commits a locked but unwritten key as
+    /// a Lock record. Such a record hides a version that is ingested below it later (see
+    /// [`crate::lock_records`]), so a transaction must write these keys if a job may be ingesting them. Other
+    /// engines return nothing.
     fn keys_leaving_lock_records(&self, _start_ts: Timestamp) -> Vec<Bytes> {
         Vec::new()
     }
 
-    /// Where the transaction can put down writes before it commits. `None`: it has to keep them in memory.
-    /// `whole`: it will never ask for `Stage::undo_to`.
+    /// Returns a staging area where the transaction can spill writes before it commits, or `None` if the
+    /// writes must stay in memory. `whole` promises that the transaction will never call `Stage::undo_to`.
     fn stage(&self, _start_ts: Timestamp, _whole: bool) -> Option<Box<dyn Stage>> {
         None
     }
 
-    /// The regions that cover `range`, in key order: contiguous, at least one.
+    /// Returns the contiguous regions that cover `range`, in key order. There is always at least one.
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>>;
 
-    /// As good as one of `timestamp`, and fit for `ingest`: no transaction leaves a record at it later, and the one before it is nobody's, so that
-    /// an engine that has to write by a transaction can begin it there. Whoever holds garbage collection for an ingest holds it at that one.
+    /// Returns a timestamp for `ingest`, which also has the guarantees of `timestamp`. No transaction will
+    /// later write a record at this timestamp.
+    ///
+    /// The preceding timestamp is reserved too, so that an engine that ingests through a transaction can use
+    /// it as the start timestamp. A GC hold for the ingest must be set at that preceding timestamp.
     async fn ingest_timestamp(&self) -> Result<Timestamp> {
         self.timestamp().await
     }
 
-    /// Opens a bulk write of `range` at commit timestamp `ts`, one of `ingest_timestamp`. Readers at `ts` or later see the pairs appear at
-    /// `finish`, so the range must not be readable yet, or `ts` be pending. Versions newer than `ts` stay in front. The same pairs at
-    /// the same `ts` again change nothing. No Lock record may be committed above `ts` for a lock taken before `finish`: see
-    /// `keys_leaving_lock_records`.
+    /// Opens a bulk write to `range` with the commit timestamp `ts`, which must come from `ingest_timestamp`.
+    ///
+    /// Readers at `ts` or later see the pairs appear at `finish`, so either the range must not be readable
+    /// yet or `ts` must be a pending timestamp. Versions newer than `ts` still take precedence. Ingesting the
+    /// same pairs at the same `ts` is idempotent. No Lock record may be committed above `ts` for a lock taken
+    /// before `finish`: see `keys_leaving_lock_records`.
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>>;
 
-    /// `None`: the engine cannot keep what is ingested from readers.
+    /// Returns the pending ingest interface, or `None` if the engine cannot hide ingested data from readers.
     fn pending_ingests(&self) -> Option<&dyn PendingIngests> {
         None
     }
 
-    /// Removes every version of every key in `range`, for good and not transactionally: only for ranges that no
-    /// reader or writer can reach any more. Idempotent.
+    /// Permanently deletes all versions of all keys in `range`. This is not transactional, so use it only for
+    /// ranges that no reader or writer can reach. It is idempotent.
     async fn delete_range(&self, range: KeyRange) -> Result<()>;
 
-    /// `delete_range` of each. Over TiKV's protocol a call asks every region of the cluster, however many ranges it has.
+    /// Applies `delete_range` to each range. Prefer this for several ranges, because with TiKV's protocol
+    /// each call contacts every region in the cluster, regardless of the number of ranges.
     async fn delete_ranges(&self, ranges: Vec<KeyRange>) -> Result<()> {
         for range in ranges {
             self.delete_range(range).await?;
@@ -474,36 +519,40 @@ pub trait Store: Send + Sync + 'static {
     async fn release_gc_hold(&self, id: &str) -> Result<()>;
     async fn gc_holds(&self) -> Result<Vec<GcHold>>;
 
-    /// Snapshots at or before it may be refused with `SnapshotTooOld`.
+    /// Returns the GC safe point. Reads at or before it may fail with `SnapshotTooOld`.
     async fn gc_safe_point(&self) -> Result<Timestamp>;
 
-    /// Returns how many more bytes of disk space must be free before the engine accepts writes. Zero if it accepts
-    /// them, or cannot tell in advance.
+    /// Returns how many more bytes of disk space must be free before the engine accepts writes. Returns zero
+    /// if the engine accepts writes or cannot tell in advance.
     fn disk_shortfall(&self) -> u64 {
         0
     }
 
-    /// The bytes that have to be free on the disk of `dir` for commits to go on. `None`: the store is not known to be there.
+    /// Returns the number of bytes that must stay free on the disk of `dir` for commits to continue. Returns
+    /// `None` if the store is not known to be on that disk.
     fn reserve_at(&self, _dir: &std::path::Path) -> Option<u64> {
         None
     }
 
-    /// `None`: the engine is not in this process.
+    /// Returns the engine's cache and disk usage, or `None` if the engine does not run in this process.
     fn usage(&self) -> Option<Usage> {
         None
     }
 
-    /// `None`: the engine ships no log, or is not in this process.
+    /// Returns the log shipping status, or `None` if the engine does not ship its log or does not run in this
+    /// process.
     fn shipping(&self) -> Option<Shipping> {
         None
     }
 
-    /// Can no other process have this store open? Then whoever used it before is gone.
+    /// Returns whether this process has exclusive access to the store. If so, every process that used the
+    /// store earlier has stopped.
     fn exclusive(&self) -> bool {
         false
     }
 
-    /// Makes everything durable and stops the store's own threads. Calls after it fail. Idempotent.
+    /// Makes all data durable and stops the store's background threads. Later operations fail. Closing again
+    /// has no effect.
     async fn close(&self) -> Result<()> {
         Ok(())
     }

@@ -1,15 +1,15 @@
-//! Pairs in an arena: what scans return and ingests take, without an allocation a pair.
+//! An arena-backed batch of key-value pairs. Scans and ingests use it to avoid an allocation per pair.
 
-/// Keys and values one after another in one buffer. Reused from call to call.
+/// Key-value pairs stored contiguously in one buffer, which is reused across calls.
 #[derive(Debug, Clone, Default)]
 pub struct KvBatch {
     data: Vec<u8>,
-    /// (start of key, start of value, end of value) in `data`.
+    /// The offsets of each pair in `data`: (key start, value start, value end).
     entries: Vec<(u32, u32, u32)>,
 }
 
 impl KvBatch {
-    /// The bytes of a short part, at most: see `push_parts`.
+    /// The maximum length of a key part that `push_parts` copies with a fixed-size copy.
     pub const SHORT_PART: usize = 32;
 
     pub fn new() -> Self {
@@ -23,7 +23,7 @@ impl KvBatch {
         }
     }
 
-    /// Room for so much more.
+    /// Reserves capacity for `pairs` more pairs with a total of `bytes` more bytes.
     pub fn reserve(&mut self, pairs: usize, bytes: usize) {
         self.data.reserve(bytes);
         self.entries.reserve(pairs);
@@ -45,7 +45,7 @@ impl KvBatch {
             .push((start as u32, mid as u32, self.data.len() as u32));
     }
 
-    /// `push` of the key `prefix` followed by `rest`.
+    /// Appends a pair whose key is `prefix` followed by `rest`.
     #[inline]
     pub fn push_prefixed(&mut self, prefix: &[u8], rest: &[u8], value: &[u8]) {
         let start = self.data.len();
@@ -58,8 +58,11 @@ impl KvBatch {
             .push((start as u32, mid as u32, self.data.len() as u32));
     }
 
-    /// `push` of a key in parts, each of which is the first so many bytes of a slice. A short part of a longer slice is copied
-    /// with what follows it, which takes no call, and cut off.
+    /// Appends a pair whose key is the concatenation of three parts, each given as a slice and the length of
+    /// its prefix to use.
+    ///
+    /// A short part of a longer slice is copied as a fixed-size chunk and then truncated, which avoids a
+    /// `memcpy` call.
     #[inline(always)]
     pub fn push_parts(&mut self, key: [(&[u8], usize); 3], value: &[u8]) {
         let start = self.data.len();
@@ -78,7 +81,7 @@ impl KvBatch {
             .push((start as u32, mid as u32, self.data.len() as u32));
     }
 
-    /// Appends the pairs of `other` at `range`.
+    /// Appends the pairs of `other` whose indexes are in `range`.
     pub fn extend_from(&mut self, other: &KvBatch, range: std::ops::Range<usize>) {
         let Some(&(first, ..)) = other.entries[range.clone()].first() else {
             return;
@@ -92,7 +95,7 @@ impl KvBatch {
         self.entries.extend(other.entries[range].iter().map(moved));
     }
 
-    /// Replaces the content by a copy of `other`'s, keeping the memory.
+    /// Replaces the contents with a copy of `other`, reusing the allocated memory.
     pub fn copy_from(&mut self, other: &KvBatch) {
         self.data.clear();
         self.data.extend_from_slice(&other.data);
@@ -108,12 +111,12 @@ impl KvBatch {
         self.entries.is_empty()
     }
 
-    /// Bytes of keys and values held.
+    /// Returns the total size of the keys and values.
     pub fn bytes(&self) -> usize {
         self.data.len()
     }
 
-    /// Bytes of memory taken, for budgets.
+    /// Returns the allocated memory in bytes, for memory accounting.
     pub fn capacity_bytes(&self) -> usize {
         self.data.capacity() + self.entries.capacity() * std::mem::size_of::<(u32, u32, u32)>()
     }
@@ -139,16 +142,19 @@ impl KvBatch {
         })
     }
 
-    /// Gives the buffer away, for slicing values out of it without copying; with (key start, value start, end) each.
+    /// Returns the buffer and each pair's (key start, value start, value end) offsets, so that values can be
+    /// sliced out without copying.
     pub fn into_parts(mut self) -> (bytes::Bytes, Vec<(u32, u32, u32)>) {
-        // Each slice keeps all of it, and nobody can see, or count, the room that was left.
+        // Shrink a mostly empty buffer, because any slice keeps the whole allocation alive and memory
+        // accounting cannot see the spare capacity.
         if self.data.capacity() / 4 > self.data.len() {
             self.data.shrink_to_fit();
         }
         (self.data.into(), self.entries)
     }
 
-    /// What `into_parts` gave away. Without copying, unless something was cut out and is still there.
+    /// Rebuilds a batch from the result of `into_parts`. The buffer is copied only if a slice of it is still
+    /// alive.
     pub fn from_parts(data: bytes::Bytes, entries: Vec<(u32, u32, u32)>) -> Self {
         KvBatch {
             data: data.into(),

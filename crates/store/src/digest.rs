@@ -1,13 +1,14 @@
-//! An order-free digest of a set of entries: two sets with equal digests are, for all purposes, equal.
+//! An order-independent digest of a set of entries. Two sets with equal digests can be treated as equal.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
-/// Count, bytes and the sum of the hashes of a multiset of entries. Digests of disjoint parts add up.
+/// The count, total size and hash sum of a multiset of entries. The digests of disjoint parts add up to the
+/// digest of the whole.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryDigest {
     pub entries: u64,
-    /// Bytes of keys and values.
+    /// The total size of the keys and values.
     pub bytes: u64,
     #[serde(with = "hex_u128")]
     pub sum: u128,
@@ -28,7 +29,8 @@ impl EntryDigest {
     }
 }
 
-/// The key's hash seeds the value's: no entry hashes like the same bytes cut elsewhere.
+/// Hashes an entry. The key's hash seeds the value's hash, so moving the boundary between key and value
+/// changes the result.
 #[inline]
 pub fn entry_hash(key: &[u8], value: &[u8]) -> u128 {
     xxh3_128_with_seed(value, xxh3_64(key))

@@ -1,4 +1,4 @@
-//! Errors of the store.
+//! Errors of the key-value store, and their error classes.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::Exhausted;
@@ -8,17 +8,17 @@ use crate::Timestamp;
 
 #[derive(Debug, Clone, Error)]
 pub enum Error {
-    /// Another transaction committed a version of `key` after the timestamp this one had read at.
+    /// Another transaction committed a version of `key` after this transaction's read timestamp.
     #[error("write conflict: a version of the key was committed at {conflict_ts}, after {start_ts}")]
     WriteConflict {
         key: Vec<u8>,
         start_ts: Timestamp,
         conflict_ts: Timestamp,
     },
-    /// `Check::MustNotExist` found a value.
+    /// A `Check::MustNotExist` mutation found an existing value.
     #[error("key already exists")]
     KeyExists { key: Vec<u8> },
-    /// A `Precondition` no longer holds: somebody else moved on (fencing).
+    /// A `Precondition` no longer holds, because another writer has changed the guarded key.
     #[error("precondition failed: the guarded key has changed")]
     PreconditionFailed { key: Vec<u8> },
     #[error("deadlock found when trying to get lock")]
@@ -27,7 +27,7 @@ pub enum Error {
     LockTimeout { key: Vec<u8>, holder: Timestamp },
     #[error("the key is locked and NOWAIT was asked for")]
     LockNotAvailable { key: Vec<u8>, holder: Timestamp },
-    /// The commit timestamp would lie past `max_commit_ts`: the node's lease has ended.
+    /// The commit timestamp would exceed `max_commit_ts`, which means that the node's lease has expired.
     #[error("commit timestamp {commit_ts} lies past the limit {max_commit_ts}")]
     CommitTooLate {
         commit_ts: Timestamp,
@@ -36,17 +36,18 @@ pub enum Error {
     /// The snapshot's versions may have been garbage-collected.
     #[error("the snapshot at {ts} is older than the garbage collection safe point {safe_point}")]
     SnapshotTooOld { ts: Timestamp, safe_point: Timestamp },
-    /// Locks the transaction held are gone: they ran out while its node gave no sign of life, or the store lost them.
-    /// Nothing was written; it may be started anew.
+    /// The transaction's locks expired because its node stopped sending heartbeats, or the store lost them.
+    /// Nothing was written, so the transaction can be retried.
     #[error("the transaction lost its locks: {0}")]
     LocksLost(String),
-    /// The transaction was ended by somebody else (its session was killed).
+    /// The transaction was aborted externally, for example because its session was killed.
     #[error("the transaction was rolled back: {0}")]
     Aborted(String),
-    /// It is not known whether the commit took effect: the connection broke, or the disk failed in the middle.
+    /// The commit may or may not have taken effect, because the connection broke or the disk failed during
+    /// the commit.
     #[error("the outcome of the commit is unknown: {0}")]
     Undetermined(String),
-    /// Keys handed to an ingest were not strictly ascending, or lay outside of its range.
+    /// The keys passed to an ingest were not strictly ascending, or were outside its range.
     #[error("ingest refused: {0}")]
     IngestOrder(String),
     #[error("{what} too large: {size} bytes where {limit} are allowed")]
@@ -55,7 +56,7 @@ pub enum Error {
         size: usize,
         limit: usize,
     },
-    /// What a transaction wrote has no room in the memory of whoever runs it.
+    /// The transaction's write buffer exceeds the memory available to its session.
     #[error("out of memory")]
     OutOfMemory(Exhausted),
     #[error("out of space: {0}")]
@@ -77,7 +78,7 @@ pub enum Error {
     },
     #[error("i/o error: {0}")]
     Io(String),
-    /// What the store was asked for makes no sense: an address it cannot understand.
+    /// The request or configuration is invalid, for example a malformed store address.
     #[error("{0}")]
     Invalid(String),
     #[error("temporarily unavailable: {0}")]
@@ -97,12 +98,13 @@ impl Error {
             | Error::LockNotAvailable { .. }
             | Error::LocksLost(_)
             | Error::Unavailable(_)
-            // The node gets a new lease.
+            // This is transient because the node acquires a new lease.
             | Error::CommitTooLate { .. }
-            // Whoever slept between taking its timestamp and reading takes a newer one. What has to be read at one
-            // timestamp for long is held there.
+            // A reader that stalled after taking its timestamp can retry with a newer one. Long-running reads
+            // at a fixed timestamp use a GC hold.
             | Error::SnapshotTooOld { .. }
-            // Where a write is conditional or may be repeated, doing it again settles it; a client's COMMIT is reported.
+            // Retrying resolves a conditional or idempotent write. For a client's COMMIT, the error is
+            // reported to the client.
             | Error::Undetermined(_) => ErrorClass::Transient,
             Error::KeyExists { .. } | Error::TooLarge { .. } | Error::Invalid(_) => ErrorClass::User,
             Error::DiskFull(_) | Error::OutOfMemory(_) => ErrorClass::Resource,
@@ -116,7 +118,8 @@ impl Error {
         }
     }
 
-    /// What a failpoint is to fail with: `return(transient)`, `return(permanent)`, `return(space)`; else `otherwise`.
+    /// Returns the error for a failpoint action: `return(transient)`, `return(permanent)` or `return(space)`.
+    /// Any other action returns `otherwise`.
     pub fn injected(kind: Option<String>, otherwise: Error) -> Error {
         let text = || format!("injected: {otherwise}");
         match kind.as_deref() {

@@ -1,26 +1,26 @@
-//! The version of a set of durable rows, as the row says that keeps it.
+//! Format versions of stored metadata. Each set of metadata rows records its version in a dedicated row.
 //!
-//! A program that finds a newer version than it knows would misread rows, or write ones that the newer program misreads:
-//! it must not go on. One that finds an older version makes it newer first. What a version means is said by whoever keeps
-//! the row.
+//! A program must stop if it finds a newer version than it supports, because it could misread rows or write
+//! rows that the newer program misreads. A program that finds an older version upgrades the rows first. The
+//! module that owns the version row defines the meaning of each version.
 
 use bytes::Bytes;
 
 use crate::{Error, Result};
 
-/// This program, as formats name it.
+/// The version of this program, as recorded in format rows.
 pub const PROGRAM: &str = env!("CARGO_PKG_VERSION");
 
-/// What is in the row: `<version> <program>`, as text. 0.1.0 wrote `1` alone.
+/// The contents of a format row, stored as the text `<version> <program>`. Release 0.1.0 stored only `1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Format {
     pub version: u32,
-    /// The version of the program that brought the rows to this format.
+    /// The release of the program that created the rows or upgraded them to this format.
     pub program: String,
 }
 
 impl Format {
-    /// The format of that number, brought about by this program.
+    /// Returns format `version`, attributed to the running program.
     pub fn of_this_program(version: u32) -> Self {
         Format {
             version,
@@ -32,7 +32,7 @@ impl Format {
         format!("{} {}", self.version, self.program).into()
     }
 
-    /// `place`: of which row, for the error. Errors: `Damaged`.
+    /// Parses a format row, or fails with `Damaged`. `place` names the row in the error message.
     pub fn decode(place: &str, raw: &[u8]) -> Result<Self> {
         let text = String::from_utf8_lossy(raw);
         let (version, program) = text.split_once(' ').unwrap_or((&text, "0.1.0"));
@@ -48,7 +48,8 @@ impl Format {
         }
     }
 
-    /// Errors: `NewerFormat`, when a program that knows formats up to `known` must leave this alone.
+    /// Fails with `NewerFormat` if this format is newer than `known`, the highest version that the program
+    /// supports.
     pub fn check(&self, what: &'static str, known: u32) -> Result<()> {
         if self.version <= known {
             return Ok(());

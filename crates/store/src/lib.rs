@@ -1,11 +1,15 @@
-//! The transactional, versioned key-value store as a contract: what an engine does ([`Store`], and some [`PendingIngests`]), transactions over any
-//! engine ([`Transaction`]), durable rows and their conditional changes ([`rows`]), the versions of their formats
-//! ([`format`](format/index.html)), the rules every engine is tested by (`conformance`), and their meaning in memory, for
-//! models and simulations (`memory`).
+//! Defines the interface of the transactional MVCC key-value store, and implements transactions on top of it.
+//! The crate does not depend on tables, SQL or any storage engine.
 //!
-//! Knows nothing of tables, SQL, or any engine.
+//! - [`Store`] is the trait that every engine implements. Some engines also implement [`PendingIngests`].
+//! - [`Transaction`] provides buffered writes, locks and savepoints over any engine.
+//! - [`rows`] stores metadata as JSON rows and updates them by compare-and-swap.
+//! - [`format`](format/index.html) tracks the format version of stored metadata.
+//! - `conformance` is the test suite that every engine must pass.
+//! - `memory` is an in-memory reference model for model checking and simulation, and `lock_records` adds
+//!   TiKV's Lock record behaviour to it.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod api;

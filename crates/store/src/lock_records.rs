@@ -13,7 +13,8 @@ use bytes::Bytes;
 
 use crate::{KeyRange, Timestamp};
 
-/// At this distance TiKV follows the pointer instead of stepping through the records.
+/// The number of records at which TiKV follows the last change pointer instead of stepping through the
+/// records.
 const SEEK_BOUND: u64 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,22 +26,23 @@ enum LastChange {
 /// The newest Put or Delete of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NewestChange {
-    /// Zero if the key was never written.
+    /// The commit timestamp, or zero if the key was never written.
     pub commit_ts: Timestamp,
     pub has_value: bool,
 }
 
-/// The pointers of held locks and committed Lock records.
+/// The last change pointers of held locks and of committed Lock records.
 #[derive(Debug, Clone, Default)]
 pub struct LockRecords {
-    /// The holder of each key, and the pointer computed for its lock.
+    /// For each locked key, the holder's start timestamp and the lock's last change pointer.
     held: BTreeMap<Bytes, (Timestamp, LastChange)>,
     /// Each key's Lock records by commit timestamp, oldest first.
     committed: BTreeMap<Bytes, Vec<(Timestamp, LastChange)>>,
 }
 
 impl LockRecords {
-    /// Computes the pointer for a lock. A transaction that already holds the key keeps its pointer.
+    /// Computes the last change pointer for a new lock. A transaction that already holds the key keeps its
+    /// pointer.
     pub fn lock(&mut self, key: &Bytes, start_ts: Timestamp, newest: NewestChange) {
         if self.held.get(key).is_some_and(|(holder, _)| *holder == start_ts) {
             return;
@@ -75,8 +77,9 @@ impl LockRecords {
         }
     }
 
-    /// Returns the timestamp at which a read at `ts` effectively reads the key; zero finds no value. `changed_at`
-    /// returns the commit timestamp of the newest Put or Delete visible at `ts`, and is only called when needed.
+    /// Returns the timestamp at which a read at `ts` effectively reads the key. Zero means that the read
+    /// finds no value. `changed_at` returns the commit timestamp of the newest Put or Delete visible at `ts`,
+    /// and is only called when needed.
     pub fn read_ts(&self, key: &[u8], ts: Timestamp, changed_at: impl FnOnce() -> Timestamp) -> Timestamp {
         let mut records = self.committed.get(key).into_iter().flatten();
         let (record_ts, target) = match records.rfind(|(commit_ts, _)| *commit_ts <= ts) {
@@ -93,7 +96,7 @@ impl LockRecords {
         }
     }
 
-    /// Forgets the records of a range that was destroyed.
+    /// Removes the Lock records of a deleted key range.
     pub fn delete_range(&mut self, range: &KeyRange) {
         self.committed.retain(|key, _| !range.contains(key));
     }

@@ -1,5 +1,6 @@
-//! What the trait `Store` means, in memory and without waits or faults: for model checks, which copy the whole of it and
-//! put it back, and for simulations, which put waits, faults and time around it (feature `testing`).
+//! An in-memory reference model of `Store` semantics, without waiting or faults (feature `testing`).
+//!
+//! Model checkers clone and restore its state. Simulations wrap it with waits, faults and simulated time.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,30 +13,30 @@ use crate::{
     Timestamp,
 };
 
-/// Versions of a key, newest first; `None` is a delete marker.
+/// The versions of a key, newest first. A `None` value is a delete marker.
 pub type Versions = Vec<(Timestamp, Option<Bytes>)>;
 
-/// Versions and pessimistic locks.
+/// The state of the in-memory store: MVCC versions and pessimistic locks.
 #[derive(Debug, Clone, Default)]
 pub struct Memory {
     pub data: BTreeMap<Bytes, Versions>,
-    /// Which transaction holds a key.
+    /// The start timestamp of the transaction that holds each locked key.
     pub locks: BTreeMap<Bytes, Timestamp>,
     /// Set to imitate TiKV, where a locked but unwritten key hides versions that are ingested below it.
     pub lock_records: Option<LockRecords>,
 }
 
-/// Why a lock was not given.
+/// The reason why a lock request failed.
 #[derive(Debug, Clone)]
 pub enum Refused {
-    /// Another transaction holds the key.
+    /// Another transaction holds the lock on the key.
     Held { key: Bytes, holder: Timestamp },
-    /// A version newer than the request's.
+    /// The key has a version newer than the request's `for_update_ts`.
     Conflict(Error),
 }
 
 impl Memory {
-    /// When the newest version was committed.
+    /// Returns the commit timestamp of the key's newest version, or zero if it has none.
     pub fn newest_ts(&self, key: &[u8]) -> Timestamp {
         self.data
             .get(key)
@@ -64,7 +65,7 @@ impl Memory {
         records.map_or(ts, |records| records.read_ts(key, ts, changed_at))
     }
 
-    /// See `Store::keys_leaving_lock_records`.
+    /// Implements `Store::keys_leaving_lock_records`.
     pub fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Vec<Bytes> {
         let own = self.locks.iter().filter(|(_, holder)| **holder == start_ts);
         match self.lock_records {
@@ -73,7 +74,8 @@ impl Memory {
         }
     }
 
-    /// The next live pairs of a range, up to a number and about a size.
+    /// Returns the first pairs of a range that are visible at `ts`, up to `options.limit` pairs and about
+    /// `options.batch_bytes` bytes.
     pub fn scan(&self, range: &KeyRange, ts: Timestamp, options: ScanOptions) -> Vec<(Bytes, Bytes)> {
         if range.is_empty() {
             return Vec::new();
@@ -109,13 +111,13 @@ impl Memory {
         pairs
     }
 
-    /// Of a key, those committed at or after `since`, newest first.
+    /// Returns the versions of `key` committed at or after `since`, newest first.
     pub fn versions(&self, key: &[u8], since: Timestamp) -> Versions {
         let versions = self.data.get(key).into_iter().flatten();
         versions.filter(|(ts, _)| *ts >= since).cloned().collect()
     }
 
-    /// Another version; one of the same timestamp is replaced.
+    /// Adds a version, replacing any existing version with the same timestamp.
     pub fn put(&mut self, key: Bytes, ts: Timestamp, value: Option<Bytes>) {
         let versions = self.data.entry(key).or_default();
         match versions.binary_search_by(|(at, _)| ts.cmp(at)) {
@@ -124,7 +126,7 @@ impl Memory {
         }
     }
 
-    /// All of the keys, or none; with their newest values.
+    /// Locks all requested keys or none, and returns their latest values.
     pub fn lock(&mut self, request: &LockRequest) -> Result<Vec<Option<Bytes>>, Refused> {
         let me = request.start_ts;
         for key in &request.keys {
@@ -186,7 +188,8 @@ impl Memory {
                 continue;
             }
             let newest = self.newest_ts(key);
-            // Under its own lock the version is the one it locked, however new.
+            // A key that the transaction has locked cannot conflict, even if its version is newer than the
+            // start timestamp.
             if newest > start_ts && held.is_none() {
                 return Err(conflict(key, start_ts, newest));
             }
@@ -197,7 +200,7 @@ impl Memory {
         Ok(())
     }
 
-    /// The whole of a commit at `commit_ts`: its checks, and its effect. Locks go.
+    /// Runs a commit's checks, applies its writes at `commit_ts` and releases its locks.
     pub fn commit(&mut self, request: CommitRequest, commit_ts: Timestamp) -> Result<()> {
         if let Some(max_commit_ts) = request.max_commit_ts.filter(|max| commit_ts > *max) {
             return Err(Error::CommitTooLate {
@@ -243,7 +246,7 @@ impl Memory {
         }
     }
 
-    /// Removes versions that nobody sees at `safe_point` or later.
+    /// Removes the versions that are not visible to any read at or after `safe_point`.
     pub fn collect_garbage(&mut self, safe_point: Timestamp) {
         self.data.retain(|_, versions| {
             if let Some(kept) = versions.iter().position(|(ts, _)| *ts <= safe_point) {

@@ -1,46 +1,55 @@
-//! Ingests into ranges that others read and write meanwhile.
+//! Transactional bulk ingestion into key ranges that other transactions read and write concurrently.
 //!
-//! All that is ingested at a *pending* timestamp is one transaction, however many ingests it takes and however often the store is
-//! opened again: nobody sees it before a commit publishes it (`CommitRequest::publishes`), and then as committed with that. Whoever
-//! wants to write one of its keys waits as for a lock. An ingest looks for no keys that are there already, or that somebody wrote just
-//! before it: after the last one all of it is read back (`PendingIngests::read_back`), and whoever finds a [`Clash`] has to abandon it.
+//! Everything ingested at a *pending* timestamp forms one transaction, across any number of ingests and store
+//! restarts. The data is invisible until a commit publishes it (`CommitRequest::publishes`), and then appears
+//! as part of that commit. A transaction that wants to write one of its keys waits as it would for a lock.
+//!
+//! An ingest does not check for existing or recently written keys. After the last ingest, the caller reads
+//! all data back (`PendingIngests::read_back`) and must abandon the pending timestamp if it finds a
+//! [`Clash`].
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{KeyRange, KvBatch, Result, Timestamp};
 
-/// See the module, and `Store::pending_ingests`.
+/// The engine interface for ingesting data that stays invisible until a commit publishes it. See the module
+/// documentation and `Store::pending_ingests`.
 #[async_trait]
 pub trait PendingIngests: Send + Sync {
-    /// In place of `Store::ingest_timestamp`: one that nobody else has, or will have.
+    /// Returns a unique timestamp for a pending ingest, to be used instead of `Store::ingest_timestamp`.
     async fn timestamp(&self) -> Result<Timestamp>;
 
-    /// Before each ingest at `ts`: it is pending, for keys with these prefixes, each that of a table's rows or of an index. The
-    /// first call counts. Errors: `Aborted` where it has ended.
+    /// Registers `ts` as pending for keys with these prefixes, each covering a table's rows or an index. Call
+    /// this before every ingest at `ts`. Only the first call has an effect. Fails with `Aborted` if the
+    /// pending ingest has already ended.
     async fn open(&self, ts: Timestamp, prefixes: &[Bytes]) -> Result<()>;
 
-    /// Ranges, each within one prefix, outside of which nothing was ingested at `ts`.
+    /// Returns ranges that cover all data ingested at `ts`. Each range is within one prefix.
     fn ranges(&self, ts: Timestamp) -> Vec<KeyRange>;
 
-    /// What was ingested at `ts` in `range`. No clash comes about later that it does not find.
+    /// Opens a scan of the data ingested at `ts` in `range`, which also reports conflicts. No conflict that
+    /// the scan misses can arise later.
     async fn read_back(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn ReadBack>>;
 
-    /// For good, unless it was published, or never opened. What was ingested is removed by and by. Idempotent.
+    /// Permanently aborts the pending ingest, unless it was published or never opened. Its data is removed in
+    /// the background. This is idempotent.
     async fn abandon(&self, ts: Timestamp) -> Result<()>;
 }
 
 #[async_trait]
 pub trait ReadBack: Send {
-    /// Replaces the content of both with the next pairs, which may be none, and the clashes among them; `false` means the end.
+    /// Replaces the contents of `batch` with the next pairs, possibly none, and of `clashes` with the
+    /// conflicts among them. Returns `false` at the end.
     async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool>;
 }
 
-/// A key that was ingested, and is not free.
+/// An ingested key that conflicts with existing data or with another transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Clash {
     pub key: Bytes,
     pub ingested: Bytes,
-    /// The value that it has. `None`: it has none, but was written since the pending timestamp, or is another transaction's.
+    /// The key's committed value. `None` means that the key has no value, but was written after the pending
+    /// timestamp or is held by another transaction.
     pub committed: Option<Bytes>,
 }

@@ -1,5 +1,5 @@
-//! Many ranges read by an engine that has no way of its own for them: some at a time, so that round trips are not waited for
-//! one after another.
+//! The default implementation of multi-range reads, for engines without a native one. It reads several ranges
+//! concurrently to overlap their round trips.
 
 use std::collections::VecDeque;
 
@@ -8,11 +8,13 @@ use futures::future::try_join_all;
 
 use crate::{KeyRange, KvBatch, Result, ScanOptions, Store, Timestamp};
 
-/// Keys that are asked for at once, where ranges are of one each, and other ranges.
+/// The maximum number of single-key ranges in one batch get. `RANGES_AT_ONCE` limits the concurrent scans of
+/// other ranges.
 const POINTS_AT_ONCE: usize = 1024;
 const RANGES_AT_ONCE: usize = 32;
 
-/// `Store::read_ranges`, for some ranges from the front.
+/// Performs one step of `Store::read_ranges`: reads some ranges from the front of `ranges` and appends their
+/// pairs to `batch`.
 pub async fn read_first_ranges<S: Store + ?Sized>(
     store: &S,
     ranges: &mut VecDeque<KeyRange>,
@@ -37,7 +39,8 @@ pub async fn read_first_ranges<S: Store + ?Sized>(
         batch.extend_from(&pairs, 0..pairs.len());
         ranges.pop_front();
         if let Some(rest) = rest {
-            // Those behind it are read again.
+            // Discard the results of the later ranges to preserve key order. They are read again in the next
+            // call.
             ranges.push_front(rest);
             break;
         }
@@ -45,7 +48,8 @@ pub async fn read_first_ranges<S: Store + ?Sized>(
     Ok(())
 }
 
-/// The first pairs of a range, about so many bytes, and what is left of it.
+/// Reads about `bytes` bytes of pairs from the start of a range. Also returns the unread remainder of the
+/// range, if any.
 async fn read_start<S: Store + ?Sized>(
     store: &S,
     range: KeyRange,

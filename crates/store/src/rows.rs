@@ -1,7 +1,8 @@
-//! Durable rows in JSON (of jobs, tasks, nodes, the schema), and the one way they are changed: a conditional write.
+//! Metadata rows stored as JSON (jobs, tasks, nodes and the schema), updated by compare-and-swap.
 //!
-//! A write names the exact bytes it read of every row it changes. So a late owner, a node that lost its claim and two
-//! nodes racing for one row are all the same case: the store refuses, and the loser reads again.
+//! A write specifies the exact bytes that it read from every row that it changes. A deposed owner, a node
+//! that lost its claim and two nodes racing for one row are therefore handled in the same way: the store
+//! rejects the write, and the losing node reads the row again.
 
 use std::sync::Arc;
 
@@ -15,17 +16,17 @@ use crate::{
     Timestamp, Transaction, TxnMode,
 };
 
-/// Why a row could not be read.
+/// An error in reading a metadata row.
 #[derive(Debug, Clone, Error)]
 pub enum RowError {
     #[error(transparent)]
     Store(#[from] Error),
-    /// It does not parse. Names the row.
+    /// The row cannot be parsed. The message identifies the row.
     #[error("damaged {0}")]
     Damaged(String),
 }
 
-/// A row, with the bytes it was read as.
+/// A parsed row, with its key and the raw bytes that were read.
 #[derive(Debug, Clone)]
 pub struct Stored<T> {
     pub key: Bytes,
@@ -34,7 +35,7 @@ pub struct Stored<T> {
 }
 
 impl<T> Stored<T> {
-    /// The row must still be as read.
+    /// Returns a precondition that the row still has the bytes that were read.
     pub fn unchanged(&self) -> Precondition {
         Precondition {
             key: self.key.clone(),
@@ -56,12 +57,12 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Bytes> {
         .map_err(|e| Error::Bug(format!("a row that cannot be encoded: {e}")))
 }
 
-/// Parses the value of the row under `key`.
+/// Parses a row's JSON value. `key` is used in the error message.
 pub fn decode<T: DeserializeOwned>(key: &[u8], raw: &[u8]) -> Result<T, RowError> {
     serde_json::from_slice(raw).map_err(|e| RowError::Damaged(format!("row {}: {e}", key.escape_ascii())))
 }
 
-/// The row as it is now.
+/// Reads the latest version of a row.
 pub async fn read<T: DeserializeOwned>(store: &StoreRef, key: Bytes) -> Result<Option<Stored<T>>, RowError> {
     let raw = store.newest(&key).await?;
     parse(key, raw)
@@ -80,7 +81,7 @@ fn parse<T: DeserializeOwned>(key: Bytes, raw: Option<Bytes>) -> Result<Option<S
     raw.map(|raw| Stored::parse(key, raw)).transpose()
 }
 
-/// The rows of a range as they are now.
+/// Reads the latest versions of the rows in a range.
 pub async fn scan<T: DeserializeOwned>(
     store: &StoreRef,
     range: KeyRange,
@@ -103,16 +104,18 @@ pub async fn scan_at<T: DeserializeOwned>(
         .collect()
 }
 
-/// Rows that are removed when they are done with, under keys that ascend in the order of the commits that wrote them.
+/// Reads a queue of rows whose keys ascend in commit order and that are deleted once processed.
 ///
-/// What was removed stays in the way of scans until its versions are collected. So each scan begins at the last row that one
-/// before it found, and those that were found before that one are read by their keys: one that stays long holds nothing back.
+/// Deleted rows slow down scans until their versions are garbage collected. Each scan therefore starts at the
+/// last row that the previous scan found, and earlier surviving rows are fetched by key. A long-lived row
+/// thus does not keep the scan start from advancing.
 #[derive(Debug, Clone)]
 pub struct Queue {
     known: Arc<Mutex<Known>>,
 }
 
-/// Where rows of a queue can be, at any time after the look that found it.
+/// The keys where queue rows can exist at any time after the last scan: the `earlier` keys and the `rest`
+/// range.
 #[derive(Debug, Clone)]
 struct Known {
     earlier: Vec<Bytes>,
@@ -130,9 +133,10 @@ impl Queue {
         }
     }
 
-    /// All rows there are now.
+    /// Returns all rows that are currently in the queue.
     pub async fn rows<T: DeserializeOwned>(&self, store: &StoreRef) -> Result<Vec<Stored<T>>, RowError> {
-        // Taken before the snapshot is: no row can turn up elsewhere in a later one.
+        // Read the cursor before taking the snapshot, because the cursor is valid only for snapshots later
+        // than the scan that produced it.
         let Known { earlier, rest } = self.known.lock().clone();
         let ts = store.timestamp().await?;
         let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
@@ -157,7 +161,8 @@ impl Queue {
     }
 }
 
-/// Keys and values of a range with few of them, as they are stored.
+/// Returns the raw keys and values of a range at `ts`. Use it only for small ranges, because all pairs are
+/// loaded into memory.
 pub async fn pairs_at(
     store: &StoreRef,
     range: KeyRange,
@@ -176,28 +181,28 @@ pub async fn pairs_at(
     Ok(pairs)
 }
 
-/// What became of a change that the store did not refuse for a reason of its own.
+/// The outcome of a conditional change, apart from store errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
 pub enum Outcome {
     Written,
-    /// A row is no longer as it was read: somebody else was faster.
+    /// A row has changed since it was read, because a concurrent writer committed first.
     Changed,
-    /// The guard no longer holds: the owner's term is over.
+    /// The fencing guard no longer holds, because the owner's term has ended.
     Fenced,
 }
 
-/// Changes of rows, to be written at once or not at all.
+/// A set of row changes and preconditions that commits atomically.
 #[derive(Debug, Default)]
 pub struct Change {
     mutations: Vec<Mutation>,
     preconditions: Vec<Precondition>,
-    /// The key of the guard.
+    /// The key of the fencing guard, if any.
     guard: Option<Bytes>,
 }
 
 impl Change {
-    /// Holds only while `guard` does: fencing.
+    /// Creates a change that commits only while the fencing condition `guard` holds.
     pub fn guarded(guard: Precondition) -> Self {
         Change {
             guard: Some(guard.key.clone()),
@@ -206,7 +211,8 @@ impl Change {
         }
     }
 
-    /// Writes `new` in place of the row, which must still be as read. Returns the bytes it will be.
+    /// Replaces the row with `new`, provided that it is unchanged since it was read. Returns the new encoded
+    /// value.
     pub fn replace<T: Serialize>(&mut self, old: &Stored<T>, new: &T) -> Result<Bytes> {
         let raw = encode(new)?;
         self.expect(old);
@@ -214,13 +220,13 @@ impl Change {
         Ok(raw)
     }
 
-    /// Removes the row, which must still be as read.
+    /// Deletes the row, provided that it is unchanged since it was read.
     pub fn remove<T>(&mut self, old: &Stored<T>) {
         self.expect(old);
         self.delete(old.key.clone());
     }
 
-    /// The row must still be as read, without being changed.
+    /// Requires that the row is unchanged since it was read, without writing it.
     pub fn expect<T>(&mut self, row: &Stored<T>) {
         self.require(row.unchanged());
     }
@@ -229,12 +235,12 @@ impl Change {
         self.preconditions.push(condition);
     }
 
-    /// Whatever is there.
+    /// Writes the key regardless of its current value.
     pub fn put(&mut self, key: Bytes, value: Bytes) {
         self.write(key, Some(value));
     }
 
-    /// Whatever is there.
+    /// Deletes the key regardless of its current value.
     pub fn delete(&mut self, key: Bytes) {
         self.write(key, None);
     }
@@ -247,9 +253,10 @@ impl Change {
         });
     }
 
-    /// Writes all of it, if all that it expects holds.
+    /// Commits all changes if all preconditions hold.
     ///
-    /// As a transaction, so that it is ended whatever becomes of the caller: one left open holds back garbage collection.
+    /// This uses a `Transaction`, so that it is rolled back even if the caller's future is dropped. An open
+    /// transaction would block garbage collection.
     pub async fn commit(self, store: &StoreRef, options: CommitOptions) -> Result<Outcome> {
         let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
         txn.set_of_one_statement();

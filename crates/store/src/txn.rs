@@ -1,5 +1,5 @@
-//! Transactions, the same over every engine: a buffer of writes over a snapshot, with savepoints. What is too large for the
-//! buffer goes to the store before the commit, see `large`.
+//! Engine-independent transactions: a write buffer over a snapshot, with savepoints. A transaction that
+//! outgrows its buffer stages its writes in the store before the commit (see `large`).
 
 mod large;
 mod locked_row;
@@ -28,14 +28,14 @@ use crate::{
     Scan, ScanOptions, StoreRef, Timestamp,
 };
 
-/// Keys and values a transaction may buffer, unless told otherwise; TiDB's default.
+/// The default limit on a transaction's buffered keys and values, the same as TiDB's.
 const DEFAULT_LIMIT_BYTES: usize = 100 << 20;
-/// What a buffered write takes besides its bytes, about.
+/// The approximate memory overhead of a buffered write, in addition to its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 96;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TxnMode {
-    /// Conflicts are found at commit.
+    /// Conflicts are detected at commit.
     Optimistic,
     /// Keys are locked before they are written.
     Pessimistic,
@@ -43,17 +43,18 @@ pub enum TxnMode {
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CommitOptions {
-    /// See `CommitRequest::max_commit_ts`.
+    /// The upper bound on the commit timestamp. See `CommitRequest::max_commit_ts`.
     pub max_commit_ts: Option<Timestamp>,
     pub durability: Durability,
 }
 
-/// A state of the transaction's buffer to go back to. Valid until the transaction goes back to an earlier one.
+/// A state of the write buffer to roll back to. It becomes invalid when the transaction rolls back to an
+/// earlier savepoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Savepoint {
     undo: usize,
     preconditions: usize,
-    /// How often the buffer had been put down.
+    /// The number of times that the buffer had been spilled to the store when the savepoint was taken.
     times: usize,
 }
 
@@ -61,7 +62,8 @@ pub struct Savepoint {
 struct Write {
     value: Option<Bytes>,
     check: Check,
-    /// Savepoints taken before it: of several writes of a key between two savepoints only the first needs an undo.
+    /// The number of savepoints taken before this write. Between two savepoints, only the first write to a
+    /// key needs an undo record.
     epoch: u64,
 }
 
@@ -80,7 +82,7 @@ struct Undo {
     before: Option<Write>,
 }
 
-/// One transaction. Dropped without `commit` or `rollback`, it rolls back: its locks are given back.
+/// A transaction. Dropping it without `commit` or `rollback` rolls it back and releases its locks.
 pub struct Transaction {
     store: StoreRef,
     mode: TxnMode,
@@ -89,17 +91,17 @@ pub struct Transaction {
     writes: BTreeMap<Bytes, Write>,
     preconditions: Vec<Precondition>,
     undo: Vec<Undo>,
-    /// Savepoints taken so far.
+    /// The number of savepoints taken so far.
     epoch: u64,
-    /// There is a savepoint to go back to.
+    /// Whether writes are recorded in the undo log, which is needed while a savepoint exists.
     notes_undo: bool,
     bytes: usize,
-    /// What the buffer may grow to before `make_room` is asked again.
+    /// The size up to which the buffer may grow before `make_room` must be called again.
     room_bytes: usize,
     limit_bytes: usize,
     large: Large,
     locked_row: Option<LockedRow>,
-    /// What is written there never leaves the transaction.
+    /// Key ranges whose writes are visible only to this transaction and never reach the store.
     private: Vec<KeyRange>,
     publishes: Option<Timestamp>,
     lease: Option<LeaseEnd>,
@@ -135,7 +137,7 @@ impl Transaction {
         self.mode
     }
 
-    /// Its identity, and what it reads at by default.
+    /// Returns the start timestamp, which identifies the transaction and is its default read snapshot.
     pub fn start_ts(&self) -> Timestamp {
         self.start_ts
     }
@@ -144,13 +146,13 @@ impl Transaction {
         &self.store
     }
 
-    /// Bounds the buffer; a write beyond it is `TooLarge`.
+    /// Sets the size limit of the write buffer. A write that exceeds it fails with `TooLarge`.
     pub fn set_limit_bytes(&mut self, limit_bytes: usize) {
         self.limit_bytes = limit_bytes;
         self.room_bytes = limit_bytes.min(ROOM_BYTES);
     }
 
-    /// Bytes buffered, what savepoints keep included.
+    /// Returns the size of the write buffer, including the undo records of savepoints.
     pub fn buffered_bytes(&self) -> usize {
         self.bytes
     }
@@ -159,9 +161,9 @@ impl Transaction {
         self.writes.is_empty() && self.preconditions.is_empty() && self.large.stage.is_none()
     }
 
-    /// The transaction's own write of `key`, if there is one in memory (`Some(None)`: deleted).
+    /// Returns the transaction's buffered write of `key`, if any. `Some(None)` is a deletion.
     pub fn buffered(&self, key: &[u8]) -> Option<Option<&Bytes>> {
-        // Rows that are loaded in order lie behind all that was written before.
+        // Fast path for loading rows in key order, where each key is greater than all buffered keys.
         let (last, _) = self.writes.last_key_value()?;
         if *key > last[..] {
             return None;
@@ -169,7 +171,7 @@ impl Transaction {
         self.writes.get(key).map(|w| w.value.as_ref())
     }
 
-    /// The transaction's writes so far, in key order; `None` for a delete.
+    /// Returns the buffered writes in key order. A `None` value is a deletion.
     pub fn buffered_writes(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
         self.writes.iter().map(|(key, w)| (key, w.value.as_ref()))
     }
@@ -178,7 +180,8 @@ impl Transaction {
         self.get_at(key, self.start_ts).await
     }
 
-    /// `get`, with the snapshot at `ts` instead of the start (current reads of pessimistic transactions).
+    /// Reads like `get`, but at `ts` instead of the start timestamp. Pessimistic transactions use this for
+    /// current reads.
     pub async fn get_at(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
         if let Some(value) = self.own(key, ts) {
             return Ok(value);
@@ -195,7 +198,7 @@ impl Transaction {
         }
     }
 
-    /// What it knows of the key without the store.
+    /// Looks up a key in the write buffer and the snapshot corrections, without reading the store.
     fn own(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
         match self.buffered(key) {
             Some(value) => Some(value.cloned()),
@@ -221,7 +224,7 @@ impl Transaction {
             .collect())
     }
 
-    /// Past the buffer.
+    /// Reads from the store, including staged writes, and bypasses the write buffer.
     async fn read(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
         match &self.large.stage {
             Some(stage) => stage.batch_get(keys, ts).await,
@@ -229,7 +232,8 @@ impl Transaction {
         }
     }
 
-    /// A scan of the snapshot with the transaction's writes as they are now; later ones do not show in it.
+    /// Scans the snapshot overlaid with the transaction's current writes. Later writes are not visible to the
+    /// scan.
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Result<Box<dyn Scan>> {
         self.scan_at(range, self.start_ts, options)
     }
@@ -257,18 +261,19 @@ impl Transaction {
             return scan(options);
         }
         if !options.reverse {
-            // The next one is taken from the end.
+            // The merged scan pops the next write from the end of the vector.
             own.reverse();
         }
         let below = ScanOptions {
-            // As many as the transaction may have deleted are read besides.
+            // Raise the limit, because each buffered write may delete one stored pair.
             limit: options.limit.saturating_add(own.len()),
             ..options
         };
         Ok(Box::new(MergedScan::new(scan(below)?, own, options)))
     }
 
-    /// What the transaction writes there is its own, and gone when it ends: nothing is locked, and nothing gets to the store.
+    /// Makes a key range private to the transaction. Its keys are not locked, and writes to them never reach
+    /// the store and are discarded when the transaction ends.
     pub fn keep_private(&mut self, range: KeyRange) {
         if !self.private.contains(&range) {
             self.keep_in_memory();
@@ -280,7 +285,7 @@ impl Transaction {
         self.private.iter().any(|range| range.contains(key))
     }
 
-    /// Locks the keys (all or none) and returns their newest values, with the transaction's own writes over them.
+    /// Locks all keys or none, and returns their latest values overlaid with the transaction's own writes.
     pub async fn lock(
         &mut self,
         keys: Vec<Bytes>,
@@ -290,8 +295,8 @@ impl Transaction {
         self.lock_as(keys, for_update_ts, wait, false).await
     }
 
-    /// `lock` against whoever writes the keys, but not against others who lock them so. In an optimistic transaction, too,
-    /// they stay as they are until it ends.
+    /// Takes shared locks, which block writers but not other shared lockers. The keys stay unchanged until
+    /// the transaction ends, even in optimistic mode.
     pub async fn lock_shared(
         &mut self,
         keys: Vec<Bytes>,
@@ -329,7 +334,7 @@ impl Transaction {
         wait: Duration,
         shared: bool,
     ) -> Result<Vec<Option<Bytes>>> {
-        // Rows that are loaded in order lie behind all that was written before: one look tells for all of them.
+        // Fast path for loading rows in key order: one range lookup shows that none of the keys is buffered.
         let has_none = match (keys.iter().min(), keys.iter().max()) {
             (Some(first), Some(last)) if first < last => {
                 self.writes.range::<Bytes, _>(first..=last).next().is_none()
@@ -368,8 +373,8 @@ impl Transaction {
         self.write(key.into(), None, check)
     }
 
-    /// What the store must check of a key is settled by the transaction's first write of it: what follows is a matter
-    /// of its own buffer. Only `None` may still become `Unchanged`.
+    /// Buffers a write. The first write to a key determines its conflict check, because later writes only
+    /// replace the buffered value. The only upgrade allowed is from `Check::None` to `Check::Unchanged`.
     fn write(&mut self, key: Bytes, value: Option<Bytes>, check: Check) -> Result<()> {
         let added = write_bytes(&key, value.as_ref());
         if self.bytes + added > self.room_bytes {
@@ -408,7 +413,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Marks the state to go back to. Cheap: meant for every statement.
+    /// Creates a savepoint. This is cheap enough to do for every statement.
     pub fn savepoint(&mut self) -> Savepoint {
         self.epoch += 1;
         self.notes_undo = true;
@@ -419,7 +424,7 @@ impl Transaction {
         }
     }
 
-    /// Undoes every write since. Locks stay.
+    /// Undoes all writes made after the savepoint. Locks are kept.
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
         if savepoint.times != self.large.times {
             self.undo_staged(savepoint);
@@ -434,7 +439,7 @@ impl Transaction {
                 snapshot.note(&key);
             }
             let noted = match &before {
-                // Its bytes stay counted: they go back to the buffer.
+                // The restored write is already counted in the buffer size.
                 Some(_) => 0,
                 None => write_bytes(&key, None),
             };
@@ -448,7 +453,8 @@ impl Transaction {
         self.preconditions.truncate(savepoint.preconditions);
     }
 
-    /// Undoes every write there was. Locks stay. `false`: some of them lie in the store, and go only with the transaction.
+    /// Discards all writes but keeps the locks. Returns `false` and does nothing if some writes are staged in
+    /// the store, because only a full rollback removes those.
     pub fn start_over(&mut self) -> bool {
         if self.large.times > 0 {
             return false;
@@ -460,7 +466,8 @@ impl Transaction {
         true
     }
 
-    /// Makes every savepoint invalid and frees what they kept: between statements when the user has set none.
+    /// Invalidates all savepoints and frees their undo records. Called between statements if the user has no
+    /// savepoints.
     pub fn forget_savepoints(&mut self) {
         self.drop_undo();
         self.notes_undo = false;
@@ -476,7 +483,8 @@ impl Transaction {
         self.bytes = self.bytes.saturating_sub(kept);
     }
 
-    /// The commit fails with `PreconditionFailed` unless `key` then has exactly this value (`None`: is absent).
+    /// Makes the commit fail with `PreconditionFailed` unless `key` has exactly this value at commit time.
+    /// `None` means that the key must not exist.
     pub fn require(&mut self, key: impl Into<Bytes>, value: Option<Bytes>) {
         self.preconditions.push(Precondition {
             key: key.into(),
@@ -484,17 +492,17 @@ impl Transaction {
         });
     }
 
-    /// See `CommitRequest::publishes`.
+    /// Makes the commit also publish the data ingested at `pending_ts`. See `CommitRequest::publishes`.
     pub fn publish(&mut self, pending_ts: Timestamp) {
         self.publishes = Some(pending_ts);
     }
 
-    /// See `CommitRequest::lease`.
+    /// Lets lease renewals extend the commit timestamp limit. See `CommitRequest::lease`.
     pub fn set_lease(&mut self, lease: LeaseEnd) {
         self.lease = Some(lease);
     }
 
-    /// All or nothing, see `Store::commit`. On any error the transaction is rolled back.
+    /// Commits atomically (see `Store::commit`). On any error the transaction is rolled back.
     pub async fn commit(mut self, options: CommitOptions) -> Result<Timestamp> {
         self.before_commit().await?;
         let mut writes = std::mem::take(&mut self.writes);
@@ -531,8 +539,9 @@ fn write_bytes(key: &Bytes, value: Option<&Bytes>) -> usize {
 }
 
 impl Drop for Transaction {
-    /// The embedded engine unlocks without waiting; for one that must wait, a task of the runtime goes on with it, and
-    /// outside of a runtime the locks run out by their time to live.
+    /// Releases the locks of an unfinished transaction. The embedded engine does this synchronously. For
+    /// other engines the release continues in a Tokio task or, without a runtime, the locks expire by their
+    /// TTL.
     fn drop(&mut self) {
         if self.ended {
             return;
@@ -550,7 +559,7 @@ impl Drop for Transaction {
     }
 }
 
-/// Of `run_txn`.
+/// The retry policy of `run_txn`.
 const RUN: RetryPolicy = RetryPolicy {
     max_attempts: 30,
     max_elapsed: Duration::from_secs(10),
@@ -558,9 +567,11 @@ const RUN: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_millis(100),
 };
 
-/// Runs `body` in a small optimistic transaction and commits it, again from the start when another transaction got in
-/// between: for the rows of catalogs, jobs and tasks. `body` reads with `txn.get` and writes with `Check::Unchanged`,
-/// and must do nothing else that cannot be repeated. The last conflict is returned when the bounds are reached.
+/// Runs `body` in a small optimistic transaction and commits it, retrying from the start on a write conflict.
+/// It is meant for catalog, job and task metadata.
+///
+/// `body` must read with `txn.get`, write with `Check::Unchanged`, and have no side effects that are unsafe
+/// to repeat. When the retries are exhausted, the last conflict is returned.
 pub async fn run_txn<T, E, F>(
     store: &StoreRef,
     options: CommitOptions,

@@ -1,5 +1,7 @@
-//! Parquet, column by column (apache/parquet-format, `LogicalTypes.md`): `read` fetches pages as they are needed, `values` says what
-//! each type is as a value of ours, `write` goes the other way.
+//! Reads and writes Parquet files, following `LogicalTypes.md` of apache/parquet-format.
+//!
+//! `read` fetches pages on demand, `values` converts Parquet values to SQL values, and `write` encodes rows
+//! as Parquet.
 
 mod read;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The rows of a Parquet file. Of each column one page and its dictionary are in memory, however large a row group is.
+//! Reads the rows of a Parquet file. Only one page and the dictionary of each column are decoded in memory,
+//! regardless of the row group size.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,33 +19,34 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use super::values::{Meaning, Reading};
 use crate::{Error, Result};
 
-/// Fetched ahead, of all columns together, and of one.
+/// The read-ahead size for all columns together. `COLUMN_AHEAD_BYTES` bounds each column's share.
 const AHEAD_BYTES: u64 = 16 << 20;
 const COLUMN_AHEAD_BYTES: Range<u64> = 4 << 10..4 << 20;
-/// Values in a batch, about.
+/// The approximate number of values in a batch of rows.
 const BATCH_VALUES: usize = 16 << 10;
-/// Of a batch's rows, as their row group says.
+/// The size limit of a batch of rows, estimated from the row group's metadata.
 const BATCH_BYTES: i64 = 4 << 20;
 
-/// The bytes of a file. It may block.
+/// Random access to the bytes of a file. Its methods may block.
 pub trait ReadAt: Send + Sync + 'static {
     fn bytes(&self) -> u64;
-    /// All of the range, which lies within the file.
+    /// Reads the whole range, which must be within the file.
     fn read_at(&self, range: Range<u64>) -> io::Result<Bytes>;
 }
 
-/// A part of the file that is read from its beginning to its end.
+/// A section of the file that is read sequentially with read-ahead.
 #[derive(Clone)]
 struct Window {
     file: Arc<dyn ReadAt>,
     end: u64,
     ahead_bytes: u64,
-    /// What was fetched last, and from where.
+    /// The file offset and the bytes of the most recent fetch.
     held: Arc<Mutex<(u64, Bytes)>>,
 }
 
 impl Window {
-    /// What there is from `start` on: `least` bytes at least.
+    /// Returns the buffered bytes from offset `start`, fetching more if fewer than `least` bytes are
+    /// available.
     fn from(&self, start: u64, least: u64) -> io::Result<Bytes> {
         let end = start.checked_add(least).filter(|end| *end <= self.file.bytes());
         let end = end.ok_or_else(|| io::Error::other("it points behind its end"))?;
@@ -90,7 +92,8 @@ impl ChunkReader for Window {
     }
 }
 
-/// Its functions block, and may panic over a damaged file: for a thread of their own.
+/// An open Parquet file. Its methods block and may panic on a corrupt file, so call them on a dedicated
+/// thread.
 pub struct ParquetFile {
     file: Arc<dyn ReadAt>,
     meta: ParquetMetaData,
@@ -98,7 +101,7 @@ pub struct ParquetFile {
 }
 
 impl ParquetFile {
-    /// Reads the footer. Refuses columns of types that no column of ours can hold.
+    /// Reads the footer. Fails if a column has a type that no SQL column can store.
     pub fn open(file: Arc<dyn ReadAt>) -> Result<ParquetFile> {
         let whole = Window {
             end: file.bytes(),
@@ -123,13 +126,14 @@ impl ParquetFile {
         Ok(ParquetFile { file, meta, meanings })
     }
 
-    /// The names of its columns.
+    /// Returns the column names.
     pub fn columns(&self) -> Vec<String> {
         let columns = self.meta.file_metadata().schema_descr().columns().iter();
         columns.map(|column| column.name().to_owned()).collect()
     }
 
-    /// The rows of the groups that begin within those bytes of the file. `zone`: in which instants are to be stored.
+    /// Returns a reader for the row groups that start within the byte range `part`. UTC-adjusted timestamps
+    /// are converted to `zone`.
     pub fn rows(self, part: Range<u64>, zone: TimeZone) -> ParquetRows {
         let last = self.file.bytes().saturating_sub(1);
         let begins = |group: &RowGroupMetaData| group.column(0).byte_range().0.min(last);
@@ -150,19 +154,19 @@ impl ParquetFile {
 }
 
 pub struct ParquetRows {
-    /// How many there are.
+    /// The total number of rows in the selected row groups.
     pub expected: u64,
     file: ParquetFile,
     reading: Reading,
     groups: VecDeque<usize>,
-    /// Of the group that is being read.
+    /// The column readers of the current row group.
     readers: Vec<ColumnReader>,
     left: usize,
     batch_rows: usize,
 }
 
 impl ParquetRows {
-    /// Has a time had nanoseconds, which are gone?
+    /// Returns whether any time value read so far was truncated from nanoseconds to microseconds.
     pub fn lost_nanoseconds(&self) -> bool {
         self.reading.lost_nanoseconds.get()
     }
@@ -189,7 +193,7 @@ impl ParquetRows {
         Ok(())
     }
 
-    /// The next rows; none at the end.
+    /// Returns the next batch of rows. An empty batch marks the end.
     pub fn next_batch(&mut self) -> Result<Vec<Vec<Datum>>> {
         while self.left == 0 {
             match self.groups.pop_front() {
@@ -224,7 +228,7 @@ impl ParquetRows {
     }
 }
 
-/// Gives each row its next value.
+/// Reads one column and appends its values to `rows`, one value per row.
 fn fill<T: DataType>(
     reader: &mut ColumnReaderImpl<T>,
     rows: &mut [Vec<Datum>],
@@ -238,7 +242,7 @@ fn fill<T: DataType>(
     }
     let mut values = values.into_iter();
     for (at, row) in rows.iter_mut().enumerate() {
-        // A column that is required has no levels.
+        // A REQUIRED column has no definition levels. Otherwise level 0 means NULL.
         row.push(match levels.get(at) {
             Some(0) => Datum::Null,
             _ => datum(values.next().ok_or_else(too_few)?)?,

@@ -1,4 +1,4 @@
-//! Files as others write them, with types that an export never has.
+//! Tests reading Parquet files from other writers, with types that EXPORT never produces.
 
 use std::io;
 use std::ops::Range;
@@ -33,7 +33,8 @@ impl ReadAt for File {
     }
 }
 
-/// One column and one row group, with a dictionary while that is small.
+/// Builds a file with one column and one row group. The column is dictionary-encoded while the dictionary is
+/// small.
 fn file<T: DataType>(column: &str, values: &[T::T], footer: Option<(&str, &str)>) -> Arc<File> {
     let schema = parse_message_type(&format!("message m {{ REQUIRED {column}; }}")).unwrap();
     let footer = footer.map(|(key, value)| vec![KeyValue::new(key.to_owned(), value.to_owned())]);
@@ -50,14 +51,14 @@ fn file<T: DataType>(column: &str, values: &[T::T], footer: Option<(&str, &str)>
     })
 }
 
-/// For a session two hours ahead of UTC.
+/// Opens the file for a session in the time zone UTC+2.
 fn rows(file: Arc<File>) -> ParquetRows {
     ParquetFile::open(file)
         .unwrap()
         .rows(0..u64::MAX, TimeZone::fixed(offset(2)))
 }
 
-/// And whether nanoseconds were lost.
+/// Writes one value and reads it back. Also returns whether nanoseconds were truncated.
 fn value<T: DataType>(column: &str, value: T::T) -> (Datum, bool) {
     let mut rows = rows(file::<T>(column, &[value], None));
     (
@@ -66,7 +67,8 @@ fn value<T: DataType>(column: &str, value: T::T) -> (Datum, bool) {
     )
 }
 
-/// Against I14 of docs/faults.md.
+/// Dates before 1582-10-15 in a file written with Spark's legacy hybrid calendar are rejected, because they
+/// would be imported as different days.
 #[test]
 fn days_of_an_old_calendar_are_refused_where_they_would_be_others() {
     let day = |days, footer| rows(file::<Int32Type>("INT32 c (DATE)", &[days], Some(footer))).next_batch();
@@ -85,7 +87,8 @@ fn days_of_an_old_calendar_are_refused_where_they_would_be_others() {
     assert_eq!(day(-719_162, new).unwrap(), [[Datum::text("0001-01-01")]]);
 }
 
-/// Against I15, I16, I17, I19 of docs/faults.md.
+/// Time values follow the unit and UTC adjustment of their logical type. Truncated nanoseconds are reported,
+/// and an unsupported logical type is rejected.
 #[test]
 fn times_go_by_their_logical_types() {
     for (logical, number, text, is_cut) in [
@@ -115,7 +118,7 @@ fn times_go_by_their_logical_types() {
     assert!(refused.contains("column 'c'"), "{refused}");
 }
 
-/// Against I18 of docs/faults.md.
+/// Unsigned integers with the high bit set must not be read as negative numbers.
 #[test]
 fn unsigned_numbers_have_no_sign() {
     for column in ["INT32 c (UINT_32)", "INT32 c (INTEGER(32,false))"] {
@@ -128,7 +131,7 @@ fn unsigned_numbers_have_no_sign() {
     assert_eq!(value::<Int32Type>("INT32 c", -1).0, Datum::Int(-1));
 }
 
-/// Against I20 of docs/faults.md.
+/// A large row group is fetched incrementally and is never loaded into memory as a whole.
 #[test]
 fn a_row_group_is_read_as_its_rows_are_wanted() {
     const ROW_BYTES: usize = 1000;

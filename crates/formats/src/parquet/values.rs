@@ -1,4 +1,4 @@
-//! What the values of Parquet's types are. Decimals and times become the texts that SQL has for them.
+//! Converts Parquet values to SQL values. Decimals, dates and times are converted to their SQL text form.
 
 use std::cell::Cell;
 
@@ -15,10 +15,10 @@ use parquet::schema::types::ColumnDescriptor;
 use crate::{Error, Result};
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
-/// The Julian day of 1970-01-01.
+/// The Julian day number of 1970-01-01.
 const EPOCH_DAY: i128 = 2_440_588;
 
-/// What a column's numbers or bytes stand for.
+/// The logical interpretation of a column's physical values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meaning {
     Themselves,
@@ -32,7 +32,8 @@ pub(super) enum Meaning {
 }
 
 impl Meaning {
-    /// The logical type decides; the older converted one where there is none.
+    /// Determines the interpretation from the column's logical type, or from the legacy converted type if it
+    /// has no logical type.
     pub(super) fn of(column: &ColumnDescriptor) -> Result<Meaning> {
         use ConvertedType as C;
         let refused = |what: &dyn std::fmt::Debug| {
@@ -89,9 +90,10 @@ impl Meaning {
     }
 }
 
-/// How the values of one file are read.
+/// Converts the values of one file, using the session's time zone and the calendar of the file's writer.
 pub(super) struct Reading {
-    /// Its writer counts old days by the Julian calendar, and old hours by a zone that it does not name.
+    /// Whether the writer used the legacy hybrid calendar, which encodes early dates in the Julian calendar
+    /// and early times in an unrecorded time zone.
     has_old_calendar: bool,
     zone: TimeZone,
     pub lost_nanoseconds: Cell<bool>,
@@ -102,7 +104,8 @@ impl Reading {
         let find = |key: &str| file.key_value_metadata()?.iter().find(|pair| pair.key == key);
         let spark = find("org.apache.spark.version").and_then(|pair| pair.value.as_deref());
         let spark = spark.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
-        // Hive, and Spark before it said its version.
+        // parquet-mr is the writer in Hive, and in Spark releases that did not yet record their version in
+        // the footer.
         let is_of_java = file.created_by().is_some_and(|by| by.starts_with("parquet-mr"));
         let is_proleptic =
             find("writer.date.proleptic").is_some_and(|pair| pair.value.as_deref() == Some("true"));
@@ -149,7 +152,8 @@ impl Reading {
         })
     }
 
-    /// Nanoseconds of the day in two words, and the Julian day: an instant, as Hive, Impala and Spark write it.
+    /// Converts an INT96 timestamp, a UTC instant as written by Hive, Impala and Spark. The first two words
+    /// are the nanoseconds of the day, and the third is the Julian day number.
     pub(super) fn int96(&self, words: &[u32]) -> Result<Datum> {
         let of_day = i128::from((u64::from(words[1]) << 32 | u64::from(words[0])) as i64);
         self.timestamp(
@@ -200,7 +204,8 @@ impl Reading {
         nanos.div_euclid(1000)
     }
 
-    /// So long after 1970. `sure_from`: where calendars agree.
+    /// Converts nanoseconds since 1970 to a date and time. In a file with the legacy calendar, values before
+    /// `sure_from` are ambiguous and are rejected.
     fn civil(&self, nanos: i128, sure_from: DateTime) -> Result<DateTime> {
         let since = i64::try_from(self.micros(nanos))
             .ok()
@@ -215,11 +220,13 @@ impl Reading {
         }
     }
 
-    /// An instant becomes the time that it is in the zone; a local time stays what it is.
+    /// Converts a timestamp to text. A UTC instant is converted to the session's time zone, and a local
+    /// timestamp is left unchanged.
     fn timestamp(&self, nanos: i128, is_instant: bool) -> Result<Datum> {
         let mut time = self.civil(nanos, date(1900, 1, 1).into())?;
         if is_instant {
-            // The last day of 9999 is none of the library's instants; its zones are as those of the day before.
+            // The last day of 9999 is outside the range of `jiff::Timestamp`, so use the UTC offset of the
+            // day before.
             let instant = jiff::Timestamp::from_nanosecond(nanos.div_euclid(1000) * 1000);
             let offset = self
                 .zone

@@ -1,12 +1,18 @@
-//! Rows become Parquet.
+//! Encodes rows as Parquet.
 //!
-//! | Ours | Theirs |
+//! | SQL type | Parquet type |
 //! |---|---|
-//! | integers, YEAR, BIT | INT of that width and sign; 16 bits; 64 without a sign |
-//! | DECIMAL | DECIMAL of that precision and scale |
-//! | DATE, DATETIME, TIMESTAMP | DATE; TIMESTAMP in microseconds, local and adjusted to UTC |
-//! | TIME | STRING: theirs is of one day, ours is of 838 hours either way |
-//! | texts, ENUM, SET; JSON; binary strings | STRING; JSON; bytes |
+//! | integers | INT with the same signedness, of 8, 16, 32 or 64 bits |
+//! | YEAR | signed 16-bit INT |
+//! | BIT | unsigned 64-bit INT |
+//! | DECIMAL | DECIMAL with the same precision and scale |
+//! | DATE | DATE |
+//! | DATETIME | local TIMESTAMP in microseconds |
+//! | TIMESTAMP | UTC-adjusted TIMESTAMP in microseconds |
+//! | TIME | STRING, because Parquet's TIME covers one day and MySQL's covers ±838 hours |
+//! | character strings, ENUM, SET | STRING |
+//! | JSON | JSON |
+//! | binary strings | BYTE_ARRAY |
 
 use std::sync::Arc;
 
@@ -26,7 +32,7 @@ use parquet::schema::types::Type;
 use crate::file::{Column, Compression, Content};
 use crate::{Error, Result};
 
-/// A row group ends once its values take so much memory.
+/// The memory size of the buffered values at which a row group is closed.
 const GROUP_BYTES: usize = 16 << 20;
 
 enum Values {
@@ -35,13 +41,13 @@ enum Values {
     Float(Vec<f32>),
     Double(Vec<f64>),
     Bytes(Vec<ByteArray>),
-    /// Of so many bytes each.
+    /// Fixed-length byte arrays, with their length in bytes.
     Fixed(usize, Vec<FixedLenByteArray>),
 }
 
 struct Buffer {
     column: Column,
-    /// Of each row: 0 for NULL.
+    /// The definition level of each row: 0 for NULL, otherwise 1.
     levels: Vec<i16>,
     values: Values,
 }
@@ -88,7 +94,7 @@ fn type_of(field_type: &FieldType) -> (Values, Option<LogicalType>) {
     }
 }
 
-/// Precision and scale.
+/// Returns the precision and scale of a DECIMAL type.
 fn shape(field_type: &FieldType) -> (i32, i32) {
     let (precision, scale) = field_type.decimal_shape();
     (precision.max(scale).max(1).into(), scale.into())
@@ -208,10 +214,11 @@ impl ParquetWriter {
 }
 
 impl Buffer {
-    /// The memory that it takes. `None`: the column cannot hold it.
+    /// Buffers a value and returns the memory that it uses, in bytes. Returns `None` if the Parquet type
+    /// cannot represent the value.
     fn push(&mut self, value: &Datum, zone: &TimeZone) -> Option<usize> {
         let field_type = &self.column.field_type;
-        // Those without a sign are stored by their bits.
+        // Parquet stores an unsigned integer as the signed integer with the same bit pattern.
         let (small, large) =
             match field_type.is_unsigned() && field_type.is_integer() || field_type.tp == TypeCode::Bit {
                 true => (I256::ZERO..=u32::MAX.into(), I256::ZERO..=u64::MAX.into()),
@@ -234,7 +241,7 @@ impl Buffer {
                 return Some(*length + size_of::<ByteArray>());
             }
             (Values::Bytes(values), _) => {
-                // A copy: what it is cut from may be much longer.
+                // Copy the value, because it may be a slice that keeps a much larger buffer alive.
                 let mut text = Vec::new();
                 value.write_text(field_type, &mut text);
                 let bytes = text.len() + size_of::<ByteArray>();
@@ -247,7 +254,7 @@ impl Buffer {
     }
 }
 
-/// The integer that stands for the value.
+/// Returns the integer that encodes the value in Parquet, or `None` if the value cannot be encoded.
 fn number(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<I256> {
     let (precision, scale) = shape(field_type);
     let unit = || I256::from(10).pow(scale as u32);
@@ -271,7 +278,8 @@ fn number(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<I256
     })
 }
 
-/// Since 1970. `None`: there is no such day.
+/// Returns the microseconds since 1970, ignoring time zones. Returns `None` for an invalid date, such as a
+/// zero date.
 fn local_micros(time: &Time) -> Option<i128> {
     let (hour, minute, second) = (time.hour() as i8, time.minute() as i8, time.second() as i8);
     let (month, day, nanos) = (

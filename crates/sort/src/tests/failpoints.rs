@@ -1,4 +1,4 @@
-//! Fail points are of the whole process: run these alone, with
+//! Tests the object store failpoints. Failpoints are process-wide, so run these tests on their own with
 //! `cargo test -p ilmenite-sort --features failpoints failpoints`.
 
 use super::*;
@@ -8,7 +8,7 @@ async fn each_operation_can_be_failed_before_and_after() {
     let scenario = fail::FailScenario::setup();
     for op in Op::ALL {
         for point in [op.failpoint_before(), op.failpoint_after()] {
-            // Denied for good, what the probe made may have to stay.
+            // A permanent failure may leave the probe's object behind, so use a separate directory.
             let (_dir, storage) = directory();
             fail::cfg(point, "return(permission)").unwrap();
             let error = storage.probe(&token()).await.unwrap_err();
@@ -16,7 +16,7 @@ async fn each_operation_can_be_failed_before_and_after() {
                 error.to_string().contains("injected error (Permission)"),
                 "{point}: {error}"
             );
-            // Once only: retried, and well.
+            // A single transient failure is retried successfully.
             let (_dir, storage) = directory();
             fail::cfg(point, "1*return(transient)").unwrap();
             storage.probe(&token()).await.unwrap();

@@ -9,7 +9,7 @@ use crate::testing::{Fault, Faults, Rule};
 
 const BUDGET: usize = 4 << 20;
 
-/// For a request, where retries are counted: a slow disk is to cause none.
+/// A long request timeout for tests that count retries, so that a slow disk does not cause extra ones.
 const PATIENT: Duration = Duration::from_secs(60);
 
 fn quick() -> RetryPolicy {
@@ -42,7 +42,7 @@ fn entries() -> Vec<Entry> {
         .collect()
 }
 
-/// The whole way: sort, store, merge, read.
+/// Sorts, stores, merges and reads back the test entries, and checks the result.
 async fn round_trip(storage: &ObjectStorage) -> Result<()> {
     let mut entries = entries();
     let output = sort_all(storage, options(BUDGET, DETECT, false), entries.clone()).await?;
@@ -65,12 +65,13 @@ async fn round_trip(storage: &ObjectStorage) -> Result<()> {
 async fn assert_nothing_left(storage: &ObjectStorage, faults: &Faults) {
     faults.clear();
     storage.delete_prefix("7", &token()).await.unwrap();
-    // A put that was given up may still be on its way, but makes nothing appear.
+    // An abandoned put may still be running, but it must not create an object.
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(storage.list("", &token()).await.unwrap(), vec![]);
 }
 
-/// Against F48 of docs/faults.md.
+/// Transient failures are retried until the sort succeeds, and every retry is counted and reported to the
+/// observer.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_passes_and_is_seen() {
     let (_dir, storage, faults) = faulty();
@@ -78,7 +79,7 @@ async fn an_outage_passes_and_is_seen() {
     let log = seen.clone();
     let storage = storage.with_observer(Arc::new(move |event: &RetryEvent| log.lock().push(event.clone())));
     for (op, fault) in [
-        // The first requests of any kind.
+        // Fail the first requests of any kind.
         (None, Fault::Fail(StorageErrorKind::Transient)),
         (Some(Op::Put), Fault::LoseAnswer),
         (Some(Op::Get), Fault::Truncate),
@@ -131,7 +132,7 @@ async fn an_outage_without_end_is_a_bounded_error() {
     assert_eq!(error.class(), ErrorClass::Transient);
     assert!(error.to_string().contains("bytes came of"), "{error}");
 
-    // A store that never answers.
+    // Simulate a store that never responds.
     let (_dir, storage, faults) = faulty();
     faults.add(Rule::always(Op::Put, Fault::Delay(Duration::from_secs(3600))));
     let begun = Instant::now();
@@ -181,7 +182,7 @@ async fn a_flipped_bit_on_the_way_is_read_again() {
         round_trip(&storage).await.unwrap();
         assert_eq!(storage.stats().retries, before + 1);
     }
-    // In the object itself it stays, and is told after so many tries.
+    // Persistent corruption is reported after a limited number of attempts.
     faults.add(Rule::always(Op::Get, Fault::FlipBit));
     let before = storage.stats().retries;
     let error = round_trip(&storage).await.unwrap_err();

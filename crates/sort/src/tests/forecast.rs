@@ -1,4 +1,4 @@
-//! What is reckoned beforehand against what comes of it.
+//! Compares the estimated cost of a sort with the actual cost.
 
 use super::*;
 use crate::buffer::{SortBuffer, entries_held};
@@ -73,7 +73,8 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
 
 #[tokio::test]
 async fn objects_and_requests_are_known_before_to_a_fifth() {
-    // One run in one put, several in parts, many small ones, and more than can be read at once.
+    // The cases are: a single-object run, multi-object runs, many small runs, and more runs than can be read
+    // concurrently.
     compare(20_000, 1, 64 << 20, 64 << 20).await;
     compare(400_000, 2, 64 << 20, 64 << 20).await;
     compare(400_000, 4, 6 << 20, 64 << 20).await;
@@ -119,8 +120,8 @@ fn what_fits_in_memory_is_not_written() {
     assert_eq!(nothing.forecast(&storage), Default::default());
 }
 
-/// Of several times the budget, in ranges as they are planned.
-/// Against I10 of docs/faults.md.
+/// Guards against I/O amplification: sorting 2.5 times the memory budget and reading it in planned ranges
+/// writes each object once and reads each byte about once.
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_put_once_and_read_once_without_a_merge() {
     const BUDGET: usize = 96 << 20;

@@ -24,7 +24,7 @@ fn tiny() -> Vec<Entry> {
     ]
 }
 
-/// The bytes of version 3: a change here is a new version of the format.
+/// Pins the bytes of format version 3. Any change to them requires a new format version.
 #[test]
 fn golden_bytes() {
     let (file, meta) = encode(&tiny(), "g");
@@ -78,14 +78,14 @@ fn meta_is_compact_and_round_trips() {
     let text = serde_json::to_string(&meta).unwrap();
     assert!(text.len() < 8 << 10, "{} bytes in a row", text.len());
     assert_eq!(serde_json::from_str::<RunMeta>(&text).unwrap(), meta);
-    // Each bucket begins after the last key of the one before.
+    // Each bucket starts after the last key of the previous bucket.
     for bucket in &meta.histogram[1..] {
         let at = entries.partition_point(|(key, _)| key[..] < bucket.start[..]);
         assert!(at > 0 && entries[at - 1].0[..] < bucket.start[..]);
     }
 }
 
-/// Reads twice what is damaged, and at once.
+/// A retry policy that reads corrupt data only twice, with no delay.
 const IMPATIENT: RetryPolicy = RetryPolicy {
     max_attempts: 2,
     max_elapsed: Duration::from_secs(60),
@@ -115,7 +115,8 @@ async fn expect_found(storage: &ObjectStorage, file: &Path, meta: &RunMeta, byte
     }
 }
 
-/// Against F50 of docs/faults.md.
+/// Every modified byte, truncation or extension of a run file is reported as corruption, and the reader never
+/// loops forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_changed_byte_is_found() {
     let (dir, storage) = directory();
@@ -155,7 +156,7 @@ async fn every_changed_byte_is_found() {
         }
         let longer = [&good[..], b"\0"].concat();
         expect_found(&storage, &file, &meta, longer, "a byte more").await;
-        // A whole and healthy file, but another one.
+        // Substitute a valid file that belongs to a different run.
         let mut others = entries.clone();
         others[0].1.clear();
         others[1].1 = b"1".to_vec();
@@ -164,8 +165,8 @@ async fn every_changed_byte_is_found() {
     }
 }
 
-/// As an attacker or a bug of ours would write it: checksums right, content wrong.
-/// Against I05 of docs/faults.md.
+/// A footer with valid checksums but wrong contents, as an attacker or a writer bug could produce, is
+/// reported as corruption and causes no panic.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consistent_lie_is_no_panic() {
     let (dir, storage) = directory();

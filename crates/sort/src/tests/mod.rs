@@ -1,4 +1,4 @@
-//! Tests of the whole crate; those over S3 talk to a real server in this process.
+//! Tests for the whole crate, and their shared helpers. The S3 tests use an in-process S3 server.
 
 mod budget;
 #[cfg(feature = "failpoints")]
@@ -34,7 +34,7 @@ fn rng(seed: u64) -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
-/// A directory of its own, gone at the end.
+/// Creates a storage in a temporary directory, which is deleted on drop.
 fn directory() -> (tempfile::TempDir, ObjectStorage) {
     let dir = tempfile::tempdir().unwrap();
     let storage = ObjectStorage::from_uri(&format!("file://{}/objects", dir.path().display())).unwrap();
@@ -127,7 +127,7 @@ fn digest_of(entries: &[Entry]) -> EntryDigest {
     digest
 }
 
-/// Keys as an index has them: a common prefix, then columns.
+/// Generates entries shaped like index keys: a common prefix, a column value and a row handle.
 fn index_entries(rng: &mut StdRng, count: usize, distinct: u64) -> Vec<Entry> {
     (0..count)
         .map(|handle| {
@@ -141,7 +141,8 @@ fn index_entries(rng: &mut StdRng, count: usize, distinct: u64) -> Vec<Entry> {
         .collect()
 }
 
-/// Keys of all lengths, from few letters, with zero bytes: ties, prefixes of each other, duplicates.
+/// Generates keys of varied length from a small alphabet that includes zero bytes. This produces ties,
+/// duplicates and keys that are prefixes of each other.
 fn wild_entries(rng: &mut StdRng, count: usize) -> Vec<Entry> {
     (0..count)
         .map(|_| {

@@ -1,8 +1,8 @@
-//! Sorting without runs.
+//! Tests the in-memory shuffle sort.
 
 use super::*;
 
-/// As they come out of ranges that a sample has cut, each sorted by itself.
+/// Partitions the entries by sampled split points, sorts each range separately, and concatenates the results.
 fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicates) {
     let mut sample: Vec<&[u8]> = entries.iter().step_by(7).map(|(key, _)| &key[..]).collect();
     sample.sort_unstable();
@@ -66,7 +66,8 @@ fn bytes_that_end_within_an_entry_are_no_parcel() {
     );
 }
 
-/// What a group of keys shares is skipped: but for one of them, the first or the last, which ends or differs anywhere.
+/// The sort skips a group's common prefix. It must stay correct when the first or last key of the group ends
+/// or differs at any offset within that prefix.
 #[test]
 fn long_values_of_many_rows_are_sorted_with_one_that_is_nearly_the_same() {
     let value = |first: u8| [[first; 8], [0; 8], [7; 8], [0; 8], [7; 8]].concat();

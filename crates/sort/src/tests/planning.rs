@@ -3,7 +3,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A run from `min` to `max` with buckets between them, `weight` bytes each.
+/// Builds the metadata of a run from `min` to `max`, with evenly spaced histogram buckets of `weight` bytes
+/// each.
 fn run(name: usize, min: u16, max: u16, buckets: u16, weight: u64) -> RunMeta {
     let key = |number: u32| Bytes::copy_from_slice(&(number as u16).to_be_bytes());
     let span = u32::from(max - min);
@@ -44,7 +45,7 @@ fn runs() -> impl Strategy<Value = Vec<RunMeta>> {
     })
 }
 
-/// By looking at every point.
+/// Computes the maximum overlap by brute force.
 fn overlap_reference(runs: &[RunMeta]) -> usize {
     let covering = |key: &Bytes| {
         runs.iter()
@@ -62,7 +63,7 @@ proptest! {
         prop_assert_eq!(overlap(&runs), overlap_reference(&runs));
     }
 
-    /// Against F34, F67 of docs/faults.md.
+    /// The planned ranges are deterministic, non-empty and contiguous, and cover every key exactly once.
     #[test]
     fn ranges_cover_everything_once(
         runs in runs(),
@@ -83,7 +84,7 @@ proptest! {
         prop_assert!(ranges.windows(2).all(|pair| pair[0].end == pair[1].start));
         prop_assert_eq!(ranges.iter().map(|r| r.bytes).sum::<u64>(), runs.iter().map(RunMeta::raw_bytes).sum::<u64>());
         prop_assert_eq!(ranges.iter().map(|r| r.entries).sum::<u64>(), runs.iter().map(RunMeta::entries).sum::<u64>());
-        // Never past one and a half of the target by more than what begins at one key.
+        // A range exceeds 1.5 times the target by at most the buckets that start at a single key.
         let mut beginning = std::collections::BTreeMap::new();
         for bucket in runs.iter().flat_map(|run| &run.histogram) {
             *beginning.entry(&bucket.start).or_insert(0) += bucket.bytes;
@@ -108,7 +109,7 @@ proptest! {
         let mut all: Vec<&str> = runs.iter().map(|run| run.path.as_str()).collect();
         all.sort_unstable();
         prop_assert_eq!(grouped, all);
-        // Each group goes through in its budget, when that is enough for two readers at all.
+        // Each group can be merged within the budget, provided that the budget is enough for two readers.
         let (_dir, storage) = directory();
         for group in &groups {
             prop_assert!(overlap(group) <= overlap(&runs).div_ceil(groups.len()));
@@ -151,11 +152,11 @@ fn cuts_fall_on_region_boundaries_where_they_can() {
     let ranges = plan_ranges(&runs, 4000, &regions);
     let ends: Vec<&Bytes> = ranges.iter().map(|range| &range.end).collect();
     assert!(regions.iter().all(|key| ends.contains(&key)), "{ends:?}");
-    // Past the last region, by size alone.
+    // After the last region boundary, ranges are split by size only.
     assert!(ranges.len() > 5 && ranges[4].bytes == 4000, "{ranges:?}");
 }
 
-/// Against P14 of docs/faults.md.
+/// Runs that share a boundary key overlap, but adjacent runs do not, so sorted input needs no merge.
 #[test]
 fn touching_runs_overlap_and_neighbours_do_not() {
     assert_eq!(overlap(&[run(0, 0, 10, 2, 1), run(1, 10, 20, 2, 1)]), 2);

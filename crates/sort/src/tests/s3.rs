@@ -1,4 +1,4 @@
-//! Against a real S3 server in this process, over HTTP on the loopback device.
+//! Tests against an in-process S3 server, over HTTP on the loopback interface.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use super::*;
 const KEY_ID: &str = "AKIDOFTHETESTS";
 const SECRET: &str = "very/secret+key&with=signs";
 
-/// What s3s-fs lacks: buckets must exist, and operations can be denied.
+/// Adds the checks that `s3s-fs` lacks: buckets must exist, and operations can be denied.
 struct Rights {
     root: PathBuf,
     denied: &'static [&'static str],
@@ -66,7 +66,7 @@ impl Server {
                 let service = service.clone();
                 tokio::spawn(async move {
                     let builder = Builder::new(TokioExecutor::new());
-                    // A client that hangs up is no failure of the server.
+                    // A client disconnect is not a server error.
                     drop(builder.serve_connection(TokioIo::new(socket), service).await);
                 });
             }
@@ -86,7 +86,7 @@ impl Server {
         ObjectStorage::from_uri(&self.uri("bucket", KEY_ID, SECRET)).unwrap()
     }
 
-    /// Objects and parts of uploads on the server's disk; not its notes beside them.
+    /// Counts the objects and multipart upload parts on the server's disk, ignoring its metadata files.
     fn files(&self) -> usize {
         fn count(dir: PathBuf) -> usize {
             let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -175,7 +175,8 @@ async fn sort_merge_and_clean_up_over_s3() {
     assert_no_secret(&format!("{storage:?} {storage} {}", storage.redacted_uri()));
 }
 
-/// Against F71 of docs/faults.md.
+/// A crash while writing a run leaves only objects that a listing shows, so cleanup removes everything from
+/// the bucket.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_given_up_leaves_nothing_that_no_list_shows() {
     let server = Server::start(&[]).await;
@@ -192,13 +193,14 @@ async fn a_run_given_up_leaves_nothing_that_no_list_shows() {
     while storage.stats().bytes_out == 0 && begun.elapsed() < Duration::from_secs(20) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // As in a crash: nothing is cleaned up.
+    // Simulate a crash by skipping the writer's destructor.
     std::mem::forget(writer);
     assert_eq!(storage.delete_prefix("9", &token()).await.unwrap(), 1);
     assert_eq!(server.files(), 0, "parts were left");
 }
 
-/// Against P16 of docs/faults.md.
+/// The probe reports a missing bucket, wrong credentials or a missing permission promptly, with the object
+/// store's message and without secrets.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_uris_and_rights_are_told_in_the_stores_words() {
     let server = Server::start(&[]).await;

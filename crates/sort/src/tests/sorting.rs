@@ -59,7 +59,8 @@ async fn what_fits_never_touches_storage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_handed_out_with_a_prefix_that_is_not_sorted() {
     let (_dir, storage) = directory();
-    // Every key three times, with values equal and not, so that equal keys meet at the ends of batches, too.
+    // Each key occurs three times, with equal and different values, so that duplicates also span batch
+    // boundaries.
     let entry = |i: u32| ((i % 1000).to_be_bytes().to_vec(), vec![(i / 2000) as u8]);
     let entries: Vec<Entry> = (0..3000).map(entry).collect();
     let expected: Vec<Entry> = (0..1000u32)
@@ -102,7 +103,8 @@ async fn runs_are_compressed_unless_they_lie_on_a_disk_of_our_own() {
         .collect();
     let raw: usize = entries.iter().map(|(k, v)| k.len() + v.len()).sum();
     for (storage, compressed) in [(near, false), (far, true)] {
-        // All is one part: no upload has told yet whether the storage keeps up.
+        // The run fits in one part, so the writer cannot yet know the storage's speed and compresses by
+        // default.
         let options = options(32 * MIB, DuplicatePolicy::Allow, false);
         let output = sort_all(&storage, options, entries.clone()).await.unwrap();
         let SortedRun::Stored(runs) = output.run else {
@@ -131,7 +133,7 @@ fn the_buffer_sorts_like_the_reference() {
             0 => index_entries(&mut rng, 30_000, u64::MAX),
             1 => index_entries(&mut rng, 30_000, 5),
             2 => wild_entries(&mut rng, 30_000),
-            // Equal up to past the words that are told apart one by one.
+            // These keys share a prefix longer than the depth limit of the word-by-word sort.
             3 => (0..300u32)
                 .map(|i| {
                     (
@@ -164,7 +166,7 @@ fn the_buffer_sorts_like_the_reference() {
     }
 }
 
-/// Against F49 of docs/faults.md.
+/// The buffer's allocated memory, including the per-entry overhead of small entries, never exceeds its limit.
 #[test]
 fn the_buffer_stays_within_its_limit() {
     let mut rng = rng(3);
@@ -190,14 +192,14 @@ fn the_buffer_stays_within_its_limit() {
             buffer.clear();
         }
         assert!(best > limit / 2, "only {best} bytes of entries in {limit}");
-        // An entry longer than what is kept for small ones still finds its place.
+        // An entry larger than the retained chunks still fits.
         assert!(buffer.push(b"k", &vec![0; limit * 8 / 10]).unwrap());
         assert!(buffer.memory_bytes() <= limit);
         assert!(!buffer.push(b"k", &vec![0; limit]).unwrap());
     }
 }
 
-/// Against I08 of docs/faults.md.
+/// Merging spilled runs, in full or by key ranges, returns exactly the sorted input with a matching digest.
 #[tokio::test(flavor = "multi_thread")]
 async fn spilled_runs_merge_to_the_reference() {
     for seed in 0..4 {
@@ -207,7 +209,7 @@ async fn spilled_runs_merge_to_the_reference() {
             0 => index_entries(&mut rng, 150_000, u64::MAX),
             1 => index_entries(&mut rng, 150_000, 3),
             2 => wild_entries(&mut rng, 200_000),
-            // Values far larger than a block, some of them empty.
+            // Use values from empty to several times the block size.
             _ => (0..60)
                 .map(|i| (rng.random::<[u8; 9]>().to_vec(), vec![i; usize::from(i) * 7_000]))
                 .collect(),
@@ -245,7 +247,7 @@ async fn spilled_runs_merge_to_the_reference() {
         assert!(by_value == entries, "seed {seed}");
         assert!(merged.windows(2).all(|pair| pair[0].0 <= pair[1].0));
 
-        // Ranges give the same, cut anywhere.
+        // Reading in arbitrary ranges gives the same entries.
         let mut cuts: Vec<Bytes> = (0..8)
             .map(|_| entries[rng.random_range(0..entries.len())].0.clone().into())
             .collect();
@@ -268,7 +270,7 @@ async fn spilled_runs_merge_to_the_reference() {
     }
 }
 
-/// Against P14 of docs/faults.md.
+/// Input that is already sorted must not need a merge step.
 #[tokio::test(flavor = "multi_thread")]
 async fn sorted_input_gives_runs_without_overlap() {
     let (_dir, storage) = directory();
@@ -285,18 +287,18 @@ async fn sorted_input_gives_runs_without_overlap() {
     assert!(runs.len() > 2);
     assert_eq!(overlap(&runs), 1);
     assert!(!needs_merge(&runs, 4 * MIB).merge);
-    // Read in sequence, within the budget of a single reader.
+    // The runs can be read one after another within the budget of a single reader.
     assert!(merge_range(&storage, &runs, KeyRange::default(), 4 * MIB).await == entries);
 }
 
-/// Against F15 of docs/faults.md.
+/// Duplicate keys are detected both within one buffer and across different runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicates_in_memory_and_across_runs() {
     let (_dir, storage) = directory();
     let mut entries: Vec<Entry> = (0..60_000u32)
         .map(|i| (i.to_be_bytes().to_vec(), [i.to_le_bytes(); 8].concat()))
         .collect();
-    // 300 keys twice with other values, far apart; 200 entries twice as they are.
+    // Repeat 300 keys with different values, far from the originals, and repeat 200 entries exactly.
     for i in 0..300u32 {
         entries.push(((i * 7).to_be_bytes().to_vec(), vec![1]));
     }
@@ -412,7 +414,8 @@ async fn a_small_budget_refuses_and_groups_fit_it() {
     assert!(planned.len() > 3 && by_range == entries);
 }
 
-/// Against F70 of docs/faults.md.
+/// Guards against running out of memory during a merge: the readers, including read-ahead, stay within the
+/// budget.
 #[tokio::test(flavor = "multi_thread")]
 async fn merging_stays_within_its_budget() {
     let (_dir, storage) = directory();
@@ -469,7 +472,8 @@ async fn a_settled_sorter_goes_on() {
     assert!(merge_range(&storage, &runs, KeyRange::default(), 64 * MIB).await == entries);
 }
 
-/// Against F64, P12, P13 of docs/faults.md.
+/// A long stream is split into run files near the target size, each stored as several objects, so S3's limit
+/// on multipart upload parts never applies.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_sets_roll_over_to_more_files_of_several_objects() {
     let (_dir, storage) = directory();
@@ -543,7 +547,7 @@ async fn blocks_are_compressed_while_the_storage_is_slower_than_the_writer() {
         let mut writer = RunSetWriter::new(&faults.wrap(&storage), "1/1/1".into(), 0, writing, &token());
         for (key, value) in &entries {
             if writer.push(key, value).unwrap() {
-                // What it takes to make a part.
+                // Simulate the CPU time needed to produce a part.
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 writer.flush().await.unwrap();
             }
@@ -580,7 +584,7 @@ async fn a_cancel_ends_sorting_and_merging() {
     assert!(matches!(result, Err(Error::Cancelled)));
 }
 
-/// Against I03 of docs/faults.md.
+/// An oversized entry or an insufficient budget returns an error and does not crash the process.
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_are_errors() {
     let (_dir, storage) = directory();

@@ -30,7 +30,7 @@ fn uris_are_parsed() {
         "s3://bucket/a%20b/c/?Access_Key=xxxxxx&secret-access-key=xxxxxx&force-path-style=false&region=eu"
     );
     assert_eq!(format!("{uri:?}"), format!("StorageUri({uri})"));
-    // No letter of a prefix has a meaning but those that end it.
+    // All characters in a prefix are literal, except the `?` that ends it and valid percent escapes.
     for (text, prefix) in [
         ("~*{}[]^`|", "~*{}[]^`|"),
         ("100%/a%25b%3F#c", "100%/a%b?#c"),
@@ -176,7 +176,7 @@ async fn a_directory_is_a_store() {
         "{outside}"
     );
 
-    // What a crash leaves of an upload is found and removed, too.
+    // An unfinished upload left by a crash is listed and deleted too.
     std::fs::create_dir(made.join("1/b")).unwrap();
     std::fs::write(made.join("1/b/y.run.5e.unfinished"), &data).unwrap();
     let listed = storage.list("1", &token()).await.unwrap();

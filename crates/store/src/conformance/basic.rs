@@ -1,4 +1,4 @@
-//! Versions, scans, checks, ingest.
+//! Conformance tests for MVCC reads, scans, ingestion and range deletion.
 
 use std::collections::VecDeque;
 
@@ -32,7 +32,7 @@ pub async fn the_newest_value_is_the_last_acknowledged(s: &StoreRef) {
             assert_eq!(s.newest(key.as_bytes()).await.unwrap(), Some(b(value)), "{key}");
         }
     }
-    // Whoever has locked it has not changed it.
+    // A lock on the key does not affect its latest value.
     let start_ts = s.begin_timestamp().await.unwrap();
     let lock = LockRequest {
         start_ts,
@@ -49,7 +49,7 @@ pub async fn the_newest_value_is_the_last_acknowledged(s: &StoreRef) {
     assert_eq!(s.newest(b"a").await.unwrap(), None);
 }
 
-/// Scans pass over the versions that do not count, however many there are.
+/// Scans skip the versions that are not visible at their snapshot, however many there are.
 pub async fn rows_of_many_versions_are_read_at_every_snapshot(s: &StoreRef) {
     for partition in ["", "pA"] {
         let key = |k: &str| format!("{partition}{k}");
@@ -91,7 +91,7 @@ pub async fn many_ranges_are_read_as_one_by_one(s: &StoreRef) {
     let written: Vec<_> = rows.iter().map(|(k, v)| (&k[..], Some(&v[..]))).collect();
     let ts = write(&**s, &written).await;
     write(&**s, &[(&key(3), None), (&key(10), Some("new"))]).await;
-    // Keys that are there and not, rows one by one, some together, none.
+    // Mix point ranges for existing and missing keys with single-row, multi-row and empty ranges.
     let point = |n: usize| KeyRange::point(key(n));
     let mut ranges: VecDeque<KeyRange> = (0..60).step_by(3).map(point).collect();
     ranges.push_back(KeyRange::point("pA057x"));
@@ -193,7 +193,8 @@ pub async fn scans_cross_keyspaces_both_ways(s: &StoreRef) {
     );
 }
 
-/// The bounds of a scan are often not keys but a key and a zero byte, which sorts among the key's own entries.
+/// A scan bound is often a key followed by a zero byte. Such a bound must work even though it can sort among
+/// that key's encoded versions.
 pub async fn bounds_right_behind_a_key(s: &StoreRef) {
     write(
         &**s,
@@ -268,7 +269,7 @@ pub async fn ingest_refuses_what_the_engine_would_panic_on(s: &StoreRef) {
         );
         assert!(ingest.finish().await.is_err());
     }
-    // Across calls; and dropped, so nothing of the first call remains.
+    // Key order is also enforced across calls. Dropping the ingest discards the first call's data.
     let mut ingest = s.ingest(KeyRange::prefix(b"pA"), at).await.unwrap();
     let mut batch = KvBatch::new();
     batch.push(b"pA5", b"v");
@@ -283,7 +284,7 @@ pub async fn ingest_refuses_what_the_engine_would_panic_on(s: &StoreRef) {
             .await
             .is_empty()
     );
-    // Nothing at all is an ordinary ingest.
+    // An empty ingest succeeds.
     let empty = s.ingest(KeyRange::prefix(b"pA"), at).await.unwrap();
     assert_eq!(empty.finish().await.unwrap(), IngestSummary::default());
 }

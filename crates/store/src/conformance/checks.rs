@@ -1,4 +1,4 @@
-//! What a commit checks.
+//! Conformance tests for the conflict checks and preconditions of a commit.
 
 use super::*;
 use crate::rows::{self, Change, Outcome, RowError, Stored};
@@ -22,7 +22,7 @@ pub async fn checks_refuse_conflicting_commits(s: &StoreRef) {
     let t1 = write(&**s, &[("a", Some("1"))]).await;
     let refused = commit_one(s, early, mutation("a", Some("2"), Check::Unchanged)).await;
     assert!(matches!(refused, Err(Error::WriteConflict { conflict_ts, .. }) if conflict_ts == t1));
-    // Without a check the later commit wins.
+    // Without a conflict check, the later commit wins.
     let early = s.begin_timestamp().await.unwrap();
     write(&**s, &[("n", Some("1"))]).await;
     commit_one(s, early, mutation("n", Some("2"), Check::None))
@@ -53,7 +53,7 @@ pub async fn checks_refuse_conflicting_commits(s: &StoreRef) {
         .await;
     assert!(matches!(late, Err(Error::CommitTooLate { .. })));
     assert_eq!(value(s, "a").await, Some(b("3")));
-    // The limit is far: no matter.
+    // A `max_commit_ts` far in the future does not affect the commit.
     let start = s.begin_timestamp().await.unwrap();
     let max_commit_ts = Some(start.plus(Duration::from_secs(60)));
     s.commit(CommitRequest {
@@ -96,14 +96,14 @@ pub async fn preconditions_hold_at_the_commit(s: &StoreRef) {
         Err(Error::PreconditionFailed { .. })
     ));
     assert_eq!(value(s, "z").await, None);
-    // On the very key that is written: compare and swap.
+    // A precondition on the written key itself acts as a compare-and-swap.
     guarded("owner", "owner", Some("me")).await.unwrap();
     assert!(matches!(
         guarded("owner", "owner", Some("me")).await,
         Err(Error::PreconditionFailed { .. })
     ));
     assert_eq!(value(s, "owner").await, Some(b("done")));
-    // What a failed one would have written can be written by another at once.
+    // A failed commit leaves no lock, so another transaction can write its keys immediately.
     write(&**s, &[("z", Some("free"))]).await;
 }
 
@@ -141,7 +141,7 @@ pub async fn bounds_of_a_commit(s: &StoreRef) {
     assert!(matches!(refused, Err(Error::TooLarge { what: "key", .. })));
     let empty = commit_one(s, start, mutation("", Some("1"), Check::None)).await;
     assert!(matches!(empty, Err(Error::Bug(_))));
-    // A value that is empty is a value, and a long one comes back whole.
+    // An empty value is distinct from a deletion, and a large value is returned intact.
     let start = s.begin_timestamp().await.unwrap();
     let large = "v".repeat(1 << 20);
     s.commit(CommitRequest {
@@ -164,7 +164,7 @@ pub async fn bounds_of_a_commit(s: &StoreRef) {
     );
 }
 
-/// Nothing to write: the conditions are still checked, and the locks given back.
+/// A commit without writes still checks its preconditions and releases its locks.
 pub async fn commits_without_writes(s: &StoreRef) {
     let start_ts = s.begin_timestamp().await.unwrap();
     let guard = |value: Option<&str>| CommitRequest {
@@ -208,7 +208,7 @@ pub async fn rows_are_changed_as_they_were_read_or_not_at_all(s: &StoreRef) {
     let both = KeyRange::new("rows/1", "rows/3");
     let read: Vec<Stored<u64>> = rows::scan(s, both, ScanOptions::default()).await.unwrap();
     assert_eq!(read.iter().map(|row| row.value).collect::<Vec<_>>(), [1, 2]);
-    // One that does not parse is an error that names it, never an absent row.
+    // A row that cannot be parsed causes an error that names the row, and is never treated as missing.
     for damaged in [
         rows::read::<u64>(s, b("rows/3")).await.map(drop),
         rows::scan::<u64>(s, KeyRange::prefix(b"rows/"), ScanOptions::default())
@@ -227,7 +227,7 @@ pub async fn rows_are_changed_as_they_were_read_or_not_at_all(s: &StoreRef) {
     change.delete(b("rows/3"));
     assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Written);
     assert_eq!(value(s, "rows/1").await, Some(raw));
-    // The row has changed since it was read: nothing of it is written.
+    // The row has changed since it was read, so none of the change is written.
     let mut change = Change::guarded(guard("7"));
     change.replace(&one, &12).unwrap();
     change.put(b("rows/3"), b("3"));
@@ -235,14 +235,14 @@ pub async fn rows_are_changed_as_they_were_read_or_not_at_all(s: &StoreRef) {
     let mut change = Change::default();
     change.remove(&one);
     assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Changed);
-    // The term is over, whatever the rows are.
+    // The guard's term has ended, so the change is fenced even though the row is unchanged.
     let one: Stored<u64> = rows::read(s, b("rows/1")).await.unwrap().unwrap();
     let mut change = Change::guarded(guard("6"));
     change.remove(&one);
     assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Fenced);
     assert_eq!(value(s, "rows/1").await, Some(b("11")));
     assert_eq!(value(s, "rows/3").await, None);
-    // A row that is only looked at counts as well.
+    // An `expect` condition is checked even if the change does not write that row.
     let mut change = Change::default();
     change.expect(&one);
     change.put(b("rows/1"), b("13"));
@@ -250,7 +250,7 @@ pub async fn rows_are_changed_as_they_were_read_or_not_at_all(s: &StoreRef) {
     let mut change = Change::default();
     change.expect(&one);
     assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Changed);
-    // Bounds of the commit hold for it.
+    // `max_commit_ts` also applies to a conditional change.
     let mut change = Change::default();
     change.put(b("rows/1"), b("14"));
     let limit = CommitOptions {

@@ -1,4 +1,4 @@
-//! Writers and readers at once.
+//! Conformance tests with concurrent writers and readers.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -11,7 +11,7 @@ const ACCOUNTS: usize = 20;
 const START: i64 = 1000;
 
 fn account(i: usize) -> String {
-    // Half of them in a partition, half in the default keyspace.
+    // Put half of the accounts in a separate keyspace and half in the default one.
     if i.is_multiple_of(2) {
         format!("pA{i:04}")
     } else {
@@ -52,13 +52,15 @@ async fn transfer(store: &StoreRef, mode: TxnMode) -> Result<()> {
 
 async fn total(store: &dyn Store, ts: Timestamp) -> i64 {
     let mut rows = scan_all(store, KeyRange::default(), ts, ScanOptions::default()).await;
-    // On a slow machine clients have told the store by then what they still read, in rows of their own.
+    // Ignore internal rows. On a slow machine, clients may already have recorded their oldest active
+    // snapshots there.
     rows.retain(|(key, _)| !key.starts_with("i/"));
     assert_eq!(rows.len(), ACCOUNTS);
     rows.iter().map(|(_, v)| v.parse::<i64>().unwrap()).sum()
 }
 
-/// Snapshot isolation and the safe time at once: whatever is read at a timestamp adds up, and reads the same later.
+/// Checks snapshot isolation and snapshot stability: the balances read at any timestamp add up to the same
+/// total, and rereading a snapshot later gives the same rows.
 pub async fn transfers_keep_the_total_in_every_snapshot(s: &StoreRef) {
     let accounts: Vec<_> = (0..ACCOUNTS).map(account).collect();
     let start = START.to_string();
@@ -84,7 +86,8 @@ pub async fn transfers_keep_the_total_in_every_snapshot(s: &StoreRef) {
                         committed.fetch_add(1, Ordering::Relaxed);
                     }
                     Err(Error::WriteConflict { .. } | Error::Deadlock { .. }) => {}
-                    // Of a store in trouble, or a slow one. Nothing was written, or the total would tell.
+                    // A slow or degraded store may return these errors. The check of the total would detect a
+                    // partial write.
                     Err(Error::LockTimeout { .. } | Error::Unavailable(_)) => {}
                     Err(e) => panic!("{e}"),
                 }
@@ -125,7 +128,7 @@ pub async fn transfers_keep_the_total_in_every_snapshot(s: &StoreRef) {
     assert!(committed.load(Ordering::Relaxed) > 50);
 }
 
-/// What was acknowledged is visible at every timestamp taken afterwards.
+/// An acknowledged commit is visible at every timestamp taken afterwards.
 pub async fn acknowledged_writes_are_visible(s: &StoreRef) {
     let mut tasks = Vec::new();
     for task in 0..6 {
@@ -149,7 +152,8 @@ pub async fn acknowledged_writes_are_visible(s: &StoreRef) {
     }
 }
 
-/// A precondition and the write that breaks it, in the same moment, again and again: never both after each other.
+/// Repeatedly races guarded commits against a write that invalidates their precondition. No guarded commit
+/// may succeed after that write.
 pub async fn a_fenced_write_never_follows_the_change_of_its_fence(s: &StoreRef) {
     for round in 0..30 {
         let epoch = format!("epoch{round}");
@@ -181,7 +185,7 @@ pub async fn a_fenced_write_never_follows_the_change_of_its_fence(s: &StoreRef) 
     }
 }
 
-/// Many commits under one guard at a time: none is in another's way.
+/// Concurrent commits with the same precondition do not conflict with each other.
 pub async fn guards_are_shared(s: &StoreRef) {
     write(&**s, &[("owner", Some("me"))]).await;
     let mut workers = Vec::new();

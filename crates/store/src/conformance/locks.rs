@@ -1,4 +1,4 @@
-//! Pessimistic locks.
+//! Conformance tests for pessimistic locks.
 
 use std::time::Instant;
 
@@ -39,7 +39,7 @@ pub async fn locks_return_the_newest_values(s: &StoreRef) {
         .await
         .unwrap();
     assert_eq!(values, vec![Some(b("2")), None, Some(b("1")), Some(b("2"))]);
-    // Again, with one more.
+    // Lock a key that is already held, together with a new key.
     let values = lock(s, one, &["a", "b"], Duration::ZERO).await.unwrap();
     assert_eq!(values, vec![Some(b("1")), None]);
     s.unlock(one, None).await.unwrap();
@@ -59,7 +59,7 @@ pub async fn locks_return_the_newest_values(s: &StoreRef) {
         matches!(refused, Err(Error::WriteConflict { conflict_ts, .. }) if conflict_ts == t1),
         "{refused:?}"
     );
-    // It holds nothing now.
+    // The failed request left no lock behind.
     let three = begin(s).await;
     lock(s, three, &["a"], Duration::ZERO).await.unwrap();
     s.unlock(three, None).await.unwrap();
@@ -94,7 +94,7 @@ pub async fn waits_end_in_time(s: &StoreRef) {
         (Duration::from_millis(290)..Duration::from_secs(3)).contains(&took),
         "{took:?}"
     );
-    // Longer than any sign of life is apart: the holder is alive all the same.
+    // Wait longer than the lock heartbeat interval. The holder is still alive, so its lock must not expire.
     let refused = lock(s, two, &["a"], Duration::from_millis(2500)).await;
     assert!(matches!(refused, Err(Error::LockTimeout { .. })), "{refused:?}");
     s.unlock(one, None).await.unwrap();
@@ -119,7 +119,8 @@ pub async fn a_waiter_gets_the_lock(s: &StoreRef) {
     s.unlock(one, None).await.unwrap();
     assert_eq!(waiting.await.unwrap().unwrap(), vec![None]);
 
-    // Let go by a commit: what the waiter finds is newer than what it had read.
+    // If the holder commits a write, the waiter gets a write conflict, because the new version is newer than
+    // its `for_update_ts`.
     let one = begin(s).await;
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
     let waiting = {
@@ -156,7 +157,7 @@ pub async fn a_dropped_wait_leaves_nothing(s: &StoreRef) {
     pause().await;
     waiting.abort();
     assert!(waiting.await.is_err());
-    // In the background, so within moments.
+    // The aborted request's locks are released in the background, so allow a short wait.
     lock(s, three, &["a"], Duration::from_secs(4)).await.unwrap();
     s.unlock(one, None).await.unwrap();
     lock(s, three, &["m"], Duration::from_secs(4)).await.unwrap();
@@ -183,7 +184,7 @@ pub async fn deadlocks_are_found(s: &StoreRef) {
     s.unlock(one, None).await.unwrap();
 }
 
-/// Writing a key on which another transaction holds a lock is a conflict at once.
+/// Committing a write to a key that another transaction has locked fails immediately with a write conflict.
 pub async fn commits_conflict_with_locks(s: &StoreRef) {
     let one = begin(s).await;
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
@@ -216,7 +217,8 @@ pub async fn commits_conflict_with_locks(s: &StoreRef) {
     assert_eq!(s.get(b"pA1", now).await.unwrap(), None);
 }
 
-/// Under the transaction's own lock the version is the one it locked, however new.
+/// A key that the transaction has locked passes the conflict check, even if the locked version is newer than
+/// the start timestamp.
 pub async fn a_locked_key_is_written_whatever_happened_before(s: &StoreRef) {
     let one = begin(s).await;
     write(&**s, &[("a", Some("newer")), ("pA1", Some("newer"))]).await;
@@ -232,7 +234,7 @@ pub async fn a_locked_key_is_written_whatever_happened_before(s: &StoreRef) {
         })
         .await;
     assert!(matches!(exists, Err(Error::KeyExists { .. })), "{exists:?}");
-    // Nothing was written, the locks stay.
+    // The failed commit wrote nothing and kept its locks.
     let two = begin(s).await;
     assert!(lock(s, two, &["a"], Duration::ZERO).await.is_err());
     s.commit(CommitRequest {
@@ -250,7 +252,7 @@ pub async fn a_locked_key_is_written_whatever_happened_before(s: &StoreRef) {
     let now = s.timestamp().await.unwrap();
     let all = scan_all(&**s, KeyRange::default(), now, ScanOptions::default()).await;
     assert_eq!(all, pairs(&[("a", "1"), ("b", "1"), ("unlocked", "1")]));
-    // All locks went with the commit, that on the key it did not write too.
+    // The commit released all locks, including the lock on the key that it did not write.
     lock(s, two, &["a", "b", "pA1", "unwritten"], Duration::from_secs(2))
         .await
         .unwrap();
@@ -267,11 +269,11 @@ pub async fn giving_back_some_of_the_locks(s: &StoreRef) {
     lock(s, two, &["b", "c"], Duration::ZERO).await.unwrap();
     assert!(lock(s, two, &["a"], Duration::ZERO).await.is_err());
     s.unlock(two, None).await.unwrap();
-    // A statement that took the first locks of all, and more before it failed.
+    // Release the transaction's very first lock too, as when its first statement fails and is rolled back.
     s.unlock(one, Some(&[b("a")])).await.unwrap();
     lock(s, two, &["a"], Duration::ZERO).await.unwrap();
     s.unlock(two, None).await.unwrap();
-    // The transaction goes on.
+    // The transaction can still lock and commit afterwards.
     lock(s, one, &["a", "d"], Duration::ZERO).await.unwrap();
     s.commit(CommitRequest {
         start_ts: one,
@@ -283,7 +285,7 @@ pub async fn giving_back_some_of_the_locks(s: &StoreRef) {
     s.unlock(two, None).await.unwrap();
 }
 
-/// Commits `count` transactions that lock the key and write another one.
+/// Commits `count` transactions that each lock `key` but write only a different key.
 async fn commit_lock_records(s: &StoreRef, key: &str, count: usize) {
     for _ in 0..count {
         let txn = begin(s).await;
@@ -303,7 +305,8 @@ async fn commit_without_writing_locked_keys(s: &StoreRef, start_ts: Timestamp) {
 
 /// The expected values were observed on TiKV 8.5.8. An engine without Lock records always reads the ingested value.
 pub async fn lock_records_hide_ingests_only_where_the_engine_says_so(s: &StoreRef) {
-    // The value before, the Lock records before the snapshot, before the ingest and after it, and what TiKV then reads.
+    // Each case has the initial value; the numbers of Lock records committed before the snapshot, between the
+    // snapshot and the ingest, and after the ingest; and the value that TiKV then reads.
     let histories = [
         (None, [0, 1, 0], None),
         (None, [1, 0, 0], Some("new")),

@@ -1,6 +1,7 @@
-//! What every engine must do, written once: functions over a store that is empty, and a macro that makes a test of each.
+//! The conformance suite that every storage engine must pass. Each check is a function that takes an empty
+//! store, and `conformance_tests!` generates a test for each.
 //!
-//! Keys of the form `pA…` lie in a keyspace of their own where the engine has such.
+//! Keys that start with `pA` belong to a separate keyspace in engines that partition their keys.
 
 pub mod basic;
 pub mod checks;
@@ -18,7 +19,8 @@ use crate::{
     Precondition, Result, ScanOptions, Store, StoreRef, Timestamp, Transaction, TxnMode,
 };
 
-/// A test of each rule. `$fixture`: a future of something to keep alive and an empty store.
+/// Generates a test for each conformance check. `$fixture` is a future that yields a guard to keep alive and
+/// an empty store.
 #[macro_export]
 macro_rules! conformance_tests {
     ($fixture:expr) => {

@@ -1,5 +1,5 @@
-//! Transactions larger than the buffer should become: their writes are put down in the store in pieces, where the engine can
-//! take them, and committed there.
+//! Support for large transactions. If the engine supports it, the write buffer is spilled to the store in
+//! pieces as staged writes, which the commit later makes visible.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::{Savepoint, Transaction, TxnMode, Undo, Write, write_bytes};
 use crate::{Check, Error, Mutation, Result, Stage};
 
-/// A buffer of so many bytes is put down, or of this part of the memory that the process may take: on its way to the store it is
-/// there several times, and so are its keys.
+/// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_SHARE` of the process's
+/// memory limit, because spilling temporarily holds several copies of the writes and their keys.
 const STAGE_BYTES: usize = 64 << 20;
 const STAGE_SHARE: u64 = 64;
 
@@ -20,75 +20,88 @@ static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
     Some(limit) => STAGE_BYTES.min((limit / STAGE_SHARE) as usize),
     None => STAGE_BYTES,
 });
-/// The buffer's memory is counted in steps; the first of them is not, being small.
+/// The step size in which the buffer's memory is charged to its session. A buffer within the first step is
+/// small enough to go untracked.
 pub(super) const ROOM_BYTES: usize = 1 << 20;
 
-/// So many locks of a transaction's statements are remembered, for a later one that is put down to leave them alone.
+/// The maximum number of locked keys that a transaction remembers, so that undoing a later statement's staged
+/// writes does not release those locks.
 const REMEMBERED_LOCKS: usize = 1 << 16;
 
-/// Keys that are put down are counted together while so many of their first bytes are the same, as those of one table's rows are.
+/// The length of the key prefix by which staged writes are counted. It matches the prefix that all rows of
+/// one table share.
 const GROUP_PREFIX_BYTES: usize = 11;
 
-/// What a transaction has of it.
+/// A transaction's state for memory accounting and for spilling writes to the store.
 #[derive(Default)]
 pub(super) struct Large {
-    /// What the buffer holds of its client's memory.
+    /// The buffer's reservation in the session's memory tracker.
     memory: Option<Held>,
-    /// What no longer fits into memory.
+    /// The staging area in the store for spilled writes.
     pub stage: Option<Box<dyn Stage>>,
-    /// How often the buffer was put down there.
+    /// The number of times that the buffer has been spilled.
     pub times: usize,
-    /// How many writes were put down, by the first bytes of their keys, with one whole key.
+    /// For each key prefix, one sample key and the number of staged writes.
     groups: BTreeMap<Vec<u8>, (Bytes, u64)>,
-    /// The statement that goes on has put down some of it; so often was written before it.
+    /// The number of `Stage::write` calls that preceded the current statement. It is set only once the
+    /// current statement has spilled.
     before_statement: Option<usize>,
-    /// It is that of one statement, and ends with it in any case.
+    /// Whether the transaction consists of one statement and always ends with it.
     pub of_one_statement: bool,
-    /// Its writes must not lie in the store before they are committed.
+    /// Whether spilling is forbidden, because the writes must not reach the store before the commit.
     in_memory: bool,
-    /// It relies on locks of keys that it does not write.
+    /// Whether the transaction relies on locks on keys that it does not write.
     needs_locks: bool,
-    /// The user has savepoints in it, which need what they would go back to.
+    /// Whether the user has set savepoints. They prevent spilling, because their undo records must stay in
+    /// memory.
     has_savepoints: bool,
-    /// Part of a statement may have to be undone by itself.
+    /// Whether the statement is in a batch that it may need to roll back separately.
     in_batch: bool,
-    /// Keys that were locked, in that order and up to `REMEMBERED_LOCKS`; and how many of them before this statement.
+    /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. `locked_before` is how many of them were
+    /// locked before the current statement.
     locked: Mutex<Vec<Bytes>>,
     locked_before: usize,
-    /// Some of it had to stay in memory, whichever statement it is of.
+    /// Whether the engine refused to stage some writes, from any statement, so that they stayed in the
+    /// buffer.
     kept: bool,
-    /// Only part of what was written is in it.
+    /// Whether some writes or locks were lost, so that the transaction can only be rolled back.
     broken: bool,
 }
 
 impl Transaction {
-    /// Has the buffer counted as a client's memory. That is then its only bound, if the engine takes transactions in pieces.
+    /// Charges the write buffer to a session's memory tracker. If the engine supports staging, the tracker
+    /// then replaces the transaction size limit.
     pub fn count_memory(&mut self, client: &Arc<Tracker>) {
         self.large.memory.get_or_insert_with(|| client.holder());
     }
 
-    /// The transaction is that of one statement, or of one call: when that fails, all of it goes, nobody goes back to a savepoint,
-    /// and whoever waits for its commit has waited since before it began.
+    /// Marks the transaction as consisting of one statement or call. Any failure rolls back the whole
+    /// transaction, so no savepoint is needed. The client is also known to be waiting for the commit from
+    /// before the transaction began.
     pub fn set_of_one_statement(&mut self) {
         self.large.of_one_statement = true;
     }
 
-    /// Before each of several statements. `has_savepoints`: of the user.
+    /// Prepares for the next statement of a multi-statement transaction. `has_savepoints` is whether the user
+    /// has set any savepoints.
     pub fn begin_statement(&mut self, has_savepoints: bool) {
         if !has_savepoints {
-            // What one that was released has kept would be taken for this statement's.
+            // Discard the undo records of released savepoints, which would otherwise be attributed to this
+            // statement.
             self.forget_savepoints();
         }
         (self.large.has_savepoints, self.large.in_batch) = (has_savepoints, false);
         self.large.locked_before = self.large.locked.get_mut().len();
     }
 
-    /// While it is set nothing is put down or forgotten: the statement may go back to a savepoint of its own.
+    /// While `in_batch` is set, writes are not spilled and undo records are kept, because the statement may
+    /// roll back to an internal savepoint.
     pub fn set_in_batch(&mut self, in_batch: bool) {
         self.large.in_batch = in_batch;
     }
 
-    /// `LocksLost`: it lacks some of what it has written or locked, and can but be rolled back.
+    /// Fails with `LocksLost` if the transaction has lost some of its writes or locks and can only be rolled
+    /// back.
     pub fn check_whole(&self) -> Result<()> {
         match self.large.broken {
             true => Err(Error::LocksLost(
@@ -106,33 +119,37 @@ impl Transaction {
         }
     }
 
-    /// From now on its writes stay in memory until the commit: they are of an index that is being built, whose entries are
-    /// ingested below what is written meanwhile. What lay in the store before the build's snapshot would be below them.
+    /// Disables spilling for the rest of the transaction. This is required when it writes to an index that is
+    /// being built. The build ingests its entries below concurrent writes, but a write staged before the
+    /// build's snapshot would end up below the ingested entries.
     pub fn keep_in_memory(&mut self) {
         self.large.in_memory = true;
     }
 
-    /// From now on its locks stay until it ends, whatever it writes: they are on keys that others must leave as they are.
+    /// Keeps the transaction's locks until it ends, regardless of its size, because they protect keys that
+    /// other transactions must not change.
     pub fn keep_locks(&mut self) {
         self.large.needs_locks = true;
     }
 
-    /// Some of its writes may be in the store, and not in the buffer.
+    /// Returns whether some writes may be staged in the store and therefore missing from the buffer.
     pub fn has_pieces(&self) -> bool {
         self.large.stage.is_some()
     }
 
-    /// What was put down: one key of each group that begins alike, and the number of the group's writes. For estimates only: it includes
-    /// keys that were written again, were undone or had to stay in the buffer.
+    /// Returns a sample key and the number of staged writes for each key prefix. The counts are estimates,
+    /// because they include keys that were rewritten, undone or left in the buffer.
     pub fn writes_in_pieces(&self) -> impl Iterator<Item = (&Bytes, u64)> {
         self.large.groups.values().map(|(key, writes)| (key, *writes))
     }
 
-    /// Has room for a buffer of that size, or an error.
+    /// Reserves memory for a buffer of `size` bytes. Fails if that exceeds the transaction size limit or the
+    /// available memory.
     #[cold]
     pub(super) fn make_room(&mut self, size: usize) -> Result<()> {
         let in_pieces = || !self.large.in_memory && self.find_stage().is_some();
-        // Counted, and taken in pieces by the engine, it has no other bound than memory.
+        // If the buffer's memory is tracked and the engine supports staging, only available memory limits the
+        // size.
         let limit = match &self.large.memory {
             Some(_) if size > self.limit_bytes && in_pieces() => usize::MAX,
             _ => self.limit_bytes,
@@ -155,8 +172,9 @@ impl Transaction {
         Ok(())
     }
 
-    /// Between two pieces of a statement's work: puts a large buffer down in the store, if the engine can take it. From then on
-    /// the only savepoint to go back to is the statement's, so there must be none of the user's.
+    /// Spills the buffer to the store if it is large and the engine supports staging. Call this between
+    /// batches of a statement's work. Only the statement's own savepoint survives a spill, so nothing is
+    /// spilled while the user has savepoints.
     pub async fn stage_large(&mut self) -> Result<()> {
         if self.large.in_batch {
             return Ok(());
@@ -170,8 +188,11 @@ impl Transaction {
         self.stage_all().await
     }
 
-    /// What is still in memory and large is put down first: a commit holds up all others while it is written. That may take longer
-    /// than a lease lasts, so who bounds the commit's timestamp does this before it takes the bound. Nothing is written afterwards.
+    /// Spills a large remaining buffer before the commit, because a commit blocks all other commits while it
+    /// is written. No writes may follow.
+    ///
+    /// Spilling may take longer than a lease, so a caller that limits the commit timestamp must call this
+    /// before computing the limit.
     pub async fn before_commit(&mut self) -> Result<()> {
         let large_bytes = if self.has_pieces() { ROOM_BYTES } else { *STAGE_AT };
         if self.bytes >= large_bytes && !self.large.in_memory {
@@ -180,19 +201,21 @@ impl Transaction {
         self.check_whole()
     }
 
-    /// The statement that put down writes has ended.
+    /// Resets the per-statement spill state at the end of a statement.
     pub(super) fn end_statement(&mut self) {
         self.large.before_statement = None;
     }
 
-    /// `rollback_to`, when the buffer was put down since: all that is in it is of the statement.
+    /// Rolls back to a savepoint that was taken before the last spill. The whole buffer then belongs to the
+    /// current statement and is discarded.
     pub(super) fn undo_staged(&mut self, savepoint: Savepoint) {
         self.undo.clear();
         self.writes.clear();
         self.bytes = 0;
         self.large.times = savepoint.times;
         let before = self.large.before_statement.take();
-        // Earlier locks that were not remembered may go with the pieces.
+        // If the list of remembered locks is full, undoing the staged writes may release locks of earlier
+        // statements.
         let loses_locks = self.large.locked_before == REMEMBERED_LOCKS;
         self.large.broken = self.large.kept || before.is_none() || loses_locks;
         if let (Some(stage), Some(before)) = (&mut self.large.stage, before) {
@@ -221,13 +244,14 @@ impl Transaction {
             None if !self.large.of_one_statement => self.split_off_statement(),
             _ => std::mem::take(&mut self.writes),
         };
-        // Nothing, once the statement has put down some of it.
+        // These are the writes of earlier statements. There are none if the current statement has already
+        // spilled.
         let earlier = std::mem::take(&mut self.writes);
         self.undo = Vec::new();
         self.notes_undo = false;
         self.bytes = 0;
         self.large.times += 1;
-        // Until all of it is there.
+        // Mark the transaction as broken until the spill completes, in case it fails or is cancelled.
         self.large.broken = true;
         self.put_down(earlier).await?;
         if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
@@ -243,7 +267,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Takes out of the buffer what the statement that goes on has written: what it noted for undoing.
+    /// Removes the current statement's writes from the buffer, using the undo log, and returns them.
     fn split_off_statement(&mut self) -> BTreeMap<Bytes, Write> {
         let mut of_statement: BTreeMap<Bytes, Write> = BTreeMap::new();
         for Undo { key, before } in std::mem::take(&mut self.undo).into_iter().rev() {
@@ -256,7 +280,7 @@ impl Transaction {
                 continue;
             };
             let check = match written_before {
-                // The transaction's by its earlier write.
+                // An earlier write of this transaction has already checked the key.
                 true => Check::None,
                 false => write.check,
             };
@@ -279,7 +303,7 @@ impl Transaction {
             let prefix = &key[..key.len().min(GROUP_PREFIX_BYTES)];
             match self.large.groups.get_mut(prefix) {
                 Some((_, writes)) => *writes += 1,
-                // A copy: the key may be part of a large buffer.
+                // Copy the key, because it may be a slice that keeps a large buffer alive.
                 None => drop(
                     self.large
                         .groups

@@ -1,5 +1,5 @@
-//! The last row that a transaction locked before reading it. Until the transaction ends nobody else changes it, so that it is not
-//! asked for again.
+//! Caches the last row that a transaction locked before reading it. The lock prevents other transactions from
+//! changing the row, so it need not be fetched again.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::{Result, Timestamp};
 pub(super) struct LockedRow {
     key: Bytes,
     value: Option<Bytes>,
-    /// It is the newest at this time, and later.
+    /// The cached value is valid for reads at or after this timestamp.
     since: Timestamp,
 }
 
 impl Transaction {
-    /// `lock` of a key that is read next, at this timestamp or a later one.
+    /// Locks a key and caches its value for a following read at `for_update_ts` or later.
     pub async fn lock_to_read(&mut self, key: Bytes, for_update_ts: Timestamp, wait: Duration) -> Result<()> {
         if self.writes.contains_key(&key) || self.large.stage.is_some() || self.is_private(&key) {
             return Ok(());
@@ -32,7 +32,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Returns the keys for which `wanted` holds and that a commit would turn into Lock records, with their values.
+    /// Returns the locked keys that match `wanted` and that a commit would turn into Lock records, with their
+    /// values.
     pub async fn unwritten_locks(
         &self,
         wanted: impl Fn(&[u8]) -> bool,
@@ -42,14 +43,14 @@ impl Transaction {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        // The keys are held already, so this only reads them.
+        // The keys are already locked, so this call only reads them.
         let values = self
             .lock_new(keys.clone(), self.store.timestamp().await?, Duration::ZERO, false)
             .await?;
         Ok(keys.into_iter().zip(values).collect())
     }
 
-    /// The value of the row at that time, if it is this one.
+    /// Returns the cached value if `key` is the locked row and the cache is valid at `ts`.
     pub(super) fn locked_value(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
         let row = self.locked_row.as_ref()?;
         (row.key == key && row.since <= ts).then(|| row.value.clone())

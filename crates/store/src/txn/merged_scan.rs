@@ -1,14 +1,14 @@
-//! What is stored and what a transaction has written, in one scan.
+//! Merges a store scan with a transaction's buffered writes.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{KvBatch, Result, Scan, ScanOptions};
 
-/// A scan of the store with a transaction's writes over it.
+/// A store scan overlaid with a transaction's buffered writes.
 pub(super) struct MergedScan {
     store: Box<dyn Scan>,
-    /// The transaction's writes in the range; the next one in scan order last.
+    /// The transaction's writes in the range, in reverse scan order so that the next one can be popped.
     own: Vec<(Bytes, Option<Bytes>)>,
     options: ScanOptions,
     remaining: usize,
@@ -18,7 +18,8 @@ pub(super) struct MergedScan {
 }
 
 impl MergedScan {
-    /// `store`: a scan with as many pairs more as `own` may hide.
+    /// Creates the merged scan. The limit of `store` must be raised by the number of pairs that `own` could
+    /// hide.
     pub(super) fn new(store: Box<dyn Scan>, own: Vec<(Bytes, Option<Bytes>)>, options: ScanOptions) -> Self {
         MergedScan {
             store,

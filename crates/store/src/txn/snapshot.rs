@@ -1,8 +1,10 @@
-//! The snapshot of a transaction that writes by the newest rows and reads by older ones.
+//! Keeps snapshot reads consistent in a transaction that reads from an older snapshot but writes based on the
+//! latest row versions.
 //!
-//! What it writes besides a row, entries of indexes, takes the newest version to its own. Where another has changed that row since the
-//! snapshot, the snapshot's entries with these over them belong to neither version. So rows are noted as they are written, and before
-//! the next read whoever knows their entries says what is to be seen instead. None of that is ever committed.
+//! The index changes that accompany a row write are relative to the row's latest version. If another
+//! transaction changed the row after the snapshot, overlaying them on the snapshot's index entries gives a
+//! state that matches neither version. Written rows are therefore recorded, and before the next read the
+//! caller supplies *corrections*: index entries to show or hide. Corrections are never committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -12,10 +14,11 @@ use bytes::Bytes;
 use super::Transaction;
 use crate::Timestamp;
 
-/// What the keys take that are noted between two reads, at most: about a million. Of more rows the entries may be off.
+/// The memory limit for row keys recorded between two reads, which is about a million keys. Index reads may
+/// be inconsistent for rows beyond this limit.
 const MAX_NOTED_BYTES: usize = 64 << 20;
 
-/// A key, and its value or that it has none.
+/// A key with the value to show for it, or `None` to hide the key.
 type Correction = (Bytes, Option<Bytes>);
 
 pub(super) struct Snapshot {
@@ -24,7 +27,7 @@ pub(super) struct Snapshot {
     noted: Vec<Bytes>,
     noted_bytes: usize,
     by_row: BTreeMap<Bytes, Vec<Correction>>,
-    /// A unique key may be both: one row had it, and another has it.
+    /// The entries to show. A unique index key can also be in `hidden`, if it moved from one row to another.
     shown: BTreeMap<Bytes, Bytes>,
     hidden: BTreeSet<Bytes>,
 }
@@ -32,18 +35,20 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) fn note(&mut self, key: &[u8]) {
         if self.noted_bytes < MAX_NOTED_BYTES && (self.is_row)(key) {
-            // A copy: the key is part of a batch, which is to be freed when the buffer is put down.
+            // Copy the key, because it may be a slice of a batch that should be freed when the buffer is
+            // spilled.
             self.noted.push(Bytes::copy_from_slice(key));
             self.noted_bytes += size_of::<Bytes>() + key.len();
         }
     }
 
-    /// Writes were undone, and nobody knows which.
+    /// Marks all corrected rows for recomputation. Used after a rollback when the undone keys are unknown.
     pub(super) fn note_corrected(&mut self) {
         self.noted.extend(self.by_row.keys().cloned());
     }
 
-    /// A write of this key leaves the buffer, which is over the corrections, for a piece, which is under them.
+    /// Removes the correction for a key whose write is being spilled. Buffered writes take precedence over
+    /// corrections, but staged writes do not, so the correction would hide the write.
     pub(super) fn give_way(&mut self, key: &[u8]) {
         self.shown.remove(key);
         self.hidden.remove(key);
@@ -56,7 +61,8 @@ impl Snapshot {
         }
     }
 
-    /// `own`, the transaction's writes within the bounds, over the corrections there; in order.
+    /// Merges the corrections within `bounds` with `own`, the transaction's writes in that range, which take
+    /// precedence. The result is in key order.
     pub(super) fn under(
         &self,
         own: Vec<Correction>,
@@ -87,7 +93,7 @@ impl Snapshot {
 }
 
 impl Transaction {
-    /// From now on it has a snapshot at `ts`, and notes the keys of rows that it writes.
+    /// Sets the read snapshot to `ts` and starts recording the written keys for which `is_row` is true.
     pub fn set_snapshot(&mut self, ts: Timestamp, is_row: fn(&[u8]) -> bool) {
         self.snapshot = Some(Box::new(Snapshot {
             ts,
@@ -110,7 +116,8 @@ impl Transaction {
             .is_some_and(|snapshot| !snapshot.noted.is_empty())
     }
 
-    /// Rows that it has written, or whose write it has undone, and that are not corrected since: in order. Their corrections are gone.
+    /// Returns the sorted keys of the rows that were written or rolled back since the last call to `correct`,
+    /// and discards their old corrections.
     pub fn uncorrected_rows(&mut self) -> Vec<Bytes> {
         let Some(snapshot) = &mut self.snapshot else {
             return Vec::new();
@@ -122,7 +129,8 @@ impl Transaction {
         rows
     }
 
-    /// For all of `uncorrected_rows`: of those that need it, what reads at the snapshot are to see where it has written nothing.
+    /// Installs corrections for those `uncorrected_rows` that need them, and marks all rows as corrected.
+    /// Snapshot reads see a correction unless the transaction has written the key itself.
     pub fn correct(&mut self, rows: Vec<(Bytes, Vec<Correction>)>) {
         let Some(snapshot) = &mut self.snapshot else {
             return;
@@ -139,7 +147,7 @@ impl Transaction {
         }
     }
 
-    /// `None`: reads at that time need none.
+    /// Returns the corrections for reads at `ts`, or `None` if such reads need none.
     pub(super) fn corrections(&self, ts: Timestamp) -> Option<&Snapshot> {
         let snapshot = self.snapshot.as_deref()?;
         (snapshot.ts == ts && !snapshot.by_row.is_empty()).then_some(snapshot)
