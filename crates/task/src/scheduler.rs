@@ -406,8 +406,8 @@ impl Scheduler {
         self.move_subtasks(task, next, &[], |_| None).await
     }
 
-    /// Runs the task's cleanup and then marks it final, so that a caller who sees the task end finds no
-    /// leftovers.
+    /// Runs the task's cleanup and then marks the task final, so that no leftovers remain when callers see it
+    /// end.
     async fn finish(&self, task: &Stored<Task>, state: TaskState) -> Result<bool> {
         let mut next = task.value.clone();
         if let Some(kind) = self.kinds.get(task.value.kind.as_str()) {

@@ -245,8 +245,8 @@ async fn the_same_key_is_the_same_task() {
     assert!(world.tasks.subtasks(id).await.unwrap().is_empty());
 }
 
-/// A planner that keeps failing must end the task promptly with its error. This guards against the hang in
-/// TiDB issue 49770.
+/// A planner that keeps failing must end the task promptly with its error. TiDB had a bug in which such a
+/// task was retried forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planner_that_cannot_succeed_ends_the_task_with_its_error() {
     for class in [ErrorClass::Permanent, ErrorClass::Bug, ErrorClass::Transient] {

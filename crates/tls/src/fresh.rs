@@ -1,4 +1,4 @@
-//! What is made of files, and made anew after they were replaced.
+//! Caches a value built from PEM files, and rebuilds it when the files change.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::PemFiles;
 
-/// When a file was written last, and its length. `None`: it is not there.
+/// A file's modification time and length, or `None` if the file is missing.
 type Written = Option<(SystemTime, u64)>;
 
 pub struct Fresh<T> {
@@ -23,12 +23,14 @@ impl<T> Fresh<T> {
         Ok(Fresh { files, make, current })
     }
 
-    /// For a connection that begins now. Files that were replaced by what cannot be used change nothing.
+    /// Returns the value for a new connection, after reloading any changed files. If the new files are
+    /// unusable, the previous value stays in effect.
     pub fn get(&self) -> Arc<T> {
         let mut current = self.current.lock();
         let written = written(&self.files);
         if written != current.1 {
-            // Half of them may have been written so far: then the next connection finds the others changed.
+            // Record the file state even if loading fails. If only some files have been replaced so far, a
+            // later connection sees the rest change and reloads.
             current.1 = written;
             match (self.make)(&self.files) {
                 Ok(made) => {
@@ -41,7 +43,7 @@ impl<T> Fresh<T> {
         current.0.clone()
     }
 
-    /// Reads the files again, changed or not. What is wrong with them leaves everything as it is.
+    /// Reloads the files even if they appear unchanged. On error, the previous value stays in effect.
     pub fn reload(&self) -> Result<(), String> {
         let mut current = self.current.lock();
         let written = written(&self.files);

@@ -1,4 +1,5 @@
-//! TLS from PEM files: what a server or a client shows, whom it trusts, and both anew when the files were replaced.
+//! Builds TLS server and client configurations from PEM files. `Fresh` reloads a configuration when its files
+//! are replaced.
 
 mod fresh;
 
@@ -14,22 +15,22 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 pub use fresh::Fresh;
 
-/// Where certificates and keys are.
+/// The paths of the PEM files for one TLS endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PemFiles {
-    /// What is shown to the other side: the certificate chain, and its key.
+    /// The certificate chain presented to the peer, and its private key.
     pub certificate: Option<(PathBuf, PathBuf)>,
-    /// The authorities whose certificates the other side may show.
+    /// The CA certificates against which the peer's certificate is verified.
     pub ca: Option<PathBuf>,
 }
 
-/// A certificate chain and its key.
+/// A certificate chain and its private key.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// What a server asks of its clients.
+/// A server's policy on client certificates.
 pub enum Clients {
     ShowNothing,
-    /// Those without a certificate are served, too.
+    /// A client certificate is verified if presented, but is not required.
     MayShow(RootCertStore),
     MustShow(RootCertStore),
 }
@@ -93,7 +94,8 @@ pub fn server_config((chain, key): Identity, clients: Clients) -> Result<ServerC
     builder.with_single_cert(chain, key).map_err(|e| e.to_string())
 }
 
-/// `shown`: for servers that ask for a certificate.
+/// Builds a client configuration that trusts `trusted`. `shown` is the client certificate for servers that
+/// request one.
 pub fn client_config(trusted: RootCertStore, shown: Option<Identity>) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
