@@ -1,7 +1,8 @@
-//! Figures of the embedded engine on this machine: `cargo run --release -p ilmenite-store --example store_bench [dir]`.
+//! A benchmark of the embedded store. Run it with
+//! `cargo run --release -p ilmenite-embedded --example store_bench [dir]`.
 //!
-//! Commits with sync are set against bare appends with sync by one thread, scans and ingests against copying the same
-//! bytes in memory: what the machine can do at most.
+//! It measures synced commits, ingests, scans and point reads. Commit throughput is compared with a baseline
+//! in which one thread appends to a file and syncs it.
 
 use std::io::Write;
 use std::path::PathBuf;

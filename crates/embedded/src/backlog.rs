@@ -1,8 +1,9 @@
-//! What the engine finds to do at once, which its queue must hold.
+//! Limits the background work that fjall queues at startup, so that opening a store cannot deadlock.
 //!
-//! When it starts it queues a task for every keyspace that has entries in a sealed journal, or tables in level 0, and starts its threads only then. The
-//! queue takes 1,000 and makes the next one wait: a store with more such keyspaces would never open. So before the engine sees a
-//! store of that many, the journals are made one, which is not sealed, and level 0 is merged down in those too many.
+//! At startup, fjall queues a task for every keyspace that has entries in a sealed journal or SSTs in level
+//! 0, and only then starts its worker threads. The queue holds 1,000 tasks and blocks when it is full, so a
+//! store with more such keyspaces would never open. Before fjall opens such a store, this module merges all
+//! journals into one unsealed journal and compacts level 0 of the excess keyspaces.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,18 +15,22 @@ use lsm_tree::{AbstractTree, AnyTree, SeqNo, SequenceNumberCounter};
 use crate::journal;
 use crate::registry;
 
-/// Tasks that the engine may find: fewer than its queue takes, to leave room for the first writes.
+/// The maximum number of tasks that fjall may queue at startup. It is below the queue's capacity, to leave
+/// space for the first writes.
 pub(crate) const MAX_TASKS: usize = 900;
-/// Levels that are too large are merged before level 0 is.
+/// The maximum number of compactions to run on one keyspace to empty its level 0. Several may be needed,
+/// because oversized levels are compacted first.
 const MAX_COMPACTIONS: usize = 1000;
 
-/// The caller has locked the directory and checked the journals, and the engine is not open.
+/// Reduces the tasks that fjall will queue at startup to at most `max_tasks`. The caller must have locked the
+/// directory and validated the journals, and fjall must not be open.
 pub(crate) fn reduce(store: &Path, max_tasks: usize) -> lsm_tree::Result<()> {
     let folders = folders(store)?;
     if folders.len() <= max_tasks {
         return Ok(());
     }
-    // What cannot be opened is half dropped, or damaged, which the engine will say.
+    // A tree that cannot be opened is either partly dropped or corrupt. Skip it, because fjall reports
+    // corruption itself.
     let trees = folders
         .iter()
         .filter_map(|folder| Some((open(folder).ok()?, folder)));
@@ -52,7 +57,7 @@ pub(crate) fn reduce(store: &Path, max_tasks: usize) -> lsm_tree::Result<()> {
     Ok(())
 }
 
-/// Of the keyspaces whose creation was finished.
+/// Returns the directories of all fully created keyspaces, except fjall's internal keyspace list.
 fn folders(store: &Path) -> std::io::Result<Vec<PathBuf>> {
     let registry = registry::folder(store);
     let Some(all) = registry.parent().filter(|all| all.exists()) else {
@@ -102,11 +107,11 @@ mod tests {
             keyspace.insert("c", "4").unwrap();
         }
         drop((keyspaces, db));
-        // The one that has it all is sealed by one that follows.
+        // Creating a newer journal seals the journal that holds all the writes.
         fs::File::create(store.join("1.jnl")).unwrap();
 
         let tasks = || {
-            // Without threads, what it finds to do stays undone.
+            // Without worker threads, the tasks that fjall queues at startup stay pending and can be counted.
             let (_db, keyspaces) = engine(store, 0);
             for keyspace in &keyspaces {
                 let get = |key| keyspace.get(key).unwrap().map(|value| value[0]);
@@ -121,7 +126,7 @@ mod tests {
         let sealed = fs::read(store.join("0.jnl")).unwrap();
         reduce(store, 2).unwrap();
         assert_eq!(tasks(), 2);
-        // As after a crash between the two steps of joining.
+        // Simulate a crash after the merged journal was written but before the old journal was removed.
         fs::write(store.join("0.jnl"), sealed).unwrap();
         reduce(store, 0).unwrap();
         assert_eq!(tasks(), 0);

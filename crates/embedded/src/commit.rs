@@ -1,9 +1,11 @@
-//! Group commit: one thread merges the commits that wait into one batch of the engine and one sync of its journal. A commit
-//! that nobody else is in the way of is written by its caller.
+//! Group commit: one thread merges all waiting commits into one fjall batch and one journal sync. An
+//! uncontended commit is written directly by its caller.
 //!
-//! The caller's side, here, takes commit locks on the keys and makes the checks of mutations, so that they run in
-//! parallel; the locks stay until the batch is applied. Preconditions are on keys that a transaction does not write and
-//! many may share, so they take no lock: the committer, which sees every write pass in order, checks them itself.
+//! This module is the caller's side. It takes commit locks on the keys and checks the mutations for
+//! conflicts, so the checks of different commits run in parallel. The locks are held until the batch is
+//! applied. Preconditions take no locks, because they refer to keys that the transaction does not write and
+//! that many transactions may share. The committer checks preconditions instead, because it sees all writes
+//! in order.
 
 pub(crate) mod committer;
 pub(crate) mod queue;
@@ -26,7 +28,7 @@ use ilmenite_store::{Check, CommitRequest, Durability, Error, Mutation, Precondi
 use queue::{Pushed, Room};
 use write::{CommitAt, VersionWrite, WRITE_OVERHEAD_BYTES, WriteRequest};
 
-/// `Store::commit`.
+/// Implements `Store::commit`.
 pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timestamp> {
     let CommitRequest {
         start_ts,
@@ -35,7 +37,7 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         max_commit_ts,
         durability,
         at_once: _,
-        // A commit here waits for no other transaction.
+        // `at_once` is ignored, because a commit in the embedded store never waits for another transaction.
         lease: _,
         publishes,
     } = request;
@@ -81,14 +83,15 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
             transactions.locks.stamp(start_ts, commit_ts);
             transactions.end(start_ts);
             publishes.into_iter().for_each(|ts| transactions.end(ts));
-            // These were held until now.
+            // Release the commit locks only now that the batch is applied.
             drop::<CommitLocks>(locks);
         }),
     };
     queue(core, request, room).await
 }
 
-/// Returns the bytes of the request.
+/// Validates key, value and transaction sizes, and rejects duplicate keys. Returns the size of the request in
+/// bytes.
 fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Precondition]) -> Result<usize> {
     let bytes = |key: &Bytes, value: &Option<Bytes>| {
         key.len() + value.as_ref().map_or(0, Bytes::len) + WRITE_OVERHEAD_BYTES
@@ -99,7 +102,8 @@ fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Preconditi
         format::check_value(m.value.as_deref().unwrap_or_default())?;
         size += bytes(&m.key, &m.value);
     }
-    // Those of a transaction's buffer ascend.
+    // Keys from a transaction's write buffer are strictly ascending, so the duplicate check is usually
+    // skipped.
     if !mutations.is_sorted_by(|a, b| a.key < b.key) {
         let mut unique: HashSet<&[u8], RandomState> = HashSet::default();
         if !mutations.iter().all(|m| unique.insert(&m.key)) {
@@ -120,7 +124,8 @@ fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Preconditi
     Ok(size)
 }
 
-/// The mutation's check, its key being locked. Whether there may be an older version of it.
+/// Runs the conflict check that the mutation requests. The key must be locked. Returns whether the key may
+/// have an older version.
 pub(crate) fn check(
     core: &Core,
     start_ts: Timestamp,
@@ -145,7 +150,8 @@ pub(crate) fn check(
     {
         return Err(conflict(holder));
     }
-    // What the transaction has read is often in the range cache, which does not know of its pieces.
+    // A key that the transaction has read is often in the range cache. The cache does not contain the
+    // transaction's own staged writes, so it is used only if there are none.
     if !view.times.has_own()
         && let Some(value) = read::get_unchanged(&core.keyspaces, &m.key, start_ts)
     {
@@ -155,7 +161,8 @@ pub(crate) fn check(
         };
     }
     let newest = read::newest(&core.keyspaces, view, &m.key, Timestamp::MAX)?;
-    // Under the transaction's own lock the version is the one it locked, however new.
+    // If the transaction holds a pessimistic lock on the key, the newest version is the version it locked.
+    // That is no conflict, even if the version is newer than `start_ts`.
     if let Some(v) = &newest
         && v.ts > start_ts
         && existed.is_none()
@@ -168,8 +175,8 @@ pub(crate) fn check(
     Ok(newest.is_some())
 }
 
-/// Has the request written by the committer, with others. Returns its commit timestamp.
-/// Given up while it waits, it is done all the same, once it is queued.
+/// Submits the request for group commit and returns its commit timestamp. Once queued, the request is written
+/// even if the future is dropped.
 pub(crate) async fn submit(core: &Core, request: WriteRequest) -> Result<Timestamp> {
     let room = core.queue.room(request.bytes()).await?;
     queue(core, request, room).await
@@ -188,7 +195,8 @@ async fn queue(core: &Core, mut request: WriteRequest, room: Room) -> Result<Tim
     let gave_up = |_| Err(Error::Undetermined("the committer gave up".into()));
     let commit_ts = outcome.await.unwrap_or_else(gave_up)?;
     if let Some(log) = log {
-        // Boxed: few commits wait for this, and all would have room for it.
+        // The future is boxed because few commits wait for log shipping, and it would otherwise enlarge every
+        // commit's future.
         Box::pin(log.acknowledge()).await?;
     }
     Ok(commit_ts)

@@ -1,15 +1,19 @@
-//! Compactions let others run.
+//! Throttles fjall's compactions, so that they do not delay statements or ingests.
 //!
-//! The engine's compactions work for seconds without a pause, at the priority of statements: whoever wakes up meanwhile
-//! on the same processor, the committer above all, waits until the system's clock ticks. The engine calls a filter for
-//! each entry that a compaction writes, and this one keeps them all.
+//! **Yielding.** A compaction runs for seconds without a pause, at the same priority as statements. A thread
+//! that wakes up on the same CPU, above all the committer, would wait until the next scheduler tick. fjall
+//! calls a compaction filter for each entry that it writes, so this module installs a filter that keeps every
+//! entry and yields the CPU periodically.
 //!
-//! Nor do they begin while something is ingested, for a while: what comes last is merged once with all of it, and whoever builds an
-//! index works at a lower priority than they do. Each ingest adds tables that do not overlap, so that they do not pile up.
+//! **Priority for ingests.** While an ingest is running, new compactions wait for a limited time. All
+//! ingested SSTs can then be compacted in one pass, and compactions do not starve an index build, which runs
+//! at a lower priority. The SSTs of an ingest do not overlap, so they do not pile up as separate runs in the
+//! meantime.
 //!
-//! The engine's first thread only writes memtables to tables. While all others merge, it passes the next request to compact
-//! on to itself, without a pause, and takes a whole processor for that. So there are more threads than may merge at once: those
-//! too many wait here, for their turn, or find that there is nothing to do.
+//! **Concurrency limit.** fjall's first worker thread only flushes memtables. When all other workers are
+//! compacting, that thread requeues the next compaction request in a busy loop and uses a whole CPU. The
+//! store therefore starts more workers than may compact concurrently. The extra workers either wait here for
+//! a permit or find no work.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -22,14 +26,14 @@ use parking_lot::{Condvar, Mutex};
 
 use ilmenite_base::background;
 
-/// Threads of the engine.
+/// The number of fjall worker threads.
 pub(crate) const THREADS: usize = 16;
 const MAX_MERGING: usize = 3;
 
-/// How long ingests keep a compaction waiting.
+/// The maximum time that a compaction waits for running ingests.
 const INGESTS_FIRST: Duration = Duration::from_secs(10);
 
-/// For all keyspaces.
+/// Returns the factory for the throttling compaction filter. All keyspaces share the factory.
 pub(crate) fn filter_factory(turns: &Arc<Turns>) -> Arc<dyn Factory> {
     Arc::new(LetOthersRun(AssertUnwindSafe(turns.clone())))
 }
@@ -41,7 +45,8 @@ impl Factory for LetOthersRun {
         "let-others-run"
     }
 
-    /// The engine holds locks meanwhile.
+    /// Creates the filter for one compaction. This must not wait for a permit, because fjall holds locks
+    /// during the call.
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         background::enter_engine();
         Box::new(Entries {
@@ -52,7 +57,7 @@ impl Factory for LetOthersRun {
     }
 }
 
-/// Of one compaction.
+/// The throttling filter of one compaction. It waits for a permit at the first entry and keeps all entries.
 struct Entries {
     seen: usize,
     turns: Arc<Turns>,
@@ -70,18 +75,18 @@ impl CompactionFilter for Entries {
     }
 }
 
-/// When compactions may merge.
+/// The scheduler that decides when compactions may run.
 pub(crate) struct Turns {
     state: Mutex<State>,
     wake: Condvar,
 }
 
 struct State {
-    /// So many more at once.
+    /// The number of additional compactions that may run concurrently.
     left: usize,
-    /// Ingests under way.
+    /// The number of running ingests.
     ingests: usize,
-    /// Of these, those that wait for compactions themselves.
+    /// The number of running ingests that are themselves waiting for compactions.
     waiting: usize,
 }
 
@@ -114,13 +119,13 @@ impl Turns {
         Turn(self.clone())
     }
 
-    /// As long as it lives, something is ingested.
+    /// Registers a running ingest, which delays new compactions until the returned guard is dropped.
     pub(crate) fn ingest(self: &Arc<Self>) -> IngestFirst {
         self.state.lock().ingests += 1;
         IngestFirst(self.clone())
     }
 
-    /// As long as it lives, compactions do not wait for ingests.
+    /// Lets compactions start despite running ingests, until the returned guard is dropped.
     pub(crate) fn hurry(self: &Arc<Self>) -> Hurry {
         self.state.lock().waiting += 1;
         self.wake.notify_all();
@@ -128,7 +133,7 @@ impl Turns {
     }
 }
 
-/// Of a compaction that merges.
+/// The permit that a running compaction holds.
 struct Turn(Arc<Turns>);
 
 impl Drop for Turn {

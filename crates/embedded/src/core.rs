@@ -1,4 +1,4 @@
-//! What all parts of an open store share.
+//! The state that all components of an open store share.
 
 use std::fs::File;
 use std::path::Path;
@@ -34,7 +34,8 @@ pub(crate) struct Core {
     pub log: Option<Arc<Log>>,
     pub failure: Failure,
     pub shutdown: Shutdown,
-    /// Last, so that the directory is free only when the engine has let go of it.
+    /// The directory lock. It is the last field, so that it is released only after fjall has closed its
+    /// files.
     pub _lock: File,
 }
 
@@ -46,12 +47,13 @@ impl Core {
         }
     }
 
-    /// For a batch that is about to be made, where there is a log.
+    /// Starts the replication log record for a new batch. Returns `None` if the log is disabled.
     pub(crate) fn batch_record(&self) -> Option<NewRecord> {
         self.log.as_ref().map(|_| NewRecord::batch(self.oracle.last()))
     }
 
-    /// Has the batch applied, and its record logged.
+    /// Applies the batch through `apply`, and appends its record to the replication log if the log is
+    /// enabled.
     pub(crate) fn commit_batch(
         &self,
         record: Option<NewRecord>,
@@ -64,7 +66,7 @@ impl Core {
         }
     }
 
-    /// Begins a transaction.
+    /// Begins a transaction and returns its start timestamp.
     pub(crate) async fn begin(&self) -> Result<Timestamp> {
         self.check_open()?;
         let start_ts = self.oracle.begin().await?;
@@ -72,7 +74,7 @@ impl Core {
         Ok(start_ts)
     }
 
-    /// Is there room for a write?
+    /// Returns `DiskFull` if there is too little free disk space for a write with this purpose.
     pub(crate) fn check_space(&self, purpose: Purpose) -> Result<()> {
         space::check(&self.path, self.options.reserve_disk_bytes, purpose)
     }

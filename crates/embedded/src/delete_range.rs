@@ -1,7 +1,8 @@
-//! Removes whole ranges.
+//! Deletes whole key ranges, including all versions.
 //!
-//! That takes many steps, and its record is logged behind the last: so a base that is taken meanwhile is followed by it. Until then a
-//! row says what is being deleted, and after a crash the store does the rest, and logs it, when it is opened.
+//! A deletion takes many steps. Its replication log record is appended after the last step, so the record
+//! follows any base backup that is taken in the meantime. Until then, a metadata row records the range. After
+//! a crash, the store uses that row to finish and log the deletion when it is opened.
 
 use std::ops::Bound;
 
@@ -17,26 +18,28 @@ use crate::segment::{Segment, segments};
 use crate::space::Purpose;
 use ilmenite_store::{Error, KeyRange, Result, prefix_end};
 
-/// Entries removed in one batch, and bytes of their keys.
+/// The maximum number of entries, and of key bytes, that one batch removes.
 const DELETE_BATCH_ENTRIES: usize = 4096;
 const DELETE_BATCH_BYTES: usize = 1 << 20;
 
-/// `Store::delete_range`. A partition that lies wholly in the range loses its keyspace; of everything else the entries
-/// are removed batch by batch. Each step is durable by itself or repeated by the next call.
+/// Implements `Store::delete_range`. Drops the keyspace of each partition that the range covers completely,
+/// and removes all other entries in batches. Each step is either durable or repeated when the call is
+/// retried.
 pub(crate) fn delete_range(core: &Core, range: &KeyRange) -> Result<()> {
     core.check_space(Purpose::Upkeep)?;
     if core.log.is_none() {
         return remove(core, range);
     }
     let record = NewRecord::delete_range(range).finish();
-    // By the range: who deletes it again leaves no second one.
+    // The row's key is a hash of the range, so retrying a deletion does not leave a second row.
     let key = [meta::DELETING, &xxh3_128(&record).to_be_bytes()[..]].concat();
     let noted = core.keyspaces.meta.insert(&key[..], record);
     noted.map_err(|e| core.keyspaces.map_error(e))?;
     complete(core, &key, range)
 }
 
-/// Completes those that a crash has interrupted. Before anything is written: later the range may be in use again.
+/// Completes the range deletions that a crash interrupted. This must run before any write, because the ranges
+/// may be reused afterwards.
 pub(crate) fn resume(core: &Core) -> Result<()> {
     let keyspaces = &core.keyspaces;
     for row in keyspaces.meta.prefix(meta::DELETING) {
@@ -53,8 +56,10 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// `key`: of its row. It is logged even if it fails half-way: nobody counts on what is left, and who looks for that would not find
-/// what a replica has beyond it.
+/// Deletes the range, logs the deletion, and removes the metadata row at `key` that recorded it.
+///
+/// The deletion is logged even if it fails partway. No caller depends on the remaining data, and a retry that
+/// looks for leftovers in this store would miss the extra data that a replica still has.
 fn complete(core: &Core, key: &[u8], range: &KeyRange) -> Result<()> {
     let removed = remove(core, range);
     if let Some(log) = &core.log {
@@ -103,7 +108,7 @@ fn remove(core: &Core, range: &KeyRange) -> Result<()> {
 
 fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
     let mut removed = false;
-    // Behind what is removed, whose tombstones each batch would else have to pass.
+    // Each batch resumes after the entries already removed, to avoid scanning their tombstones again.
     let mut start = Bound::Included(UserKey::from(&segment.start[..]));
     loop {
         let mut batch = keyspaces.db.batch();
@@ -115,7 +120,8 @@ fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
             let Some((key, _)) = format::split(&entry) else {
                 return Err(segment.keyspace.damaged("an entry that is no version"));
             };
-            // Both bounds are of keys, not of entries: see `scan::cursor::Cursor`.
+            // The segment's bounds apply to keys without their timestamp suffix, not to whole entries. See
+            // `scan::cursor::Cursor`.
             if key < &segment.start[..] {
                 continue;
             }

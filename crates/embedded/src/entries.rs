@@ -1,5 +1,7 @@
-//! The entries of a keyspace in a snapshot, forward: the one way in which reads walk them. They come from its `tables`; from the
-//! engine's iterator while a memtable is being written, and where tables have changed since the snapshot.
+//! The forward iterator that reads use to visit a keyspace's entries in a snapshot.
+//!
+//! The iterator normally reads SSTs and the memtable directly (see `tables`). It falls back to fjall's
+//! iterator while a memtable is being flushed, or if the set of SSTs has changed since the snapshot.
 
 use std::ops::Bound;
 
@@ -20,7 +22,7 @@ pub(crate) struct InEngine {
     keyspace: Keyspace,
     last: Bound<Vec<u8>>,
     iter: fjall::Iter,
-    /// The first entry that has not been left, and whether it has been given.
+    /// The current entry, and whether `advance` has already returned it.
     at: Option<(UserKey, UserValue)>,
     given: bool,
 }
@@ -33,14 +35,16 @@ impl InEngine {
 }
 
 impl Entries {
-    /// The reader has to see the end by itself.
+    /// Opens an iterator over the range in `reach`. The iterator may return entries after the end of the
+    /// range, so the caller must check the end bound.
     pub(crate) fn open(
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,
         keyspace: &VersionedKeyspace,
         reach: Reach<'_>,
     ) -> fjall::Result<Entries> {
-        // In a partition entries of a key below the end may lie behind it: see `Cursor`.
+        // In a partition's keyspace, the entries of a key below the end bound can sort after that bound, so
+        // the bound cannot be passed to fjall. See `Cursor`.
         let last = || match reach.end {
             Some(end) if keyspace.is_default() && reach.from < end => Bound::Excluded(end.to_vec()),
             _ => Bound::Unbounded,
@@ -48,7 +52,8 @@ impl Entries {
         Entries::up_to(keyspaces, snapshot, keyspace, reach, last)
     }
 
-    /// The versions of one key, from the entry `newest` on. Entries of others may follow.
+    /// Opens an iterator over the versions of one key, starting at the entry `newest`. Entries of other keys
+    /// may follow.
     pub(crate) fn of_key(
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,
@@ -89,7 +94,7 @@ impl Entries {
         Ok(Entries::Engine(Box::new(engine)))
     }
 
-    /// Goes on to the next entry. `false`: there is none.
+    /// Moves to the next entry. Returns `false` at the end.
     #[inline]
     pub(crate) fn advance(&mut self) -> fjall::Result<bool> {
         match self {
@@ -103,13 +108,15 @@ impl Entries {
         }
     }
 
-    /// Goes on so that `advance` finds the first entry at or behind `to`, which none that was left is.
+    /// Positions the iterator so that `advance` finds the first entry at or after `to`. All entries that the
+    /// iterator has moved past must be less than `to`.
     pub(crate) fn seek(&mut self, to: &[u8]) -> fjall::Result<()> {
         match self {
             Entries::Tables(iter) => iter.seek(to),
             Entries::Engine(engine) => {
                 engine.given = false;
-                // What was removed before that entry is not walked again.
+                // If the current entry is already at or after the target, keep it, to avoid scanning the
+                // tombstones before it again.
                 if engine.at.as_ref().is_none_or(|(entry, _)| **entry >= *to) {
                     return Ok(());
                 }
@@ -120,7 +127,8 @@ impl Entries {
         }
     }
 
-    /// See [`TableIter::copy_rows`]. The engine's iterator gives them one by one.
+    /// Copies consecutive rows in bulk, see [`TableIter::copy_rows`]. Copies nothing when fjall's iterator is
+    /// in use, because it returns entries only one at a time.
     pub(crate) fn copy_rows(
         &mut self,
         wanted: &RowsWanted<'_>,
@@ -133,7 +141,7 @@ impl Entries {
         }
     }
 
-    /// Key and value of the entry that `advance` went to.
+    /// Returns the key and value of the current entry.
     #[inline]
     pub(crate) fn entry(&self) -> Option<(&[u8], &[u8])> {
         match self {
@@ -142,7 +150,7 @@ impl Entries {
         }
     }
 
-    /// `advance`, and the entry.
+    /// Moves to the next entry and returns its key and value.
     #[inline]
     pub(crate) fn next(&mut self) -> fjall::Result<Option<(&[u8], &[u8])>> {
         self.advance()?;

@@ -1,4 +1,4 @@
-//! The engine's errors in our words.
+//! Converts fjall errors and I/O errors into store errors.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -33,7 +33,7 @@ pub(crate) fn map_error(path: &Path, error: fjall::Error) -> Error {
     }
 }
 
-/// What a write is told that comes after one that failed: see `failure`.
+/// Returns the error for a write that is rejected because an earlier write failed. See `failure`.
 fn closed_for_writes(path: &Path) -> Error {
     Error::Unavailable(format!(
         "{}: a write failed earlier, and the store takes no more until it is opened again, which follows once the disk \

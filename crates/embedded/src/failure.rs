@@ -1,8 +1,9 @@
-//! What follows a write that failed.
+//! Detects a failed write and signals when the store should be reopened.
 //!
-//! Nobody knows what the disk holds then, so the engine takes no more writes until the directory is opened again. What was
-//! acknowledged is there, and reads go on. Opening it again within the process would need every reader to let go of it
-//! first; so whoever runs the process is told, once the disk takes writes again, and starts it anew.
+//! After a failed write, the contents of the disk are unknown, so fjall rejects all writes until the
+//! directory is reopened. Acknowledged commits are safe, and reads continue. Reopening within the process
+//! would require every reader to release the store first. Instead, the store's owner is notified when the
+//! disk accepts writes again, and restarts the process.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,9 +15,10 @@ use tokio::sync::watch;
 use crate::error::map_io;
 use ilmenite_store::Result;
 
-/// A store that fails again at once is not opened without a pause.
+/// The minimum time between opening the store and requesting a reopen. It prevents a tight restart loop if
+/// the store fails again immediately.
 const REST: Duration = Duration::from_secs(20);
-/// What has to be written before the disk is believed to take writes.
+/// The size of the test write that must succeed before the disk is considered writable again.
 const TRIAL_BYTES: usize = 1 << 20;
 
 pub(crate) struct Failure {
@@ -34,16 +36,17 @@ impl Failure {
         }
     }
 
-    /// Completes when a write has failed and opening the store again would help.
+    /// Waits until a write has failed and the disk has recovered, so that reopening the store would help.
     pub(crate) async fn passed(&self) {
         let mut passed = self.passed.subscribe();
-        // The sender lives as long as `self`.
+        // Waiting cannot fail, because the sender lives as long as `self`.
         let _ = passed.wait_for(|passed| *passed).await;
     }
 
-    /// Looks whether the engine still takes writes, and if not, whether the disk would. `room`: whether there is any on it.
+    /// Checks whether fjall still accepts writes and, if not, probes whether the disk has recovered. `room`
+    /// checks for free disk space.
     pub(crate) fn look(&self, db: &Database, path: &Path, room: impl FnOnce() -> Result<()>) {
-        // With nothing to flush this only asks.
+        // With nothing buffered, `persist` only reports whether an earlier write has poisoned fjall.
         if !matches!(db.persist(PersistMode::Buffer), Err(fjall::Error::Poisoned)) {
             return;
         }
@@ -63,7 +66,7 @@ impl Failure {
 fn try_write(path: &Path) -> Result<()> {
     let trial = path.join("space.probe");
     let tried = std::fs::write(&trial, vec![1u8; TRIAL_BYTES]);
-    // Nothing depends on its removal: the next one overwrites it.
+    // Failing to remove the probe file is harmless, because the next probe overwrites it.
     let _ = std::fs::remove_file(&trial);
     tried.map_err(|e| map_io(path, &e))
 }

@@ -1,37 +1,42 @@
-//! How keys and versions lie in the engine.
+//! The encoding of keys and MVCC versions in fjall.
 //!
-//! A keyspace entry is `stored key ‖ !commit timestamp (8 bytes, big-endian)`, so the versions of one key follow each
-//! other, newest first; the value is one kind byte and then the user's value. In a partition's keyspace the stored
-//! key is the user's key without the partition's prefix: keys there are free of prefixes of each other by their own
-//! format. In the default keyspace keys are arbitrary, so the stored key is escaped (`00` → `00 ff`) and terminated
-//! (`00 00`), which keeps their order and makes them prefix-free.
+//! An entry's key is `stored key ‖ !commit timestamp (8 bytes, big-endian)`, so the versions of a key are
+//! adjacent, newest first. An entry's value is one kind byte followed by the user's value.
+//!
+//! Stored keys must be prefix-free. In a partition's keyspace, the stored key is the user key without the
+//! partition prefix, and the format of those keys already makes them prefix-free. In the default keyspace,
+//! keys are arbitrary, so the stored key is escaped (`00` → `00 ff`) and terminated (`00 00`). This preserves
+//! the order of the keys and makes them prefix-free.
 
 use ilmenite_store::{Error, Result, Timestamp};
 
 pub(crate) const KIND_PUT: u8 = 1;
 pub(crate) const KIND_DELETE: u8 = 0;
-/// No value: a transaction locked the key and committed without writing it. Readers pass it by, later writers conflict
-/// with it as with any version.
+/// The kind of a lock record: a transaction locked the key and committed without writing it. Readers skip the
+/// record, but writers conflict with it as with any other version.
 const KIND_LOCK: u8 = 2;
 pub(crate) const SUFFIX_LEN: usize = 8;
 
-/// fjall keeps key lengths in 16 bits, unchecked.
+/// The maximum length of a fjall key. fjall stores key lengths in 16 bits and does not check for overflow.
 pub(crate) const MAX_STORED_KEY_BYTES: usize = u16::MAX as usize;
-/// fjall keeps value lengths in 32 bits; far below it a transaction is too large anyway.
+/// The maximum length of a value. fjall stores value lengths in 32 bits, but the transaction size limit
+/// applies long before that.
 pub(crate) const MAX_VALUE_BYTES: usize = 256 << 20;
 
-/// The eight bytes behind the stored key of a version committed at `ts`.
+/// Returns the eight bytes that follow the stored key of a version committed at `ts`.
 pub(crate) fn suffix(ts: Timestamp) -> [u8; SUFFIX_LEN] {
     (!ts.0).to_be_bytes()
 }
 
-/// Splits an entry's key into stored key and commit timestamp. `None`: not an entry of ours.
+/// Splits an entry's key into the stored key and the commit timestamp. Returns `None` if the key is too short
+/// to contain a timestamp.
 pub(crate) fn split(entry: &[u8]) -> Option<(&[u8], Timestamp)> {
     let (key, suffix) = entry.split_last_chunk::<SUFFIX_LEN>()?;
     Some((key, Timestamp(!u64::from_be_bytes(*suffix))))
 }
 
-/// The value in an entry: `Some(None)` for a delete marker, `None`: not a version (see `is_lock_record`).
+/// Decodes an entry's value. Returns `Some(None)` for a delete marker, and `None` for a lock record (see
+/// `is_lock_record`) or invalid bytes.
 pub(crate) fn decode_value(value: &[u8]) -> Option<Option<&[u8]>> {
     match value.split_first() {
         Some((&KIND_PUT, rest)) => Some(Some(rest)),
@@ -40,7 +45,7 @@ pub(crate) fn decode_value(value: &[u8]) -> Option<Option<&[u8]>> {
     }
 }
 
-/// Is the entry the trace of a lock, and no version to be read?
+/// Returns whether the value is a lock record, which readers must skip.
 pub(crate) fn is_lock_record(value: &[u8]) -> bool {
     value == [KIND_LOCK]
 }
@@ -61,7 +66,7 @@ pub(crate) fn encode_value(value: Option<&[u8]>) -> Vec<u8> {
     }
 }
 
-/// Escapes the bytes of a key, without the terminator.
+/// Appends the key with its zero bytes escaped, without the terminator.
 fn escape(key: &[u8], out: &mut Vec<u8>) {
     let mut rest = key;
     while let Some(zero) = rest.iter().position(|&b| b == 0) {
@@ -72,13 +77,14 @@ fn escape(key: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(rest);
 }
 
-/// Appends the stored form of a key of the default keyspace.
+/// Appends the stored form of a key in the default keyspace.
 pub(crate) fn encode_default(key: &[u8], out: &mut Vec<u8>) {
     escape(key, out);
     out.extend_from_slice(&[0, 0]);
 }
 
-/// Undoes `encode_default`, into `out`. `false`: not something it made.
+/// Reverses `encode_default` and writes the key to `out`. Returns `false` if `stored` is not a valid
+/// encoding.
 pub(crate) fn decode_default(stored: &[u8], out: &mut Vec<u8>) -> bool {
     out.clear();
     let Some(mut rest) = stored.strip_suffix(&[0, 0]) else {
@@ -99,7 +105,7 @@ pub(crate) fn check_key(key: &[u8]) -> Result<()> {
     if key.is_empty() {
         return Err(Error::Bug("an empty key".into()));
     }
-    // The escape can double a key's length at worst.
+    // In the worst case, escaping doubles a key's length.
     let limit = (MAX_STORED_KEY_BYTES - SUFFIX_LEN - 2) / 2;
     if key.len() > limit {
         return Err(Error::TooLarge {

@@ -1,4 +1,5 @@
-//! Where a partition has no entries: who asks for many keys in order, most of which are new, need not look for each.
+//! Finds empty key ranges in a partition, so that a request for many sorted and mostly absent keys can skip
+//! most point lookups.
 
 use crate::entries::Entries;
 use crate::keyspaces::Keyspaces;
@@ -6,28 +7,33 @@ use crate::staged::View;
 use crate::tables::Reach;
 use ilmenite_store::Result;
 
-/// Fewer keys are looked for one by one.
+/// The minimum number of remaining keys for which searching for a gap is worthwhile. Fewer keys are looked up
+/// individually.
 const MIN_KEYS: usize = 4;
 
-/// One gap of a view, found when a key is asked for that lies in none, and after misses less and less often.
+/// A cache of one empty key range (a gap) in a snapshot. A key outside the cached gap triggers a search for a
+/// new gap, with exponential backoff.
 pub(crate) struct Gap {
-    /// Keys still to come.
+    /// The number of keys that remain to be checked.
     left: usize,
     known: Option<Known>,
-    /// Keys to let pass before another look, now and after the next miss.
+    /// The number of keys to skip before the next gap search (`wait`), and the backoff to use after that
+    /// search (`patience`).
     wait: usize,
     patience: usize,
 }
 
 struct Known {
     partition: Vec<u8>,
-    /// As stored: no entry is at or behind `from` and before `to`, or the end of the partition.
+    /// The bounds of the gap, in stored form. No entry exists from `from` (inclusive) to `to` (exclusive). If
+    /// `to` is `None`, the gap extends to the end of the partition.
     from: Vec<u8>,
     to: Option<Vec<u8>>,
 }
 
 impl Gap {
-    /// For so many keys. In ascending order they gain most; in any other few are looked for twice.
+    /// Creates a gap cache for checking `count` keys. Ascending keys benefit most. In any other order, the
+    /// backoff limits the number of extra seeks.
     pub(crate) fn for_keys(count: usize) -> Gap {
         Gap {
             left: count,
@@ -37,7 +43,8 @@ impl Gap {
         }
     }
 
-    /// Is it certain that the view has no entry of `key` at all?
+    /// Returns `true` if `key` is in a gap, which proves that the view has no entry for it. A `false` result
+    /// proves nothing.
     pub(crate) fn has(&mut self, keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Result<bool> {
         let partition = keyspaces.partition_of(key);
         if partition.is_empty() {
@@ -47,7 +54,8 @@ impl Gap {
         self.left = left.saturating_sub(1);
         let stored = &key[partition.len()..];
         match &self.known {
-            // Another partition begins: what was learned of the one before says nothing of it.
+            // Reset the backoff at a new partition, because misses in the previous partition do not predict
+            // misses in this one.
             Some(known) if known.partition != partition => (self.wait, self.patience) = (0, 1),
             Some(known) if *stored >= known.from[..] && known.is_before_end(stored) => return Ok(true),
             _ => {}
@@ -73,7 +81,8 @@ impl Gap {
 }
 
 impl Known {
-    /// Do all entries that the key could have lie before the end? They are the key and a suffix.
+    /// Returns whether every possible entry of the key, with any timestamp suffix, sorts before the end of
+    /// the gap.
     fn is_before_end(&self, stored: &[u8]) -> bool {
         self.to.as_ref().is_none_or(|to| {
             let common = to.len().min(stored.len());

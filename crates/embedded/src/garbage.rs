@@ -1,19 +1,23 @@
-//! How much of a keyspace is garbage, counted as it is made.
+//! Estimates the number of obsolete versions in a keyspace, to decide when garbage collection should sweep
+//! it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ilmenite_store::Timestamp;
 
-/// A keyspace is swept when at least one in so many of its entries is garbage …
+/// A keyspace is swept when at least `1 / GARBAGE_RATIO` of its entries are garbage, provided that there are
+/// at least `GARBAGE_ENTRIES` of them.
 const GARBAGE_RATIO: u64 = 16;
-/// … and there are so many, or when it holds any for longer than `STALE_ROUNDS` rounds.
+/// The minimum number of obsolete entries that triggers a sweep. A keyspace with less garbage is swept after
+/// `STALE_ROUNDS` garbage collection rounds.
 const GARBAGE_ENTRIES: u64 = 10_000;
 const STALE_ROUNDS: u64 = 60;
 
-/// How many versions of a keyspace are hidden by newer ones or are delete markers. An estimate.
+/// An estimate of how many versions in a keyspace are superseded by newer versions or are delete markers.
 pub(crate) struct Garbage {
     entries: AtomicU64,
-    /// The oldest commit that made some of it: below it a sweep would find nothing.
+    /// The timestamp of the oldest commit that created garbage. A sweep at an earlier safe point would find
+    /// nothing.
     since: AtomicU64,
     rounds: AtomicU64,
 }
@@ -27,7 +31,7 @@ impl Garbage {
         }
     }
 
-    /// After a restart: there may be any amount.
+    /// Creates the counter for a keyspace after a restart, when the amount of garbage is unknown.
     pub(crate) fn unknown() -> Self {
         Garbage {
             entries: AtomicU64::new(1),
@@ -36,7 +40,7 @@ impl Garbage {
         }
     }
 
-    /// Commits from `since` on made so many.
+    /// Records `entries` obsolete versions that were created by commits at or after `since`.
     pub(crate) fn add(&self, entries: u64, since: Timestamp) {
         if entries > 0 {
             self.entries.fetch_add(entries, Ordering::Relaxed);
@@ -44,7 +48,8 @@ impl Garbage {
         }
     }
 
-    /// Whether a sweep pays, of a keyspace with `in_all` entries; `any`: however little there is.
+    /// Returns whether a keyspace with `in_all` entries is worth sweeping at `safe_point`. If `any` is set,
+    /// any amount of garbage is enough.
     pub(crate) fn due(&self, safe_point: Timestamp, in_all: u64, any: bool) -> bool {
         let entries = self.entries.load(Ordering::Relaxed);
         if entries == 0 || self.since.load(Ordering::Relaxed) > safe_point.0 {
@@ -54,7 +59,8 @@ impl Garbage {
         any || rounds >= STALE_ROUNDS || (entries >= GARBAGE_ENTRIES && entries >= in_all / GARBAGE_RATIO)
     }
 
-    /// A sweep begins. What commits add from here on is not lost, though the sweep may see it, too.
+    /// Resets the counter at the start of a sweep. Garbage from later commits is counted, even though the
+    /// running sweep may also remove it.
     pub(crate) fn reset(&self) {
         self.entries.store(0, Ordering::Relaxed);
         self.since.store(u64::MAX, Ordering::Relaxed);

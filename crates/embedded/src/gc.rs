@@ -1,8 +1,9 @@
-//! Garbage collection: which versions somebody may still read, and when the others are removed.
+//! MVCC garbage collection: advances the safe point and decides when to remove obsolete versions.
 //!
-//! The safe point is the oldest timestamp anybody may read at. It follows the clock at the distance of the life time,
-//! but never passes a hold, an ingest under way, or a transaction that began and has not ended (unless it is older
-//! than any may grow). It is stored before it takes effect, so that a restart does not bring back old snapshots.
+//! The safe point is the oldest timestamp that can be read. It trails the clock by the GC life time. It never
+//! passes a GC hold, a running ingest, or an active transaction that is within the maximum transaction age.
+//! The safe point is stored before it takes effect, so that a restart does not make collected snapshots
+//! readable again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,12 +19,13 @@ use crate::sweep::sweep;
 use crate::transactions::Transactions;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// A GC hold as it is kept and stored: `GcHold`, and when it ends.
+/// The in-memory and stored form of a GC hold: the fields of `GcHold` and an optional expiry time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GcHoldRow {
     pub id: String,
     pub ts: Timestamp,
-    /// Store time at which it ends by itself; `None`: never.
+    /// The time at which the hold expires, in milliseconds of the store's clock. `None` means that it never
+    /// expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
 }
@@ -36,7 +38,7 @@ impl GcHoldRow {
 
 #[derive(Default)]
 struct State {
-    /// By their ids.
+    /// The GC holds, by id.
     holds: BTreeMap<String, GcHoldRow>,
     ingests: BTreeMap<u64, Timestamp>,
     next_ingest: u64,
@@ -47,9 +49,9 @@ pub(crate) struct Gc {
     max_transaction_age: Duration,
     state: Mutex<State>,
     safe_point: AtomicU64,
-    /// Where a client wants the safe point to go; zero: it follows the clock.
+    /// The target safe point that a client requested. Zero means that the safe point follows the clock.
     goal: AtomicU64,
-    /// One round at a time.
+    /// A mutex that serializes garbage collection rounds.
     round: Mutex<()>,
 }
 
@@ -74,7 +76,8 @@ impl Gc {
         Timestamp(self.safe_point.load(Ordering::SeqCst))
     }
 
-    /// To be called after a snapshot of the engine is taken: then what it needs is still in it.
+    /// Returns `SnapshotTooOld` if `ts` is below the safe point. Call this after taking the fjall snapshot,
+    /// so that success guarantees that the snapshot contains all versions visible at `ts`.
     pub(crate) fn check_readable(&self, ts: Timestamp) -> Result<()> {
         let safe_point = self.safe_point();
         if ts < safe_point {
@@ -83,7 +86,8 @@ impl Gc {
         Ok(())
     }
 
-    /// `check_readable`, after something has begun to hold back the safe point at `ts`: also of a move that has not seen it.
+    /// Runs `check_readable` for a caller that has just pinned the safe point at `ts`. It first waits for any
+    /// concurrent advance of the safe point, which may have missed the pin.
     pub(crate) fn check_held(&self, ts: Timestamp) -> Result<()> {
         let _state = self.state.lock();
         self.check_readable(ts)
@@ -93,18 +97,19 @@ impl Gc {
         Timestamp(self.goal.load(Ordering::SeqCst))
     }
 
-    /// The caller has stored it.
+    /// Raises the target safe point to `ts`. The caller must have stored the new target.
     pub(crate) fn raise_goal(&self, ts: Timestamp) {
         self.goal.fetch_max(ts.0, Ordering::SeqCst);
     }
 
-    /// Ingests under way.
+    /// Returns the number of running ingests.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn ingests(&self) -> usize {
         self.state.lock().ingests.len()
     }
 
-    /// Keeps versions at `ts` until `end_ingest`.
+    /// Registers an ingest, which keeps the safe point at or below `ts`. Returns the id to pass to
+    /// `end_ingest`.
     pub(crate) fn begin_ingest(&self, ts: Timestamp) -> Result<u64> {
         let mut state = self.state.lock();
         self.check_readable(ts)?;
@@ -119,14 +124,16 @@ impl Gc {
         debug_assert!(ended.is_some(), "an ingest ends once");
     }
 
-    /// Makes the hold effective; the caller then stores it. Returns the one it replaces.
+    /// Activates the hold in memory, after which the caller must persist it. Returns the previous hold with
+    /// the same id.
     pub(crate) fn set_hold(&self, hold: GcHoldRow) -> Result<Option<GcHoldRow>> {
         let mut state = self.state.lock();
         self.check_readable(hold.ts)?;
         Ok(state.holds.insert(hold.id.clone(), hold))
     }
 
-    /// Puts back what `set_hold` replaced, or was stored.
+    /// Sets or removes a hold without checking the safe point, for example to undo `set_hold` or to load a
+    /// stored hold.
     pub(crate) fn restore_hold(&self, id: &str, before: Option<GcHoldRow>) {
         let mut state = self.state.lock();
         match before {
@@ -135,12 +142,12 @@ impl Gc {
         };
     }
 
-    /// By id.
+    /// Returns all GC holds, ordered by id.
     pub(crate) fn holds(&self) -> Vec<GcHoldRow> {
         self.state.lock().holds.values().cloned().collect()
     }
 
-    /// Moves the safe point as far as it may go.
+    /// Advances the safe point as far as GC holds, ingests and transactions allow, and returns it.
     fn advance(&self, keyspaces: &Keyspaces, transactions: &Transactions, now_ms: u64) -> Result<Timestamp> {
         let ago = |age: Duration| Timestamp::from_millis(now_ms.saturating_sub(age.as_millis() as u64));
         let mut state = self.state.lock();
@@ -172,8 +179,8 @@ impl Gc {
         Ok(target)
     }
 
-    /// One round: moves the safe point and sweeps the keyspaces where it pays (`any`: all that have any garbage).
-    /// Returns how many versions were removed.
+    /// Runs one garbage collection round: advances the safe point and sweeps the keyspaces that have enough
+    /// garbage, or any garbage if `any` is set. Returns the number of versions removed.
     pub(crate) fn run(
         &self,
         keyspaces: &Keyspaces,
@@ -187,7 +194,8 @@ impl Gc {
         Gc::sweep_all(keyspaces, safe_point, any, shutdown)
     }
 
-    /// One round in a replica, whose safe point is that of the store it follows.
+    /// Runs one garbage collection round on a replica, using the primary store's safe point. Returns the
+    /// number of versions removed.
     pub(crate) fn follow(
         &self,
         keyspaces: &Keyspaces,

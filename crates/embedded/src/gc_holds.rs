@@ -1,4 +1,5 @@
-//! GC holds over restarts: ordinary rows, of a prefix and the hold's id.
+//! Persists GC holds across restarts. Each hold is an ordinary versioned row, whose key is a prefix followed
+//! by the hold's id.
 
 use bytes::Bytes;
 
@@ -16,7 +17,7 @@ fn key(id: &str) -> Bytes {
     [PREFIX, id.as_bytes()].concat().into()
 }
 
-/// Those that are stored, when the store is opened.
+/// Loads the stored GC holds when the store is opened.
 pub(crate) fn load(core: &Core) -> Result<()> {
     let mut scan = EmbeddedScan::new(
         core.keyspaces.clone(),
@@ -39,7 +40,7 @@ pub(crate) fn load(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// Sets the hold, or replaces the one of this id.
+/// Sets and persists a GC hold, replacing any hold with the same id.
 pub(crate) async fn set(core: &Core, hold: GcHoldRow) -> Result<()> {
     core.check_open()?;
     let id = hold.id.clone();
@@ -52,7 +53,7 @@ pub(crate) async fn set(core: &Core, hold: GcHoldRow) -> Result<()> {
     written
 }
 
-/// Does nothing when there is no such hold.
+/// Releases a GC hold. Succeeds if the hold does not exist.
 pub(crate) async fn release(core: &Core, id: &str) -> Result<()> {
     core.check_open()?;
     write(core, id, None).await?;

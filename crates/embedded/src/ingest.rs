@@ -1,7 +1,8 @@
-//! Bulk writes of sorted pairs, past the journal and the memtable, straight into tables.
+//! Bulk ingestion: writes sorted pairs directly to SSTs, bypassing the journal and the memtable.
 //!
-//! The engine's writer borrows its keyspace, so each ingest has a thread that owns both; the caller's side checks order
-//! and range (the engine only asserts them) and hands over copies of the batches, a few at a time.
+//! fjall's SST writer borrows its keyspace, so each ingest has a thread that owns both. The caller's side
+//! validates key order and range, because fjall only asserts them. It then sends copies of the batches to the
+//! thread through a small bounded channel.
 
 mod write_out;
 
@@ -26,9 +27,9 @@ use ilmenite_base::background;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
 use write_out::{MANY_RUNS, WriteOut};
 
-/// Batches on their way to the writer, besides the one it works on.
+/// The maximum number of batches queued for the writer thread, excluding the batch being written.
 const QUEUED_BATCHES: usize = 2;
-/// Who waits for the engine to merge small tables looks so often whether it has, but not for ever.
+/// The polling interval and the maximum number of polls while waiting for fjall to compact small SSTs.
 pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const MERGE_PAUSES: usize = 500;
 
@@ -41,9 +42,9 @@ struct Writer {
     messages: mpsc::Sender<Message>,
     prefix: Vec<u8>,
     thread: JoinHandle<()>,
-    /// The error that made the thread end early.
+    /// The error that stopped the writer thread early.
     failed: Arc<Mutex<Option<Error>>>,
-    /// Emptied batches, to be used again.
+    /// Batches that the writer thread has finished with, whose buffers can be reused.
     pool: Arc<Mutex<Vec<KvBatch>>>,
 }
 
@@ -54,19 +55,21 @@ pub(crate) struct EmbeddedIngest {
     gc_hold: GcHoldGuard,
     writer: Option<Writer>,
     last_key: Vec<u8>,
-    /// Values come as they are stored.
+    /// Whether the values are already in their stored encoding, with a kind byte.
     encoded: bool,
     purpose: Purpose,
-    /// What the thread that writes keeps to its end, however this ends.
+    /// A token that the writer thread holds until it exits, which shows that the ingest may still add
+    /// versions. See `Piece::writing`.
     keeps: Option<Arc<()>>,
-    /// Its timestamp is pending.
+    /// Whether this is a pending ingest, whose versions stay invisible until they are published.
     is_pending: bool,
     summary: IngestSummary,
-    /// A write failed, or was given up half-way.
+    /// Whether a write failed or was cancelled partway, which makes the ingest unusable.
     broken: bool,
 }
 
-/// Keeps the safe point below the ingest's timestamp, and compactions behind it.
+/// A guard that keeps the GC safe point at or below the ingest's timestamp, and delays compactions while the
+/// ingest runs.
 struct GcHoldGuard {
     core: Arc<Core>,
     id: u64,
@@ -107,7 +110,8 @@ impl EmbeddedIngest {
         })
     }
 
-    /// Of a piece of a large transaction: delete markers may be among the values, which are encoded.
+    /// Creates an ingest for a staged piece of a large transaction. Its values are already encoded and may
+    /// include delete markers.
     pub(crate) fn of_piece(
         core: Arc<Core>,
         range: KeyRange,
@@ -123,7 +127,8 @@ impl EmbeddedIngest {
         })
     }
 
-    /// `writing`: what `Pending::join` has given.
+    /// Marks the ingest as pending if `writing` is `Some`. `writing` is the token that `Pending::join`
+    /// returned.
     pub(crate) fn pending(self, writing: Option<Arc<()>>) -> Self {
         EmbeddedIngest {
             is_pending: writing.is_some(),
@@ -132,8 +137,9 @@ impl EmbeddedIngest {
         }
     }
 
-    /// Others write to the keyspace, and what they have written becomes a table with each ingest: with many of those, which overlap,
-    /// the engine would hold them up.
+    /// Waits for a limited time while the keyspace has many runs in level 0. Each ingest flushes the
+    /// concurrent writes to the keyspace into another SST, and fjall stalls writers when too many SSTs
+    /// overlap.
     async fn wait_for_merges(&self, prefix: &[u8]) {
         let keyspaces = &self.core.keyspaces;
         let is_behind = || {
@@ -147,7 +153,8 @@ impl EmbeddedIngest {
         }
     }
 
-    /// Order, range, sizes, and that all keys belong to the partition `prefix`.
+    /// Validates the batch's key order, key range and sizes, and that all keys belong to the partition
+    /// `prefix`.
     fn check(&self, batch: &KvBatch, prefix: &[u8]) -> Result<()> {
         let mut last: &[u8] = &self.last_key;
         for (at, (key, value)) in batch.iter().enumerate() {
@@ -158,7 +165,9 @@ impl EmbeddedIngest {
                     hex::encode(last)
                 )));
             }
-            // What lies between two keys of a partition has their prefix; the keys of none lie all around the partitions.
+            // Any key between two keys of one partition shares their prefix, so only the first and last key
+            // need checking. Keys of the default keyspace surround the partitions, so each of them must be
+            // checked.
             let may_be_other = prefix.is_empty() || at == 0 || at + 1 == batch.len();
             if may_be_other && self.core.keyspaces.partition_of(key) != prefix {
                 return Err(Error::IngestOrder(format!(
@@ -171,7 +180,7 @@ impl EmbeddedIngest {
             format::check_value(value)?;
             last = key;
         }
-        // Ascending, so the ends tell for all.
+        // The keys are ascending, so checking the first and last key covers the whole batch.
         for key in [batch.key(0), last] {
             if !self.range.contains(key) {
                 return Err(Error::IngestOrder(format!(
@@ -218,7 +227,7 @@ impl EmbeddedIngest {
 }
 
 impl Writer {
-    /// Why the thread has ended.
+    /// Joins the writer thread and returns the error that stopped it.
     fn failure(self) -> Error {
         let panicked = self.thread.join().is_err();
         match self.failed.lock().take() {
@@ -263,7 +272,8 @@ impl Ingest for EmbeddedIngest {
         self.summary.bytes += batch.bytes() as u64;
         let mut copy = writer.pool.lock().pop().unwrap_or_default();
         copy.copy_from(batch);
-        // What was done so far counts as work; the wait for room does not.
+        // For background throttling, the time spent so far counts as work, but the wait for channel capacity
+        // does not.
         background::let_others_run();
         if writer.messages.send(Message::Batch(copy)).await.is_err() {
             return Err(writer.failure());
@@ -300,8 +310,9 @@ impl Ingest for EmbeddedIngest {
     }
 }
 
-/// The thread. When the sender is dropped without `Finish`, nothing it wrote becomes visible; tables already full stay
-/// on disk as strays until the keyspace is dropped or the store is opened again.
+/// Runs the writer thread. If the sender is dropped without sending `Finish`, no written data becomes
+/// visible. Completed SSTs then stay on disk as orphans until the keyspace is dropped or the store is
+/// reopened.
 fn write_all(
     core: &Core,
     keyspace: &Arc<VersionedKeyspace>,
@@ -350,7 +361,7 @@ fn write_all(
                 out.rest().map_err(not_written)?;
                 out.memtable().map_err(map_err)?;
                 let outcome = finish(core, keyspace, || ingestion.finish());
-                // The caller may have given up waiting; what is done is done.
+                // The caller may have stopped waiting, which does not change the outcome.
                 let _ = done.send(outcome);
                 return Ok(());
             }
@@ -359,7 +370,8 @@ fn write_all(
     Ok(())
 }
 
-/// `attach` is the ingestion's own `finish` (its type has no public name).
+/// Makes the ingested SSTs visible. `attach` calls `finish` on fjall's ingestion, and is a closure because
+/// that type has no public name.
 fn finish(
     core: &Core,
     keyspace: &Arc<VersionedKeyspace>,
@@ -373,7 +385,8 @@ fn finish(
     if !core.keyspaces.is_current(keyspace, &pin) {
         return Err(Error::Aborted("the range was deleted during the ingest".into()));
     }
-    // The tables are durable at once, past the journal: so must be what it says of their keyspace.
+    // The SSTs become durable immediately, without the journal. Sync the journal first, so that the metadata
+    // of their keyspace is durable too.
     core.keyspaces
         .db
         .persist(PersistMode::SyncData)

@@ -1,9 +1,10 @@
-//! Looks through fjall's journals before fjall does.
+//! Validates fjall's journals before fjall recovers from them.
 //!
-//! Its recovery cuts a journal at the first batch it cannot read and goes on with the next file. That is right for the
-//! torn end of the last journal after a crash, and nowhere else: a journal with another behind it was synced to its
-//! end, and behind synced batches there is nothing torn. Here both are told apart, while nothing has been changed yet.
-//! Each of our batches carries its number and the number of the newest batch known to be synced when it was written.
+//! fjall's recovery truncates a journal at the first unreadable batch and continues with the next file. That
+//! is correct only for a torn write at the end of the last journal. Every earlier journal was synced
+//! completely, and a synced batch cannot be torn. This module distinguishes a torn write from corruption
+//! before any file is modified. To make that possible, each commit batch carries its own number and the
+//! number of the newest batch that was synced when it was written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,7 +23,8 @@ const END: u8 = 3;
 const CLEAR: u8 = 4;
 const TRAILER: &[u8] = b"FJL\x03";
 
-/// The row that numbers a batch.
+/// The metadata row in each commit batch: the batch's number, and the number of the newest synced batch at
+/// that time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchMark {
     pub number: u64,
@@ -59,12 +61,12 @@ fn take_u32(bytes: &mut &[u8]) -> Option<usize> {
     Some(u32::from_le_bytes(raw.try_into().ok()?) as usize)
 }
 
-/// The batch at the start of `bytes`, if a whole and intact one is there.
+/// Parses the batch at the start of `bytes`. Returns `None` if the batch is incomplete or corrupt.
 fn parse(bytes: &[u8]) -> Option<Batch> {
     parse_with(bytes, |_| ())
 }
 
-/// `keyspace` is told the id of each item's.
+/// Parses a batch like `parse`, and calls `keyspace` with the keyspace id of each item.
 fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
     let mut rest = bytes;
     if take(&mut rest, 1)? != [START] {
@@ -107,7 +109,7 @@ fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
     })
 }
 
-/// The first intact batch with a mark anywhere in `bytes`.
+/// Returns the mark of the first intact, marked batch at any offset in `bytes`.
 fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
     let mut at = 0;
     while at < bytes.len() {
@@ -120,7 +122,7 @@ fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
     None
 }
 
-/// The oldest first.
+/// Returns the paths of the journal files, oldest first.
 pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = BTreeMap::<u64, PathBuf>::new();
     for entry in fs::read_dir(path)? {
@@ -136,7 +138,8 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(journals.into_values().collect())
 }
 
-/// How many keyspaces have entries in the journals before the newest.
+/// Returns the number of keyspaces that have entries in sealed journals, which are all journals except the
+/// newest.
 pub(crate) fn sealed_keyspaces(path: &Path) -> io::Result<usize> {
     let mut ids = BTreeSet::new();
     for file in list(path)?.iter().rev().skip(1) {
@@ -154,8 +157,8 @@ fn whole_batches(file: &Path, mut keyspace: impl FnMut(u64)) -> io::Result<Vec<u
     Ok(bytes)
 }
 
-/// Puts the batches of all journals, which are checked, into the newest. After a crash some may be there twice, which replays to
-/// the same.
+/// Merges the batches of all journals into the newest journal. The journals must have been validated. A crash
+/// can leave some batches duplicated, which is harmless because replay is idempotent.
 pub(crate) fn join(path: &Path) -> io::Result<()> {
     let journals = list(path)?;
     let Some((newest, sealed @ [_, ..])) = journals.split_last() else {
@@ -168,14 +171,15 @@ pub(crate) fn join(path: &Path) -> io::Result<()> {
         }
         joined.sync_all()
     });
-    // It may have taken the last room on the disk.
+    // Remove the temporary file on failure, because it may have used up the free disk space.
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     fs::rename(temporary, newest)?;
     fs::File::open(path)?.sync_all()?;
     sealed.iter().try_for_each(fs::remove_file)
 }
 
-/// Checks all journals in `path`. `watermark`: the number of a batch that is known to be synced.
+/// Checks all journals in `path` for corruption and missing batches. `watermark` is the number of a batch
+/// that is known to be synced.
 pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
     let journals = list(path).map_err(|e| map_io(path, &e))?;
     let last_journal = journals.len().saturating_sub(1);
@@ -210,7 +214,8 @@ pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
             }
         }
     }
-    // No mark at all: everything was flushed, and the store's own row will tell.
+    // If the journals contain no batch mark, all batches were flushed to SSTs. The mark in the meta keyspace
+    // is checked after fjall has opened.
     match (newest, journals.last()) {
         (Some(newest), Some(file)) if newest < watermark => Err(damaged(
             file,

@@ -1,8 +1,11 @@
-//! Keyspaces: one for each partition (a table's rows, an index), made at its first write, and one for all the rest.
+//! Manages fjall keyspaces. Each partition (a table's rows or an index) gets its own keyspace at its first
+//! write, and all other keys share the default keyspace.
 //!
-//! Three locks, always in this order, none of them held by readers across I/O:
-//! `structure` (shared: whoever writes to keyspaces, from finding one until the write is applied; exclusive: dropping
-//! one), `creating` (one creation at a time), `map` (a moment, to look up or change the map).
+//! Three locks are always taken in the following order. Readers never hold any of them across I/O.
+//! - `structure` is held in shared mode by a writer, from finding a keyspace until the write is applied. It
+//!   is held exclusively to drop a keyspace.
+//! - `creating` serializes the creation of keyspaces.
+//! - `map` is held briefly, to look up or change the keyspace map.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -33,18 +36,20 @@ use crate::tables::Seen;
 
 const DEFAULT_NAME: &str = "default";
 const META_NAME: &str = "meta";
-/// Of transactions in two phases: their locks, by key, and what became of them, by start timestamp.
+/// The keyspaces for two-phase commit. One holds locks by key, and the other holds transaction statuses by
+/// start timestamp.
 const LOCKS_NAME: &str = "locks";
 const STATUS_NAME: &str = "transactions";
 pub(crate) const MAX_PREFIX_BYTES: usize = 100;
-/// Sealed memtables that wait for a thread of the engine, before `seal` adds one. Each brings a task for every thread after it.
+/// The number of pending memtable flushes at which `seal` waits before adding another. Each flush later
+/// queues one task for every fjall worker.
 pub(crate) const MAX_FLUSHES: usize = 16;
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) struct VersionedKeyspace {
-    /// Empty for the default keyspace.
+    /// The partition's key prefix. It is empty for the default keyspace.
     pub prefix: Bytes,
-    /// The engine's.
+    /// The underlying fjall keyspace.
     pub inner: Keyspace,
     pub garbage: Garbage,
     pub cache: RangeCache,
@@ -73,7 +78,7 @@ impl VersionedKeyspace {
         }
     }
 
-    /// Appends the stored form of `key`, which belongs here.
+    /// Appends the stored form of `key`, which must belong to this keyspace.
     pub(crate) fn encode_key(&self, key: &[u8], out: &mut Vec<u8>) {
         if self.is_default() {
             format::encode_default(key, out);
@@ -84,9 +89,10 @@ impl VersionedKeyspace {
 }
 
 pub(crate) struct TwoPhaseKeyspaces {
-    /// User's key → lock.
+    /// The prewrite locks, by user key.
     pub locks: Keyspace,
-    /// Start timestamp → commit timestamp, zero for one rolled back; both big-endian.
+    /// The map from start timestamp to commit timestamp, both big-endian. A commit timestamp of zero means
+    /// that the transaction was rolled back.
     pub status: Keyspace,
 }
 
@@ -95,28 +101,29 @@ pub(crate) struct Keyspaces {
     pub path: Arc<Path>,
     partition: PartitionFn,
     pub memtable_bytes: u64,
-    /// Of all reads here.
+    /// The tuning thresholds for all reads of these keyspaces.
     pub thresholds: ReadThresholds,
     pub default: Arc<VersionedKeyspace>,
-    /// Our own rows, unversioned: see `meta`.
+    /// The keyspace for the store's unversioned metadata. See `meta`.
     pub meta: Keyspace,
-    /// There once the store was opened for transactions in two phases.
+    /// The keyspaces for two-phase commit. They exist if the store has ever been opened with that option.
     pub two_phase: Option<TwoPhaseKeyspaces>,
-    /// When the engine's compactions may merge.
+    /// The scheduler that decides when fjall's compactions may run.
     pub compactions: Arc<Turns>,
-    /// What the keyspaces' range caches have in common.
+    /// The memory budget and read history that the range caches of all keyspaces share.
     pub range_cache: Arc<RangeCaches>,
-    /// What large transactions have written before they commit.
+    /// The registry of writes that large transactions have staged before committing.
     pub staged: Staged,
     structure: RwLock<()>,
     creating: Mutex<()>,
-    /// Since `free_dropped` looked.
+    /// Whether a keyspace was dropped since `free_dropped` last flushed the memtables.
     any_dropped: AtomicBool,
     map: RwLock<BTreeMap<Bytes, Arc<VersionedKeyspace>>>,
 }
 
 fn row_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
-    // Every read is a seek, to a key at a time, which bloom filters do not serve.
+    // Bloom filters are disabled, because every MVCC read is a seek to a key and timestamp, not an exact-key
+    // lookup.
     KeyspaceCreateOptions::default()
         .max_memtable_size(memtable_bytes)
         .filter_policy(FilterPolicy::disabled())
@@ -142,7 +149,8 @@ fn damaged(path: &Path, detail: String) -> Error {
     }
 }
 
-/// The partitions' keyspaces. Finishes drops that were interrupted, and misses what has a row but is not there.
+/// Opens the keyspaces of all partitions and completes interrupted drops. Returns `Damaged` if a registered
+/// keyspace is missing.
 fn open_partitions(
     db: &Database,
     path: &Path,
@@ -192,7 +200,7 @@ fn open_partitions(
     }
 }
 
-/// `wanted`: to be made when they are missing.
+/// Opens the keyspaces for two-phase commit if they exist. If `wanted` is set, missing keyspaces are created.
 fn open_two_phase(db: &Database, meta: &Keyspace, wanted: bool) -> fjall::Result<Option<TwoPhaseKeyspaces>> {
     let exist = db.keyspace_exists(LOCKS_NAME) && db.keyspace_exists(STATUS_NAME);
     if !wanted && !exist {
@@ -213,13 +221,14 @@ fn open_two_phase(db: &Database, meta: &Keyspace, wanted: bool) -> fjall::Result
 }
 
 impl Keyspaces {
-    /// Opens the keyspaces that exist.
+    /// Opens the existing keyspaces.
     ///
-    /// fjall removes, without a word, a keyspace whose manifest is missing. So each one has a row in the meta
-    /// keyspace, written after its creation and removed before its drop: a row without a keyspace is a loss, a
-    /// keyspace without a row is a drop that a crash interrupted (or a creation, with nothing in it yet).
+    /// fjall silently removes a keyspace whose manifest is missing. To detect that, each keyspace has a row
+    /// in the meta keyspace, which is written after the keyspace is created and removed before it is dropped.
+    /// A row without a keyspace means data loss. A keyspace without a row means that a crash interrupted a
+    /// drop, or interrupted a creation before any data was written.
     ///
-    /// `range_cache_bytes`: for the range caches of all keyspaces.
+    /// `range_cache_bytes` is the total memory budget for the range caches of all keyspaces.
     pub(crate) fn open(
         db: Database,
         path: Arc<Path>,
@@ -266,18 +275,22 @@ impl Keyspaces {
         map_error(&self.path, error)
     }
 
-    /// What is committed now. Of the batch that is being applied it may see more and more, in the batch's order: the engine counts that
-    /// as visible as soon as any flush or compaction ends. Timestamps and locks keep readers from such versions.
+    /// Returns a snapshot of the currently committed data.
+    ///
+    /// The snapshot may also see a growing prefix of the batch that is being applied, because fjall treats
+    /// that batch as visible as soon as any flush or compaction ends. Timestamps and locks prevent readers
+    /// from using such versions.
     pub(crate) fn view(&self) -> View {
         self.view_of(Timestamp::ZERO)
     }
 
-    /// And what the transaction has staged, for itself.
+    /// Returns a snapshot like `view`, which also shows the staged writes of the transaction with start
+    /// timestamp `reader`.
     pub(crate) fn view_of(&self, reader: Timestamp) -> View {
         self.staged.view(reader, || self.db.snapshot())
     }
 
-    /// Reads a row of eight bytes of the meta keyspace.
+    /// Reads a big-endian `u64` from the meta keyspace.
     pub(crate) fn meta_u64(&self, key: &[u8]) -> Result<Option<u64>> {
         let row = self.meta.get(key).map_err(|e| self.map_error(e))?;
         row.map(|row| {
@@ -290,7 +303,8 @@ impl Keyspaces {
         .transpose()
     }
 
-    /// The prefix that names the partition of `key`; empty for the default keyspace.
+    /// Returns the prefix that identifies the partition of `key`. The prefix is empty for keys of the default
+    /// keyspace.
     pub(crate) fn partition_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         match (self.partition)(key) {
             Some(n) if n <= key.len() && n <= MAX_PREFIX_BYTES => &key[..n],
@@ -298,7 +312,7 @@ impl Keyspaces {
         }
     }
 
-    /// The keyspace of the partition, when it exists.
+    /// Returns the partition's keyspace, if it exists.
     pub(crate) fn lookup(&self, prefix: &[u8]) -> Option<Arc<VersionedKeyspace>> {
         if prefix.is_empty() {
             return Some(self.default.clone());
@@ -306,12 +320,13 @@ impl Keyspaces {
         self.map.read().get(prefix).cloned()
     }
 
-    /// Keeps every keyspace from being dropped as long as it lives.
+    /// Prevents any keyspace from being dropped while the returned guard is held.
     pub(crate) fn pin(&self) -> RwLockReadGuard<'_, ()> {
         self.structure.read()
     }
 
-    /// The keyspace of the partition, created when missing. The caller holds `pin`.
+    /// Returns the partition's keyspace, creating it if it is missing. The caller must hold the guard from
+    /// `pin`.
     pub(crate) fn obtain(
         &self,
         prefix: &[u8],
@@ -340,7 +355,8 @@ impl Keyspaces {
         Ok(keyspace)
     }
 
-    /// The same by the engine's name for it. `None`: that is no name of a keyspace with versions.
+    /// Returns or creates the keyspace with the given fjall name. Returns `None` if the name does not denote
+    /// a versioned keyspace.
     pub(crate) fn obtain_by_name(&self, name: &[u8]) -> Result<Option<Arc<VersionedKeyspace>>> {
         if name == DEFAULT_NAME.as_bytes() {
             return Ok(Some(self.default.clone()));
@@ -349,7 +365,8 @@ impl Keyspaces {
         prefix_of(name).map(obtain).transpose()
     }
 
-    /// Whether `keyspace` is still the partition's keyspace. The caller holds `pin`.
+    /// Returns whether `keyspace` is still its partition's keyspace, which means that it was not dropped. The
+    /// caller must hold the guard from `pin`.
     pub(crate) fn is_current(
         &self,
         keyspace: &Arc<VersionedKeyspace>,
@@ -359,7 +376,7 @@ impl Keyspaces {
             .is_some_and(|current| Arc::ptr_eq(&current, keyspace))
     }
 
-    /// Drops the partition's keyspace with all that is in it. Open scans keep what they read.
+    /// Drops the partition's keyspace and all its data. Open scans can still read their snapshots.
     pub(crate) fn drop_keyspace(&self, prefix: &[u8]) -> Result<()> {
         let _structure = self.structure.write();
         let Some(keyspace) = self.map.write().remove(prefix) else {
@@ -381,9 +398,12 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// For a disk that is short of room. A journal keeps the files of a dropped keyspace for as long as it has something of
-    /// it, and goes only once everything in it is in tables: in a quiet store perhaps never. So, if any was dropped
-    /// since the last call, memtables become tables, provided that these take at most `room_bytes`.
+    /// Reclaims the disk space of dropped keyspaces when the disk is nearly full.
+    ///
+    /// The files of a dropped keyspace remain while a journal has entries for that keyspace. A journal is
+    /// deleted only when all its entries are in SSTs, which may never happen in an idle store. So if a
+    /// keyspace was dropped since the last call, this flushes all memtables, provided that they total at most
+    /// `room_bytes`.
     pub(crate) fn free_dropped(&self, room_bytes: u64, shutdown: &Shutdown) -> Result<()> {
         let all = self.of_engine();
         let in_memory: u64 = all
@@ -396,22 +416,24 @@ impl Keyspaces {
         self.seal(&all, shutdown)
     }
 
-    /// All that the engine has: those of rows, and our own.
+    /// Returns all fjall keyspaces, both versioned and internal.
     pub(crate) fn of_engine(&self) -> Vec<Keyspace> {
         let of_rows = self.all().into_iter().map(|keyspace| keyspace.inner.clone());
         let own = self.two_phase.iter().flat_map(|own| [&own.locks, &own.status]);
         of_rows.chain(own.chain([&self.meta]).cloned()).collect()
     }
 
-    /// Has their memtables written to tables, a few at a time: who finds the engine's queue full waits for room whatever happens,
-    /// and each of its threads ends with a write that fails.
+    /// Seals the memtables of the given keyspaces for flushing, a few at a time.
+    ///
+    /// The limit prevents a hang. A caller that finds fjall's task queue full blocks unconditionally, and the
+    /// queue may never drain, because a fjall worker exits when a write fails.
     pub(crate) fn seal(&self, keyspaces: &[Keyspace], shutdown: &Shutdown) -> Result<()> {
         for keyspace in keyspaces {
             loop {
                 if shutdown.has_begun() {
                     return Ok(());
                 }
-                // Only asks whether a write has failed.
+                // This call only checks whether an earlier write has failed.
                 self.db
                     .persist(PersistMode::Buffer)
                     .map_err(|e| self.map_error(e))?;
@@ -425,11 +447,12 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// The partitions' keyspaces that can hold keys of `range`, in key order.
+    /// Returns the partition keyspaces that can contain keys of `range`, in key order.
     pub(crate) fn overlapping(&self, range: &KeyRange) -> Vec<Arc<VersionedKeyspace>> {
         let map = self.map.read();
         let start: &[u8] = &range.start;
-        // The one that begins before `start` may still reach into the range; no two overlap.
+        // The last partition that begins before `start` may extend into the range. No earlier partition can,
+        // because partitions do not overlap.
         let before = map
             .range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)))
             .next_back()
@@ -445,7 +468,7 @@ impl Keyspaces {
         before.into_iter().chain(within).collect()
     }
 
-    /// All keyspaces, the default one first.
+    /// Returns all versioned keyspaces, with the default keyspace first.
     pub(crate) fn all(&self) -> Vec<Arc<VersionedKeyspace>> {
         let mut all = vec![self.default.clone()];
         all.extend(self.map.read().values().cloned());

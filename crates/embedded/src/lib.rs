@@ -1,51 +1,65 @@
-//! The embedded engine: everything in one directory, on `fjall` (an LSM tree in Rust).
+//! The embedded storage engine: a transactional MVCC key-value store in one directory, built on `fjall` (an
+//! LSM tree in Rust).
 //!
-//! What fjall gives: atomic batches over keyspaces, snapshots, recovery, bulk ingestion. What is ours: versions, time,
-//! locks, group commit, a keyspace for each table and index, garbage collection, the detection of lost data, and, for
-//! those who serve the store over the network, transactions in two phases. The files, in the order of the data:
+//! fjall provides atomic batches across keyspaces, snapshots, crash recovery and bulk ingestion. This crate
+//! adds MVCC versions, timestamps, locks, group commit, garbage collection, detection of data loss, and
+//! two-phase commit for serving the store over the network.
 //!
-//! **What there is.** A value lies in the engine under its key and its commit timestamp (`format`), in one of the
-//! `keyspaces`; the store's own rows are in one without versions (`meta`); `registry` keeps the engine's list of them small,
-//! `backlog` what it has to do for them at a start.
-//! `oracle` is the store's time. `transactions` has
-//! what is known of those under way: when they began, and what they hold (`locks`; and in `twophase::index`, what those of
-//! two phases have prewritten). `core` holds all of it together.
+//! **Terms.** A *partition* is the set of keys with one prefix: the rows of one table, or the entries of one
+//! index. Each partition has its own fjall *keyspace* (an LSM tree), and all other keys share the default
+//! keyspace. An *entry* is one key-value pair in fjall, usually one version of a key. The *journal* is
+//! fjall's write-ahead log. An *SST* is a sorted file of an LSM tree, which fjall calls a table. A *delete
+//! marker* is an MVCC version that records a deletion, whereas a *tombstone* removes an entry from fjall.
 //!
-//! **The life of a commit.** `store` is the face, `Store` for the layers above. `commit`: the caller locks the keys and
-//! makes the checks, puts what is to be written (`commit::write`) into the queue (`commit::queue`) and waits; the committer
-//! (`commit::committer`), one thread, makes one batch of the engine of all that wait, takes commit timestamps from the
-//! oracle, numbers the batch (`watermark`) and has it synced (into blocks that `preallocate` has ready); then it tells the range
-//! caches, lets the oracle show the timestamps, and the callers go on. What became garbage by it is counted (`garbage`).
-//! `memtables` bounds what commits leave in memory and in journals.
+//! **Data and shared state.** A value is stored under its key and commit timestamp (`format`) in one of the
+//! `keyspaces`. The store's own metadata is unversioned (`meta`). `registry` keeps fjall's list of keyspaces
+//! small, and `backlog` limits the work that fjall queues at startup. `oracle` allocates timestamps.
+//! `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks prewrite locks.
+//! `core` holds the state that all modules share.
 //!
-//! **The life of a read.** `read` of one key: from the range cache, which has the newest rows of ranges that are read often
-//! (`range_cache`, filled by `range_cache::fill`), or the newest version at the timestamp in a snapshot of the engine.
-//! `scan` of a range: it is cut into the parts that lie in one keyspace each (`segment`); in each a cursor
-//! (`scan::cursor`) walks entries, and goes on in the range cache where they are mostly old. `lookup`: many keys and short ranges at
-//! once. All that go forward take their `entries` past the engine's iterator, from its `tables`.
+//! **Commit path.** `store` implements the public `Store` trait. In `commit`, the caller locks the keys,
+//! checks for conflicts, puts its writes (`commit::write`) into a queue (`commit::queue`) and waits. The
+//! committer thread (`commit::committer`) merges all queued requests into one fjall batch, takes commit
+//! timestamps from the oracle, numbers the batch (`watermark`) and syncs it to journal blocks that were
+//! allocated in advance (`preallocate`). The committer then updates the range caches, makes the timestamps
+//! visible, counts obsolete versions (`garbage`) and wakes the callers. `memtables` bounds the size of
+//! memtables and journals.
 //!
-//! **The life of an ingest.** `ingest`: sorted pairs at a given timestamp go past journal and memtable straight into
-//! tables, which become visible at once in the end, under whatever is newer. `delete_range` drops what lies there,
-//! `regions` says how much that is, and where to cut it.
+//! **Read path.** A point read (`read`) first tries the `range_cache`, which holds the newest rows of hot
+//! ranges and is populated by `range_cache::fill`. On a miss, it reads the newest visible version from a
+//! fjall snapshot. A `scan` splits its range by keyspace (`segment`) and iterates over each part with a
+//! cursor (`scan::cursor`), which switches to the range cache where most entries are old versions. `lookup`
+//! reads many keys or short ranges in one pass. Forward reads get their `entries` directly from SSTs
+//! (`tables`) where possible, bypassing fjall's slower iterator.
 //!
-//! **A transaction too large for memory** (`staged`) puts its writes down as it goes, in the way of an ingest, at timestamps
-//! that readers pass by until it has committed. So do ingests into ranges that are in use (`staged::pending`).
+//! **Bulk operations.** `ingest` writes sorted pairs at a given timestamp directly to SSTs, bypassing the
+//! journal and the memtable. The pairs become visible atomically at the end, and newer versions still take
+//! precedence. `delete_range` removes a key range. `regions` estimates the size of a range and chooses split
+//! keys.
 //!
-//! **What goes.** `gc`: the safe point is the oldest timestamp anybody may read at; it waits for holds (`gc_holds`), ingests
-//! and transactions; `sweep` removes what nobody can see any more. `maintenance` does that from time to time.
+//! **Large transactions.** A transaction that is too large for memory ingests its writes before it commits
+//! (`staged`). Readers ignore those versions until the commit. Ingests into ranges that are in use work the
+//! same way (`staged::pending`).
 //!
-//! **Opening and closing.** `open`: the directory is locked and checked before fjall sees it (`watermark`, `journal`), then
-//! come the keyspaces, the time, what was held, and the threads (`shutdown` ends them). `options` is what one may choose.
+//! **Garbage collection.** `gc` advances the safe point, which is the oldest timestamp that can be read. GC
+//! holds (`gc_holds`), running ingests and active transactions stop it from advancing. `sweep` removes
+//! versions that no reader can see, and `maintenance` runs it periodically.
 //!
-//! **Over the network.** `twophase`: locks that are stored, and transactions that their clients commit, or that others end
-//! for them; `server`: what its server needs besides.
+//! **Opening and closing.** `open` locks and validates the directory before fjall opens it (`watermark`,
+//! `journal`). It then loads the keyspaces, the oracle and the GC holds, and starts the background threads,
+//! which `shutdown` stops. `options` holds the configuration.
 //!
-//! **For a copy elsewhere.** `log`: all that changes the store as records in one order, and directories that follow them.
+//! **Network server.** `twophase` implements Percolator transactions with persistent locks. `server` provides
+//! the other functions that a TiKV-compatible server needs.
 //!
-//! **When the disk is full, or fails.** `space`: who may use how much of the last of it. `failure`: what follows when a write
-//! failed all the same.
+//! **Replication.** `log` records all changes in one ordered log, and applies such a log to replica
+//! directories.
 //!
-//! Besides: `error` has the engine's errors in our words, `compaction` lets others run, `metrics` counts.
+//! **Full or failing disks.** `space` decides which writes may use the reserved disk space. `failure` handles
+//! the state after a failed write.
+//!
+//! **Other modules.** `error` converts fjall's errors, `compaction` throttles compactions, and `metrics`
+//! defines the Prometheus metrics.
 
 pub mod twophase;
 

@@ -1,10 +1,12 @@
-//! Locks on keys, in memory: pessimistic ones, held by a transaction until it ends, and those a commit takes for the
-//! moment between its checks and its being applied.
+//! The in-memory lock table. It holds pessimistic locks, which last until their transaction ends, and commit
+//! locks, which last from a commit's conflict checks until the commit is applied.
 //!
-//! Waiters of a key are served in order: a lock given back passes straight to the first of them. Several transactions may
-//! share a key; whoever wants it for himself waits for all of them, and those who want to share it then wait behind him. Who
-//! waits for whom is a graph in which the request that would close a cycle is refused. A commit never waits for a pessimistic lock,
-//! so only lock requests can be in a cycle.
+//! Waiters for a key are served in FIFO order, and a released lock passes directly to the first waiter.
+//! Several transactions can hold a shared lock on a key. An exclusive request waits for all of them, and
+//! later shared requests queue after the exclusive request.
+//!
+//! Deadlocks are detected with a wait-for graph, which rejects the request that would close a cycle. A commit
+//! never waits for a pessimistic lock, so only lock requests can be part of a cycle.
 
 mod guards;
 mod stamps;
@@ -30,22 +32,23 @@ pub(crate) use guards::{CommitLocks, HeldKeys, Taken};
 pub use waits::LockWait;
 
 const SHARDS: usize = 64;
-/// A shard that grew for a large transaction keeps room for about so many locks.
+/// The approximate capacity, in locks, to which a shard shrinks after a large transaction has enlarged it.
 const SHARD_KEPT_LOCKS: usize = 512;
-/// What a lock takes besides the bytes of its key, about.
+/// The approximate memory overhead of a lock, in addition to its key.
 const LOCK_OVERHEAD_BYTES: usize = 160;
-/// A commit that finds other commits on its keys this often in a row gives up.
+/// The maximum number of times that a commit tries to lock its keys while other commits hold them.
 const COMMIT_ATTEMPTS: usize = 1000;
 
 type Map<K, V> = HashMap<K, V, RandomState>;
 
 #[derive(Clone, PartialEq, Eq)]
 enum Holder {
-    /// A pessimistic lock, until its transaction ends.
+    /// An exclusive pessimistic lock, held until its transaction ends.
     Txn(Timestamp),
-    /// Transactions that keep others from writing the key. None only while it passes on.
+    /// A shared lock, whose holders prevent other transactions from writing the key. The list is empty only
+    /// while the lock is being passed to waiters.
     Shared(Vec<Timestamp>),
-    /// A commit under way, until it is applied.
+    /// A commit lock, held until the commit is applied.
     Commit(Timestamp),
 }
 
@@ -57,7 +60,7 @@ impl Holder {
         }
     }
 
-    /// Those that the transaction has to wait for.
+    /// Returns the lock holders that the transaction `start_ts` must wait for.
     fn others(&self, start_ts: Timestamp) -> Vec<Timestamp> {
         match self {
             Holder::Txn(ts) | Holder::Commit(ts) => vec![*ts],
@@ -65,12 +68,13 @@ impl Holder {
         }
     }
 
-    /// One of them, to be named.
+    /// Returns one of the blocking transactions, for use in error reports.
     fn other(&self, start_ts: Timestamp) -> Timestamp {
         self.others(start_ts).first().copied().unwrap_or(start_ts)
     }
 
-    /// A transaction that shares the key with no other takes it for itself. Whether it has it now.
+    /// Upgrades a shared lock to an exclusive lock if the transaction is its only holder. Returns whether the
+    /// transaction now holds the exclusive lock.
     fn take_over(&mut self, start_ts: Timestamp) -> bool {
         if matches!(self, Holder::Shared(sharers) if sharers[..] == [start_ts]) {
             *self = Holder::Txn(start_ts);
@@ -82,7 +86,8 @@ impl Holder {
 struct Lock {
     holder: Holder,
     waiters: VecDeque<Waiter>,
-    /// Commits that wait for a commit here to end; they then look again.
+    /// Channels that wake the requests waiting for a commit lock on this key to be released, so that they can
+    /// retry.
     watchers: Vec<oneshot::Sender<()>>,
 }
 
@@ -106,15 +111,16 @@ struct Waiter {
 /// The outcome of `try_lock`.
 pub(crate) enum TryLock {
     New,
-    /// It was the transaction's before.
+    /// The transaction already held the lock.
     Own,
-    /// Another transaction's.
+    /// The transaction with this start timestamp holds the lock.
     Busy(Timestamp),
-    /// A commit under way holds it; the receiver is told when it is worth looking again.
+    /// A commit in progress holds the lock. The receiver is notified when the caller should retry.
     Committing(oneshot::Receiver<()>),
 }
 
-/// What a transaction holds: each key, and whether it had a value when it was locked (once that was read).
+/// The locks of one transaction: each key, and whether the key had a value when it was locked (`false` until
+/// the key has been read).
 #[derive(Default)]
 struct Held {
     keys: Map<Bytes, bool>,
@@ -148,7 +154,7 @@ impl LockTable {
         }
     }
 
-    /// Keys that are locked or waited for.
+    /// Returns the number of keys that are locked or have waiters.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn len(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().len()).sum()
@@ -162,8 +168,9 @@ impl LockTable {
         &self.held[self.hasher.hash_one(start_ts) as usize % SHARDS]
     }
 
-    /// Locks all keys, or none, in order. Returns those it did not hold before.
-    /// Dropped while it waits, it leaves the queue and gives back what it had taken.
+    /// Locks all the keys in the given order, or none of them. Returns a guard for the newly acquired locks.
+    /// If the future is dropped while waiting, the request leaves the queue and releases the locks it has
+    /// acquired.
     pub(crate) async fn lock<'t>(
         &'t self,
         start_ts: Timestamp,
@@ -188,7 +195,8 @@ impl LockTable {
         Ok(taken)
     }
 
-    /// `lock` of one key, to be given back with `unlock`. `false`: the transaction held it before.
+    /// Locks one key, which the caller must release with `unlock`. Returns `false` if the transaction already
+    /// held a lock on the key.
     pub(crate) async fn lock_one(
         &self,
         start_ts: Timestamp,
@@ -206,7 +214,7 @@ impl LockTable {
                         return Ok(false);
                     }
                 }
-                // Another request of this transaction waits for it already.
+                // Another request of this transaction is already waiting for the key.
                 other => {
                     return Err(Error::LockTimeout {
                         key: key.to_vec(),
@@ -252,12 +260,12 @@ impl LockTable {
         self.shard(key).lock().get(key).map(|lock| lock.holder.clone())
     }
 
-    /// Whether the transaction holds the key now.
+    /// Returns whether the transaction holds an exclusive lock on the key.
     pub(crate) fn holds(&self, start_ts: Timestamp, key: &[u8]) -> bool {
         self.holder(key) == Some(Holder::Txn(start_ts))
     }
 
-    /// Takes the key for the transaction, if nobody else has it.
+    /// Tries to lock the key exclusively for the transaction, without waiting.
     pub(crate) fn try_lock(&self, start_ts: Timestamp, key: &Bytes) -> Result<TryLock> {
         let new = self.reserve(start_ts, key)?;
         let mut shard = self.shard(key).lock();
@@ -283,7 +291,7 @@ impl LockTable {
         Ok(outcome)
     }
 
-    /// The keys the transaction holds or waits for.
+    /// Returns the keys that the transaction has locked or is waiting for.
     pub(crate) fn keys_of(&self, start_ts: Timestamp) -> Vec<Bytes> {
         let shard = self.held(start_ts).lock();
         shard
@@ -292,7 +300,8 @@ impl LockTable {
             .unwrap_or_default()
     }
 
-    /// The keys of `range` that anybody holds. One that is held all through the call is among them.
+    /// Returns the locked keys in `range`. The result is not an atomic snapshot, but it includes every key
+    /// that stays locked for the whole call.
     pub(crate) fn keys_in(&self, range: &KeyRange) -> Vec<Bytes> {
         let mut keys = Vec::new();
         for shard in &self.shards {
@@ -301,17 +310,19 @@ impl LockTable {
         keys
     }
 
-    /// All waits there are.
+    /// Returns all current lock waits.
     pub(crate) fn waits(&self) -> Vec<LockWait> {
         self.waits.all()
     }
 
-    /// The circle that a request of `waiter` for what `holder` holds would close, from the request on.
+    /// Returns the deadlock cycle that would form if `waiter` waited for `holder`'s lock on `key`, starting
+    /// with that wait.
     pub(crate) fn circle(&self, waiter: Timestamp, holder: Timestamp, key: &Bytes) -> Vec<LockWait> {
         self.waits.circle(waiter, holder, key)
     }
 
-    /// Counts the key as the transaction's. `false`: it holds it already.
+    /// Records the key under the transaction and charges it to the lock memory limits. Returns `false` if the
+    /// transaction already holds or is waiting for the key.
     fn reserve(&self, start_ts: Timestamp, key: &Bytes) -> Result<bool> {
         let bytes = key.len() + LOCK_OVERHEAD_BYTES;
         let mut shard = self.held(start_ts).lock();
@@ -355,7 +366,8 @@ impl LockTable {
         had
     }
 
-    /// Takes the lock (`None`), or a place in its queue.
+    /// Acquires the lock and returns `None`, or joins the lock's wait queue. A queued request gets its id, a
+    /// receiver for the grant, and the blocking transaction.
     #[allow(clippy::type_complexity)]
     fn enter(
         &self,
@@ -382,7 +394,8 @@ impl LockTable {
         }
         let holders = lock.holder.others(start_ts);
         let holder = lock.holder.other(start_ts);
-        // A commit ends by itself within moments: NOWAIT is about transactions.
+        // NOWAIT applies only to locks of transactions. It still waits for a commit lock, which is released
+        // very soon.
         if no_wait && !matches!(lock.holder, Holder::Commit(_)) {
             return Err(Error::LockNotAvailable {
                 key: key.to_vec(),
@@ -399,15 +412,16 @@ impl LockTable {
             granted,
         };
         match shares {
-            // Nobody gets the key before who shares it already.
+            // An upgrade goes to the front of the queue, because no other writer can get the key while this
+            // transaction holds its shared lock.
             true => lock.waiters.push_front(waiter),
             false => lock.waiters.push_back(waiter),
         }
         Ok(Some((id, receiver, holder)))
     }
 
-    /// Gives a shared key to the waiters that may have it now: to the first, or to all who want to share it. One that nobody
-    /// has nor wants is forgotten.
+    /// Grants a released or shared lock to the waiters that can now have it: the first exclusive waiter, or
+    /// all shared waiters at the front of the queue. Removes a lock that has no holders and no waiters.
     fn pass_on(&self, shard: &mut Map<Bytes, Lock>, key: &[u8]) {
         let Some(lock) = shard.get_mut(key) else {
             return;
@@ -456,13 +470,13 @@ impl LockTable {
             _ => return,
         }
         for watcher in lock.watchers.drain(..) {
-            // One that is gone no longer cares.
+            // A watcher that has stopped waiting needs no notification.
             let _ = watcher.send(());
         }
         self.pass_on(shard, key);
     }
 
-    /// Gives back locks of the transaction; all of them when `keys` is `None`.
+    /// Releases the transaction's locks on `keys`, or all of its locks if `keys` is `None`.
     pub(crate) fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) {
         match keys {
             Some(keys) => {
@@ -484,7 +498,7 @@ impl LockTable {
         }
     }
 
-    /// Remembers which of the transaction's keys have a value.
+    /// Records which of the transaction's locked keys have a value.
     pub(crate) fn set_existence(&self, start_ts: Timestamp, keys: impl Iterator<Item = (Bytes, bool)>) {
         let mut shard = self.held(start_ts).lock();
         if let Some(held) = shard.get_mut(&start_ts) {
@@ -496,14 +510,15 @@ impl LockTable {
         }
     }
 
-    /// For a key the transaction holds: whether it had a value.
+    /// Returns whether the key had a value when the transaction locked it, or `None` if the transaction has
+    /// no lock on the key.
     pub(crate) fn existed(&self, start_ts: Timestamp, key: &[u8]) -> Option<bool> {
         let shard = self.held(start_ts).lock();
         shard.get(&start_ts)?.keys.get(key).copied()
     }
 
-    /// Takes the keys for a commit, all at once; those the transaction holds anyway are left alone. Waits for other
-    /// commits on them, never for a pessimistic lock.
+    /// Takes commit locks on all the keys or none, skipping keys that the transaction has already locked.
+    /// Waits for other commits, but returns a write conflict if another transaction holds a pessimistic lock.
     pub(crate) async fn take_for_commit<'k>(
         self: &std::sync::Arc<Self>,
         start_ts: Timestamp,
@@ -545,7 +560,7 @@ impl LockTable {
                 None => return Ok(locks),
                 Some(rx) => {
                     drop(locks);
-                    // An error means the lock is gone: the same news.
+                    // A closed channel also means that the lock was released.
                     let _ = rx.await;
                 }
             }
@@ -553,7 +568,7 @@ impl LockTable {
         Err(Error::Unavailable("too many commits on the same keys".into()))
     }
 
-    /// Bytes the locks take, about; for tests and metrics.
+    /// Returns the approximate memory usage of all locks, in bytes.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)

@@ -1,5 +1,5 @@
-//! Many keys and short ranges at once: those of joins by an index, and rows behind index entries. In their order they are
-//! found by going on from one to the next.
+//! Batched reads of many keys or short ranges, as needed by index joins and by row lookups after an index
+//! scan. The keys are visited in ascending order with a single forward iterator.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,28 +14,29 @@ use crate::staged::View;
 use crate::tables::{Reach, RowsWanted};
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
-/// One partition's rows at a timestamp, read forward.
+/// A forward-only reader of one partition's rows at a timestamp.
 pub(crate) struct Lookup {
     keyspace: Arc<VersionedKeyspace>,
     view: View,
     iter: Entries,
     ts: Timestamp,
     seek_after_entries: u32,
-    /// A place to go to, and the key that was read last.
+    /// Reusable buffers for the seek target (`place`) and for the last key that was read (`last`).
     place: Vec<u8>,
     last: Vec<u8>,
 }
 
-/// Where the reading of a range ended.
+/// The reason why reading a range stopped.
 #[derive(PartialEq, Eq)]
 enum End {
     OfRange,
-    /// Of what the batch may take, behind `Lookup::last`.
+    /// The batch is full. Reading must resume after `Lookup::last`.
     OfBatch,
 }
 
 impl Lookup {
-    /// For lookups from the key `first` on. `None`: there is no partition. `is_long`: see `Reach`.
+    /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in an existing
+    /// partition. See `Reach` for `is_long`.
     pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Lookup>> {
         let keyspaces = &core.keyspaces;
         let prefix = keyspaces.partition_of(first);
@@ -43,7 +44,8 @@ impl Lookup {
             return Ok(None);
         };
         let view = keyspaces.view();
-        // The snapshot comes first: what it has stays.
+        // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
+        // from an open snapshot.
         core.gc.check_readable(ts)?;
         let reach = Reach {
             is_long,
@@ -61,7 +63,7 @@ impl Lookup {
         }))
     }
 
-    /// Goes to the entries of `stored` that the reader may see.
+    /// Seeks to the newest version of the stored key `stored` whose timestamp is at most `newest`.
     fn go_to(&mut self, core: &Core, stored: &[u8], newest: Timestamp) -> Result<()> {
         self.place.clear();
         self.place.extend_from_slice(stored);
@@ -71,7 +73,8 @@ impl Lookup {
             .map_err(|e| core.keyspaces.map_error(e))
     }
 
-    /// The value of `key`, which lies in the partition and behind all asked for before.
+    /// Returns the value of `key`. The key must be in the partition and greater than all previously requested
+    /// keys.
     pub(crate) fn get(&mut self, core: &Core, key: &[u8]) -> Result<Option<&[u8]>> {
         let stored = &key[self.keyspace.prefix.len()..];
         self.go_to(core, stored, self.view.times.newest_place(self.ts))?;
@@ -89,8 +92,9 @@ impl Lookup {
         format::decode_value(raw).ok_or_else(|| self.keyspace.damaged("a value that does not decode"))
     }
 
-    /// The rows from `start` to `end` (exclusive; `None`: the partition's), both as stored, until the batch has `batch_bytes`;
-    /// or only the first.
+    /// Reads the rows from `start` to `end` until the batch holds `batch_bytes` bytes, or only the first row
+    /// if `first_only` is set. Both bounds are stored keys. `end` is exclusive, and `None` means the end of
+    /// the partition.
     fn read(
         &mut self,
         core: &Core,
@@ -109,7 +113,8 @@ impl Lookup {
             if end.is_some_and(|end| key >= end) {
                 break;
             }
-            // A bound need not be a key: `key ‖ 00` lies before the key's own entries.
+            // A bound need not be a real key. The bound `key ‖ 00` sorts before the entries of `key`, so
+            // those entries must be skipped.
             let is_done = key < start || (decided && *key == *self.last);
             if is_done || !self.view.times.sees(ts, self.ts) {
                 passed += 1;
@@ -149,7 +154,8 @@ impl Lookup {
         Ok(End::OfRange)
     }
 
-    /// Behind a row: those before `end` that follow it and need no deciding.
+    /// Copies the rows that follow the current row in bulk, until `end` or the first entry that needs full
+    /// MVCC resolution.
     fn copy_rows(&mut self, end: Option<&[u8]>, batch: &mut KvBatch, batch_bytes: usize) {
         let wanted = RowsWanted {
             prefix: &self.keyspace.prefix,
@@ -165,7 +171,8 @@ impl Lookup {
     }
 }
 
-/// `Store::read_ranges`, for as many of the ranges as lie in one partition. Whether there were any.
+/// Implements `Store::read_ranges` for the leading ranges that are in one partition. Returns `false` if it
+/// read no ranges, in which case the caller must use the general path.
 pub(crate) fn read_ranges(
     core: &Core,
     ranges: &mut VecDeque<KeyRange>,
@@ -210,7 +217,8 @@ pub(crate) fn read_ranges(
     Ok(true)
 }
 
-/// `Store::batch_get`, if all keys lie in one partition.
+/// Implements `Store::batch_get` with a single forward iterator. Returns `None` if the keys are too few or
+/// are not all in one existing partition.
 pub(crate) fn batch_get(core: &Core, keys: &[Bytes], ts: Timestamp) -> Result<Option<Vec<Option<Bytes>>>> {
     let mut order: Vec<u32> = (0..keys.len() as u32).collect();
     order.sort_unstable_by(|a, b| keys[*a as usize].cmp(&keys[*b as usize]));

@@ -1,4 +1,4 @@
-//! What is done from time to time.
+//! Periodic background maintenance of the store.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,11 @@ use crate::staged;
 use crate::twophase;
 use ilmenite_store::{Result, Timestamp};
 
-/// How often the watermark is renewed while commits come in.
+/// The interval at which the watermark file is updated while commits arrive.
 const WATERMARK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The maintenance thread: every few seconds the watermark, and whether the engine takes writes; garbage collection every
-/// interval.
+/// Runs the maintenance thread. Every few seconds, it saves the watermark, ages the range caches and checks
+/// for write failures. It runs garbage collection every `gc_interval`.
 pub(crate) fn run(core: &Core) {
     let mut last_gc = Instant::now();
     let pause = WATERMARK_INTERVAL.min(core.options.gc_interval);
@@ -43,13 +43,15 @@ pub(crate) fn run(core: &Core) {
     }
 }
 
-/// Half of what is free may be used for it.
+/// Reclaims the disk space of dropped keyspaces. The required memtable flushes may use up to half of the free
+/// space.
 fn free_dropped(core: &Core) -> Result<()> {
     core.keyspaces
         .free_dropped(space::free_bytes(&core.path)? / 2, &core.shutdown)
 }
 
-/// One round of garbage collection; `any`: wherever there is any garbage. Returns how many versions it removed.
+/// Runs one garbage collection round and returns the number of versions removed. If `any` is set, it sweeps
+/// every keyspace that has any garbage.
 pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
     let transactions = &core.transactions;
     let now_ms = core.oracle.now_millis();
@@ -57,7 +59,7 @@ pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
         .gc
         .run(&core.keyspaces, transactions, now_ms, any, &core.shutdown)?;
     staged::forget(core)?;
-    // What a transaction has become is needed as long as it has locks.
+    // A transaction's final status must be retained while the transaction still has locks.
     let oldest = transactions.index.oldest().unwrap_or(Timestamp::MAX);
     let safe_point = core.gc.safe_point();
     twophase::forget(core, safe_point.min(oldest))?;

@@ -1,11 +1,13 @@
-//! What commits leave in memory is bounded.
+//! Bounds the memory used by memtables and the disk space used by journals.
 //!
-//! Of one keyspace: the engine's threads seal a memtable that is full, and write it to a table, when they come to it: on a busy
-//! machine one grew to ten times its size meanwhile, and so did the process. So whoever adds much seals it himself, and waits
-//! until the one before is written. Small commits go on.
+//! **Per keyspace.** fjall's workers seal and flush a full memtable only when they get to it. On a busy
+//! machine, the memtable can grow to ten times its limit in the meantime. A large commit therefore seals a
+//! full memtable itself and waits until the previous memtable is flushed. Small commits do not wait.
 //!
-//! Of all together the engine knows no bound: while no memtable is full it writes none, and begins no new journal. So a thread
-//! watches them, and the journals, which a restart replays and which keep the memtables of dropped keyspaces.
+//! **In total.** fjall has no limit on the combined size of all memtables. While no memtable is full, it
+//! flushes nothing and starts no new journal. A monitor thread therefore bounds both the memtables and the
+//! journals. Large journals slow down a restart, which replays them, and they keep the memtables of dropped
+//! keyspaces in memory.
 
 mod retired;
 
@@ -23,28 +25,34 @@ use ilmenite_store::{Mutation, Result, Timestamp};
 use retired::Retired;
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
-/// Sealed ones of a keyspace that may wait to be written, while a large commit goes on.
+/// The maximum number of unflushed sealed memtables that a keyspace may have before a large commit waits.
 const MAX_SEALED: usize = 1;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Of a commit, whatever it writes to. After half a minute it goes on: the engine has its own way of holding up writers.
+/// The maximum number of pauses for one commit, across all its keyspaces. After these 30 seconds the commit
+/// proceeds, and fjall's own write stalls apply.
 const PAUSES: usize = 3000;
 
-/// All memtables together hold as much as so many full ones, and so do the journals besides the newest.
+/// The limit on the total size of all memtables, as a multiple of one full memtable. The same limit applies
+/// to the sealed journals.
 const FULL_MEMTABLES: u64 = 4;
-/// A journal's file is so long from its beginning.
+/// The initial length of a journal file, which fjall sets when it creates the file.
 const JOURNAL_BYTES: u64 = 64 << 20;
-/// Between two looks at all keyspaces, while much is written and otherwise.
+/// The interval between checks of all keyspaces under heavy writes (`BUSY_PAUSE`) and otherwise
+/// (`QUIET_PAUSE`).
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 const QUIET_PAUSE: Duration = Duration::from_secs(2);
-/// A store is at rest when its memtables have changed by less than so much for so long.
+/// A store is considered idle when its total memtable size has changed by less than `REST_BYTES` for the
+/// duration `REST`.
 const REST_BYTES: u64 = 1 << 20;
 const REST: Duration = Duration::from_secs(30);
-/// Of a full memtable, one part in so many may stay in memory then.
+/// When an idle store is flushed, data of up to `1 / REST_SHARE` of a full memtable may stay in memory.
 const REST_SHARE: u64 = 8;
-/// The engine finds out which is its oldest snapshot whenever so many were closed. It cannot be asked to.
+/// The number of closed snapshots after which fjall recomputes its oldest open snapshot. fjall has no API to
+/// trigger this directly.
 const SNAPSHOTS_PER_LOOK: usize = 10_000;
 
-/// Before a commit of so many bytes is written. `check_open`: the store's.
+/// Applies backpressure before a large commit of `bytes` bytes: seals full memtables and waits for pending
+/// flushes. `check_open` ends the wait if the store is closed.
 pub(crate) async fn make_room(
     keyspaces: &Keyspaces,
     bytes: usize,
@@ -73,7 +81,7 @@ pub(crate) async fn make_room(
     Ok(())
 }
 
-/// The thread that watches.
+/// Runs the thread that monitors memtable and journal sizes.
 pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
     let mut watch = Watch::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
@@ -86,14 +94,16 @@ pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
 struct Watch<'s> {
     shutdown: &'s Shutdown,
     looked: Instant,
-    /// What the engine counted in its memtables when that last changed much. It never takes off those of dropped keyspaces.
+    /// fjall's total memtable size at its last significant change. It is used only to detect activity,
+    /// because fjall never subtracts the memtables of dropped keyspaces.
     counted_bytes: u64,
-    /// When that was. `None`: the store has come to rest since.
+    /// The time of the last significant change in memtable size. `None` means that the store has since become
+    /// idle.
     changed: Option<Instant>,
-    /// The least that the journals took since all was sealed. They go only when it is written, and until then sealing more
-    /// is of no use.
+    /// The smallest total journal size since all memtables were last sealed. Journals are deleted only after
+    /// those memtables are flushed, so sealing more memtables earlier would not help.
     least_journal_bytes: u64,
-    /// What they took when all was sealed, until it is written.
+    /// The total journal size when all memtables were sealed. It is cleared when the flushes have finished.
     journal_bytes_at_sealing: Option<u64>,
     retired: Retired,
 }
@@ -129,7 +139,8 @@ impl<'s> Watch<'s> {
         all.retain(|keyspace| !keyspace.tree.active_memtable().is_empty());
         let in_memory: u64 = all.iter().map(active_bytes).sum();
         let most_bytes = FULL_MEMTABLES * keyspaces.memtable_bytes;
-        // A table that does not fit would close the store for writes, and again after each start: nothing could be dropped.
+        // Flush only if the SSTs fit on the disk. A failed flush would make the store read-only, even after a
+        // restart, so that no data could be dropped to free space.
         let free_bytes = space::free_bytes(&keyspaces.path)?;
 
         let journal_bytes = keyspaces.db.journal_disk_space();
@@ -150,7 +161,7 @@ impl<'s> Watch<'s> {
             return keyspaces.seal(&all, self.shutdown);
         }
         if in_memory > most_bytes {
-            // Until there is room for a full one.
+            // Flush the largest memtables until the budget has space for one more full memtable.
             keep_largest(&mut all, in_memory - most_bytes + keyspaces.memtable_bytes);
             if all.iter().map(active_bytes).sum::<u64>() > free_bytes {
                 return Ok(());
@@ -172,7 +183,8 @@ impl<'s> Watch<'s> {
     }
 }
 
-/// The fewest that have so many bytes together: each becomes a table, and for each the engine goes through all keyspaces.
+/// Retains the fewest keyspaces whose memtables total at least `bytes`. Fewer flushes are cheaper, because
+/// each flush creates an SST and makes fjall visit all keyspaces.
 fn keep_largest(all: &mut Vec<Keyspace>, mut bytes: u64) {
     all.sort_by_cached_key(|keyspace| Reverse(active_bytes(keyspace)));
     all.retain(|keyspace| {
@@ -186,9 +198,12 @@ fn active_bytes(keyspace: &Keyspace) -> u64 {
     keyspace.tree.active_memtable().size()
 }
 
-/// For journals that stay although all in them is written. The engine keeps one, and all behind it, until each keyspace has in its
-/// tables something as new as its last entry there. If that was a removal, a compaction may have dropped it for good. So those
-/// that were written no more since they were compacted get the removal of an entry that cannot be.
+/// Makes fjall delete journals that it retains although all their entries are flushed.
+///
+/// fjall retains a journal, and all later journals, until each keyspace has an SST entry at least as new as
+/// its last entry in that journal. If that entry was a tombstone, a compaction may have dropped it
+/// permanently. This function therefore writes and flushes a tombstone for a nonexistent entry in each
+/// keyspace that has had no writes since it was compacted.
 fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
     let all = keyspaces.all();
     let mut compacted: Vec<Keyspace> = all.iter().map(|keyspace| keyspace.inner.clone()).collect();
@@ -196,7 +211,8 @@ fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
         .retain(|keyspace| keyspace.tree.l0_run_count() == 0 && keyspace.tree.active_memtable().is_empty());
     let mut batch = keyspaces.db.batch();
     for keyspace in &compacted {
-        // Of a key that is there: regions are cut by the first and last keys of tables.
+        // Derive the tombstone from an existing key, because region boundaries are estimated from the first
+        // and last keys of SSTs.
         let version = keyspace.tree.current_version();
         let table = version.iter_tables().next();
         let first = table.and_then(|table| format::split(table.metadata.key_range.min()));
@@ -207,8 +223,9 @@ fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
     keyspaces.seal(&compacted, shutdown)
 }
 
-/// A memtable that is written stays for the snapshots from before, and so do tables that were merged. The engine looks whether
-/// there are any only when it seals the next: in a quiet store never. Returns from where on snapshots may be open.
+/// Frees the flushed memtables and compacted SSTs that no open snapshot needs. fjall does this only when it
+/// seals the next memtable, which never happens in an idle store. Returns the lowest sequence number that an
+/// open snapshot may have.
 fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<SeqNo> {
     let has_old = |keyspace: &&Keyspace| keyspace.tree.version_free_list_len() > 0;
     let with_old: Vec<&Keyspace> = all.iter().filter(has_old).collect();
@@ -221,7 +238,8 @@ fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<SeqNo>
     let unseen_before = keyspaces.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
     for keyspace in with_old {
         let mut versions = keyspace.tree.get_version_history_lock();
-        // Freeing a memtable takes long, and readers wait for the lock.
+        // Keep a reference to the oldest version until the lock is released, because freeing a memtable is
+        // slow and readers need the lock.
         let oldest = versions.get_version_for_snapshot(0);
         versions.maintenance(keyspace.path(), unseen_before)?;
         drop(versions);
@@ -244,7 +262,8 @@ mod tests {
 
     const MEMTABLE_BYTES: usize = 1 << 20;
 
-    /// Without threads no memtable is written, and so no journal goes.
+    /// Opens keyspaces with the given number of fjall workers. With no workers, no memtable is flushed and no
+    /// journal is deleted.
     fn open(store: &Path, threads: usize) -> Keyspaces {
         let options = EmbeddedOptions {
             memtable_bytes: MEMTABLE_BYTES as u64,
@@ -254,7 +273,7 @@ mod tests {
         Keyspaces::open(db.open().unwrap(), store.into(), &options, Turns::new(), 1 << 20).unwrap()
     }
 
-    /// A keyspace with so many tenths of a full memtable.
+    /// Returns a keyspace after writing `tenths` tenths of a full memtable to it.
     fn filled(keyspaces: &Keyspaces, name: u8, tenths: usize) -> Keyspace {
         let keyspace = keyspaces.obtain(&[name], &keyspaces.pin()).unwrap().inner.clone();
         keyspace
@@ -346,7 +365,7 @@ mod tests {
         let keyspaces = open(dir.path(), 0);
         filled(&keyspaces, 0, 0).remove("a").unwrap();
         drop(keyspaces);
-        // The one that has it is sealed by one that follows.
+        // Creating a newer journal seals the journal that holds the tombstone.
         std::fs::File::create(dir.path().join("1.jnl")).unwrap();
         let keyspaces = open(dir.path(), 0);
         let write_sealed = || {
@@ -356,7 +375,7 @@ mod tests {
         };
         let journals = || {
             write_sealed();
-            // The engine looks at them when it seals.
+            // fjall checks for deletable journals only when it seals a memtable.
             keyspaces.meta.insert("later", "1").unwrap();
             keyspaces.meta.rotate_memtable().unwrap();
             write_sealed();
@@ -404,7 +423,7 @@ mod tests {
         assert!(snapshot.get(&all[0], "a").unwrap().is_some());
         drop(snapshot);
         free_written(&keyspaces, &all).unwrap();
-        // The thread that wrote it may still have it for a moment.
+        // The worker that flushed the memtable may hold a reference to it for a moment longer.
         let began = Instant::now();
         while memtable.strong_count() > 0 {
             assert!(began.elapsed().as_secs() < 60, "it is still there");

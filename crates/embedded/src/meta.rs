@@ -1,26 +1,30 @@
-//! Keys of the store's own rows, without versions, in the meta keyspace.
+//! The keys of the store's unversioned metadata rows in the meta keyspace.
 
-/// The `Format` of the directory: of keys, versions and the store's own rows.
+/// The directory's `Format` version, which covers keys, MVCC versions and metadata rows.
 pub(crate) const FORMAT: &[u8] = b"format";
-/// 8 bytes big-endian: no timestamp at or above it was ever handed out.
+/// The upper bound on all timestamps that were ever allocated (8 bytes, big-endian).
 pub(crate) const TIMESTAMP_BOUND: &[u8] = b"timestamp_bound";
-/// 8 bytes big-endian: versions needed only below it may be gone.
+/// The GC safe point (8 bytes, big-endian). Versions that are visible only below it may have been removed.
 pub(crate) const GC_SAFE_POINT: &[u8] = b"gc_safe_point";
-/// 8 bytes big-endian: where a client wants the safe point to go.
+/// The target GC safe point that a client requested (8 bytes, big-endian).
 pub(crate) const GC_GOAL: &[u8] = b"gc_goal";
-/// Rows of whoever serves the store over the network.
+/// The prefix of the metadata rows that belong to the network server.
 pub(crate) const SERVER: &[u8] = b"server/";
-/// A `BatchMark`, that of the newest batch of commits.
+/// The `BatchMark` of the newest commit batch.
 pub(crate) const BATCH: &[u8] = b"batch";
-/// Rows that name the partitions' keyspaces, see `Keyspaces::open`.
+/// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`.
 pub(crate) const REGISTERED: &[u8] = b"keyspace/";
-/// Rows of the pieces of large transactions, by their timestamps, see `staged`.
+/// The prefix of the rows that describe the staged pieces of large transactions, keyed by piece timestamp.
+/// See `staged`.
 pub(crate) const STAGED: &[u8] = b"staged/piece/";
-/// 8 bytes big-endian, by start timestamps: when such a transaction was committed.
+/// The prefix of the commit rows of large transactions. Each row maps a start timestamp to a commit timestamp
+/// (8 bytes, big-endian).
 pub(crate) const STAGED_COMMIT: &[u8] = b"staged/commit/";
-/// A `Position`: where the last batch ends in the log. Not there in a store that has none.
+/// The `Position` in the replication log at which the last batch ends. The row is absent if the store has no
+/// log.
 pub(crate) const LOG_POSITION: &[u8] = b"log/position";
-/// Empty: the directory follows the log of another store.
+/// An empty marker row, present if the directory is a replica of another store.
 pub(crate) const REPLICA: &[u8] = b"log/replica";
-/// Rows of the ranges that are being deleted in a store with a log, each as its record, see `delete_range`.
+/// The prefix of the rows that record range deletions in progress, in a store with a replication log. Each
+/// value is the deletion's log record. See `delete_range`.
 pub(crate) const DELETING: &[u8] = b"log/deleting/";

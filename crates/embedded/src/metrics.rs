@@ -1,4 +1,4 @@
-//! What the store counts, in the default Prometheus registry under `ilmenite_store_…`.
+//! The store's metrics, registered in the default Prometheus registry with the prefix `ilmenite_store_`.
 
 use std::sync::LazyLock;
 
@@ -6,13 +6,14 @@ use ilmenite_base::metrics::*;
 use ilmenite_store::Error;
 
 pub(crate) struct Metrics {
-    /// Commits acknowledged.
+    /// The number of acknowledged commits.
     pub commits: IntCounter,
-    /// Transactions merged into one write of the journal.
+    /// The number of transactions merged into one journal write.
     pub commit_batch_size: Histogram,
-    /// From handing a batch to the engine until it is applied and, where asked for, synced.
+    /// The time from passing a batch to fjall until it is applied and, if requested, synced.
     pub commit_batch_seconds: Histogram,
-    /// Commits and locks refused, by `kind`: write_conflict, key_exists, precondition, too_late.
+    /// The number of rejected commits and lock requests, by `kind`: `write_conflict`, `key_exists`,
+    /// `precondition` or `too_late`.
     pub conflicts: IntCounterVec,
     pub lock_waits: IntCounter,
     pub lock_wait_seconds: Histogram,
@@ -21,7 +22,7 @@ pub(crate) struct Metrics {
     pub gc_versions_removed: IntCounter,
     pub ingest_entries: IntCounter,
     pub ingest_bytes: IntCounter,
-    /// Ranges of rows copied to the range cache, and taken from it.
+    /// The number of ranges loaded into the range cache, and the number of reads served from it.
     pub range_cache_fills: IntCounter,
     pub range_cache_hits: IntCounter,
     pub keyspaces_created: IntCounter,
@@ -86,7 +87,7 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     keyspaces_dropped: counter("ilmenite_store_keyspaces_dropped_total", "Keyspaces dropped."),
 });
 
-/// Counts a commit or a lock refused by what somebody else wrote.
+/// Increments the conflict counter if the error is a conflict that rejected a commit or lock request.
 pub(crate) fn count_conflict(error: &Error) {
     let kind = match error {
         Error::WriteConflict { .. } => "write_conflict",

@@ -1,4 +1,4 @@
-//! Opening a store, and closing it.
+//! Opens and closes a store.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,17 +34,17 @@ use crate::watermark::{self, Batches, Opened};
 use ilmenite_store::format::Format;
 use ilmenite_store::{Result, Timestamp};
 
-/// One part in so many of the memory for blocks is for rows of the range cache.
+/// The range cache gets `1 / RANGE_CACHE_SHARE` of the cache memory. The block cache gets the rest.
 const RANGE_CACHE_SHARE: u64 = 8;
 
-/// See `EmbeddedStore::open`.
+/// Implements `EmbeddedStore::open`.
 pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Arc<Core>> {
     let mut core = load(path, options, clock)?;
     core.log = log::open(&core.keyspaces, core.options.log)?.map(Arc::new);
     start(core)
 }
 
-/// See `Replica::open`.
+/// Opens the store for `Replica::open`, without opening a replication log.
 pub(crate) fn open_replica(path: PathBuf, options: EmbeddedOptions) -> Result<Arc<Core>> {
     start(load(path, options, ilmenite_base::clock::wall_ms)?)
 }
@@ -56,14 +56,16 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     let has_format = check_format(&path, &keyspaces)?;
     let batches = check_batches(&path, &keyspaces, &opened)?;
     if !has_format {
-        // New, or of a program that kept no such row. It need not be there after a crash: then it is written again.
+        // The directory is new, or was created by a release that stored no format row. The row is not synced,
+        // because it is written again if a crash loses it.
         let format = Format::of_this_program(FORMAT).encode();
         let written = keyspaces.meta.insert(meta::FORMAT, &format[..]);
         written.map_err(|e| keyspaces.map_error(e))?;
     }
 
     let bound = Timestamp(keyspaces.meta_u64(meta::TIMESTAMP_BOUND)?.unwrap_or(0));
-    // Clients over the network outlive a crash of this machine, and must not see their timestamps again.
+    // Network clients survive a crash of this machine, so the timestamp bound must be synced to ensure that
+    // their timestamps are never reissued.
     let outlived = options.two_phase && options.sync;
     let oracle = Oracle::new(bound, clock, persist_bound(keyspaces.clone(), &options, outlived));
     let safe_point = keyspaces.meta_u64(meta::GC_SAFE_POINT)?.unwrap_or(0);
@@ -122,8 +124,9 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
         fjall::Database::builder(path)
             .worker_threads(compaction::THREADS)
             .cache_size(options.cache_bytes - range_cache_bytes)
-            // `memtables` bounds the journals. The engine would ask its threads to seal memtables, each of which then waits for
-            // room in the queue that they alone empty: with many keyspaces for ever.
+            // Disable fjall's journal size limit, because `memtables` bounds the journals. To enforce its
+            // limit, fjall makes its workers seal memtables. Those workers then wait for space in a queue
+            // that only they drain, which deadlocks when there are many keyspaces.
             .max_journaling_size(u64::MAX)
             .with_compaction_filter_factories(Arc::new(move |_| Some(filters.clone())))
             .open()
@@ -132,12 +135,15 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
     Ok(Arc::new(keyspaces))
 }
 
-/// A new directory's format, as of 0.1.0. With the first large transaction it becomes `FORMAT_WITH_PIECES`, the newest there
-/// is.
+/// The format version of a new directory, as of release 0.1.0. The first large transaction upgrades the
+/// directory to `FORMAT_WITH_PIECES`, which is the newest format.
 const FORMAT: u32 = 1;
 
-/// Before anything is read that another format may have otherwise; nothing is written, since the directory may yet turn out
-/// to be damaged. `false`: there is no row of it. Errors: `NewerFormat`.
+/// Checks the directory's format version, and returns whether the format row exists. Returns `NewerFormat` if
+/// this release cannot read the directory.
+///
+/// It must run before any format-dependent data is read. It writes nothing, because the directory may still
+/// turn out to be corrupt.
 fn check_format(path: &Path, keyspaces: &Keyspaces) -> Result<bool> {
     let row = keyspaces
         .meta
@@ -150,10 +156,11 @@ fn check_format(path: &Path, keyspaces: &Keyspaces) -> Result<bool> {
     Ok(row.is_some())
 }
 
-/// Whether all batches are there that are known to be synced.
+/// Verifies that all commit batches that are known to be synced were recovered, and returns the batch
+/// counters.
 fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &Opened) -> Result<Batches> {
     if opened.is_new() {
-        // From here on a start that finds nothing has lost something.
+        // Write a first batch mark, so that a later startup that finds no mark can report data loss.
         keyspaces
             .meta
             .insert(meta::BATCH, BatchMark { number: 1, synced: 0 }.encode())
@@ -186,7 +193,8 @@ fn persist_bound(keyspaces: Arc<Keyspaces>, options: &EmbeddedOptions, sync: boo
     };
     Box::new(move |bound| match store(bound) {
         Ok(()) => Ok(true),
-        // Whoever reads in this process does not outlive it, and who writes brings the bound along.
+        // Without network clients, reads can continue with an unpersisted bound. No reader outlives the
+        // process, and the next commit persists the bound.
         Err(_) if !two_phase => Ok(false),
         Err(e) => Err(e),
     })
@@ -197,7 +205,7 @@ fn start_threads(core: &Arc<Core>) -> Result<()> {
     let mains: [(&str, Main); 3] = [
         ("store-commit", committer::run),
         ("store-maintenance", maintenance::run),
-        // By itself: a round of garbage collection may take minutes.
+        // Memtables are monitored on a separate thread, because a garbage collection round can take minutes.
         ("store-memtables", |core| {
             memtables::run(&core.keyspaces, &core.shutdown)
         }),
@@ -209,14 +217,15 @@ fn start_threads(core: &Arc<Core>) -> Result<()> {
     Ok(())
 }
 
-/// See `Store::close`. Blocks until the threads have ended.
+/// Implements `Store::close`. It blocks until the background threads have exited.
 pub(crate) fn close(core: &Core) -> Result<()> {
     core.shutdown.begin();
     core.queue.close();
     if !core.shutdown.join() {
         return Ok(());
     }
-    // Time goes on from here at the next start, not from the bound.
+    // Persist the last allocated timestamp, so that the next startup resumes from it and not from the higher
+    // reserved bound.
     let last = core.oracle.last();
     core.keyspaces
         .meta

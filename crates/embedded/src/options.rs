@@ -1,44 +1,50 @@
-//! How a store is opened.
+//! Configuration options of the embedded store.
 
 use std::time::Duration;
 
-/// The length of the prefix of a key that names its partition; `None` for keys that belong to none. It must depend on
-/// no more than that prefix, be at most 100, and keys of one partition must be free of prefixes of each other.
+/// A function that returns the length of a key's partition prefix, or `None` if the key belongs to no
+/// partition.
+///
+/// The result must depend only on that prefix and be at most 100. Within a partition, no key may be a prefix
+/// of another key.
 pub type PartitionFn = fn(&[u8]) -> Option<usize>;
 
-/// What the embedded store is opened with.
+/// The options for opening the embedded store.
 #[derive(Debug, Clone)]
 pub struct EmbeddedOptions {
-    /// Sync the journal before a commit is acknowledged. Off: a crash of the machine (not of the process) may lose
-    /// the last commits.
+    /// Whether to sync the journal before acknowledging a commit. If disabled, a machine crash can lose the
+    /// most recent commits, but a process crash cannot.
     pub sync: bool,
-    /// Memory for blocks read from tables, and rows of ranges with many old versions.
+    /// The total memory for the SST block cache and the range cache, in bytes.
     pub cache_bytes: u64,
-    /// Written entries are kept in memory until there are so many bytes of one keyspace, and no more than four times as many
-    /// of all: then they go to a table.
+    /// The size in bytes at which a keyspace's memtable is flushed to an SST. All memtables together are
+    /// limited to four times this size.
     pub memtable_bytes: u64,
-    /// Which keys have a keyspace of their own: those of a table, of an index.
+    /// The function that assigns keys to partitions, such as a table's rows or an index. Each partition has
+    /// its own keyspace.
     pub partition: PartitionFn,
-    /// How long old versions stay readable.
+    /// The time for which old versions remain readable.
     pub gc_life_time: Duration,
-    /// How often garbage is looked for.
+    /// The interval between garbage collection rounds.
     pub gc_interval: Duration,
-    /// A transaction older than this no longer holds back garbage collection.
+    /// The age after which an active transaction no longer blocks garbage collection.
     pub max_transaction_age: Duration,
-    /// Commits and ingests are refused with `DiskFull` when less than this is free; those of rows that belong to no
-    /// partition when less than a quarter of it is.
+    /// The disk space to keep free, in bytes. Commits and ingests fail with `DiskFull` when less is free.
+    /// Deletes need only half of this amount, and writes to keys outside any partition need a quarter.
     pub reserve_disk_bytes: u64,
-    /// Keys and values of one transaction.
+    /// The maximum total size of one transaction's keys and values, in bytes.
     pub max_transaction_bytes: usize,
-    /// Memory for the locks of one transaction, and of all.
+    /// The memory limits for the locks of one transaction and for the locks of all transactions, in bytes.
     pub max_transaction_lock_bytes: usize,
     pub max_lock_bytes: usize,
-    /// For whoever serves the store over the network: transactions may be committed in two phases, and their locks wait
-    /// for their clients over restarts. Otherwise what such a server left is settled when the store is opened.
+    /// Whether to enable two-phase commit, for serving the store over the network. If enabled, prewrite locks
+    /// survive restarts so that clients can resolve them. Otherwise, leftover locks are resolved when the
+    /// store is opened.
     pub two_phase: bool,
-    /// Keep a log of all changes, which somebody ships.
+    /// The options of the replication log, which records all changes for a log shipper. `None` disables the
+    /// log.
     pub log: Option<LogOptions>,
-    /// When reads change their ways.
+    /// The thresholds at which reads switch strategy.
     pub read_thresholds: ReadThresholds,
 }
 
@@ -65,30 +71,35 @@ impl Default for EmbeddedOptions {
 
 #[derive(Debug, Clone, Copy)]
 pub struct LogOptions {
-    /// A commit that is to be durable is acknowledged once it is shipped.
+    /// Whether shipping is synchronous, so that a durable commit is acknowledged only after it has been
+    /// shipped.
     pub sync: bool,
-    /// So much of it may wait on the disk to be shipped. With more it is given up, and begins anew.
+    /// The maximum size of the unshipped log on disk, in bytes. If it is exceeded, the unshipped records are
+    /// discarded and a new timeline begins.
     pub spool_bytes: u64,
-    /// Where what was shipped ends. A store that has less of that timeline is not opened: `Invalid`.
+    /// The end of the log that has already been shipped. Opening fails with `Invalid` if the store is at an
+    /// earlier position on the same timeline.
     pub shipped: Option<crate::log::Position>,
 }
 
-/// How much a read walks before it goes on in another way, and how much is copied for that. What is read is the same with
-/// any values: the defaults are those that were measured to be fast, and tests take small ones, so that few rows meet
-/// every way.
+/// The thresholds at which reads switch strategy. They affect only performance, never results. The defaults
+/// were tuned by benchmarks, and tests use small values so that a few rows exercise every read path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadThresholds {
-    /// Entries of one key passed over before the cursor is moved behind them: as many as are about as fast to pass as a
-    /// seek.
+    /// The number of versions of one key to skip individually before seeking past them. Skipping this many
+    /// entries costs about as much as one seek.
     pub seek_after_entries: u32,
-    /// Entries of no use after which a scan turns to the range cache, which costs it more than passing a few.
+    /// The number of skipped entries after which a scan switches to the range cache. Switching costs more
+    /// than skipping a few entries.
     pub cache_after_entries: u32,
-    /// What a range of the range cache holds at most when it is filled: each commit to it copies it. Grown to twice this
-    /// it is dropped.
+    /// The maximum number of rows loaded into one cached range. It is small because every commit to the range
+    /// copies its rows. A range that grows to twice this size is evicted.
     pub cache_range_rows: usize,
-    /// A longer memtable is written to a table when a long scan comes: the next one is faster.
+    /// The number of memtable entries above which a long scan triggers a flush, which makes the next scan
+    /// faster.
     pub max_memtable_entries: usize,
-    /// Keys and ranges that are looked up together. Fewer are read one by one: their rows may be in the range cache.
+    /// The minimum number of keys or ranges for a batched lookup. Fewer are read individually, because their
+    /// rows may be in the range cache.
     pub min_lookups: usize,
 }
 

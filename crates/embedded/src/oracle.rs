@@ -1,9 +1,11 @@
-//! The store's time: unique, monotone timestamps, across restarts and clocks that step back.
+//! The timestamp oracle. It allocates unique, monotonic timestamps, even across restarts and when the system
+//! clock moves backwards.
 //!
-//! While a batch of commits is being written, its commit timestamps are taken but not yet visible. Timestamps to read
-//! at must then lie below them, and those that begin a transaction must be unique besides. So a batch leaves a gap of
-//! unused timestamps under its own: what is handed out meanwhile comes from the gap. No reader ever waits for a
-//! commit, and no commit ever appears at or below a timestamp somebody reads at.
+//! While a commit batch is being written (a *flight*), its commit timestamps are allocated but not yet
+//! visible. Read timestamps must then be lower than those commit timestamps, and start timestamps must also
+//! be unique. Each flight therefore reserves a gap of unused timestamps below its commit timestamps, and
+//! requests during the flight are served from the gap. As a result, a reader never waits for a commit, and a
+//! commit never appears at or below a timestamp that is already used for reading.
 
 use std::time::{Duration, Instant};
 
@@ -12,16 +14,19 @@ use tokio::sync::Notify;
 
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// Transactions that can begin during one batch without waiting for its end. A millisecond has room for 256 such
-/// batches, more than can be written in one: timestamps do not run ahead of the clock.
+/// The number of timestamps reserved for transactions that begin while a commit batch is being written. One
+/// millisecond has enough timestamps for 256 batches, which is more than can be written in that time, so
+/// timestamps do not run ahead of the clock.
 const GAP: u64 = 1024;
-/// Timestamps are handed out only below a bound that is stored. It lies this far ahead.
+/// The distance by which the persisted timestamp bound is set ahead of the current time. No timestamp above
+/// the bound is allocated.
 const BOUND_AHEAD: Duration = Duration::from_millis(1000);
-/// With less than this left, a batch of commits carries the next bound, so that nobody need write it separately.
+/// When the timestamp bound is less than this far ahead, the next commit batch persists a new bound, which
+/// avoids a separate write.
 const BOUND_LOW: Duration = Duration::from_millis(600);
 
-/// Stores the bound; called under the oracle's mutex, about once a second at most. `false`: that cannot be done now, and
-/// reading is to go on without it.
+/// A callback that persists the timestamp bound. It is called under the oracle's mutex, at most about once
+/// per second. It returns `false` if the bound cannot be persisted now and reads should continue anyway.
 pub(crate) type PersistBound = Box<dyn Fn(Timestamp) -> Result<bool> + Send + Sync>;
 pub(crate) type Clock = fn() -> u64;
 
@@ -33,33 +38,34 @@ pub(crate) struct Oracle {
 }
 
 struct State {
-    /// Every timestamp handed out is at or below it.
+    /// The highest timestamp allocated so far.
     last: u64,
-    /// The same, but stored; `last` never passes it.
+    /// The persisted upper bound on allocated timestamps. `last` never exceeds it.
     bound: u64,
-    /// But for this bound, which could not be: it is stored with whatever is written next.
+    /// Whether persisting the current bound failed. If so, the next commit batch persists a bound.
     is_owed: bool,
     flight: Option<Flight>,
-    /// The clock's greatest reading and when that was: while the clock is behind, time goes on from here.
+    /// The highest clock reading in milliseconds, and the instant at which it was observed. While the system
+    /// clock is earlier than this reading, time advances from this anchor.
     anchor_ms: u64,
     anchor: Instant,
 }
 
 struct Flight {
-    /// The newest timestamp handed out of the gap.
+    /// The newest timestamp allocated from the gap below the batch's commit timestamps.
     given: u64,
     end: u64,
 }
 
-/// A batch's commit timestamps: `first`, `first + 1`, ….
+/// The commit timestamps reserved for a batch: `first`, `first + 1`, and so on.
 pub(crate) struct FlightStart {
     pub first: Timestamp,
-    /// A bound to store with the batch; to be reported by `end_flight` once it is.
+    /// A new timestamp bound that the batch must persist. Pass it to `end_flight` once the batch is written.
     pub new_bound: Option<Timestamp>,
 }
 
 impl Oracle {
-    /// `stored` is the bound last persisted, zero for a new store.
+    /// Creates an oracle. `stored` is the last persisted bound, or zero for a new store.
     pub(crate) fn new(stored: Timestamp, clock: Clock, persist: PersistBound) -> Self {
         Oracle {
             state: Mutex::new(State {
@@ -76,7 +82,7 @@ impl Oracle {
         }
     }
 
-    /// See `Store::timestamp`.
+    /// Returns a timestamp for reading, which need not be unique. See `Store::timestamp`.
     pub(crate) fn timestamp(&self) -> Result<Timestamp> {
         let mut state = self.state.lock();
         if let Some(flight) = &state.flight {
@@ -90,7 +96,7 @@ impl Oracle {
         Ok(Timestamp(state.last))
     }
 
-    /// See `Store::begin_timestamp`.
+    /// Allocates a unique start timestamp. See `Store::begin_timestamp`.
     pub(crate) async fn begin(&self) -> Result<Timestamp> {
         loop {
             let ended = self.flight_ended.notified();
@@ -112,12 +118,14 @@ impl Oracle {
         }
     }
 
-    /// For a piece of a large transaction. Not the last one given out: `timestamp` may give that again, and somebody ingest at it.
+    /// Allocates a timestamp for a staged piece of a large transaction. It allocates two and returns the
+    /// first, because `timestamp` may return the latest timestamp again and an unrelated ingest could then
+    /// use it.
     pub(crate) async fn piece_timestamp(&self) -> Result<Timestamp> {
         Ok(self.begin_many(2).await?.prev())
     }
 
-    /// `count` timestamps like those of `begin`, all of one millisecond; returns the last of them.
+    /// Allocates `count` consecutive unique timestamps within one millisecond, and returns the last of them.
     pub(crate) async fn begin_many(&self, count: u64) -> Result<Timestamp> {
         const MAX: u64 = 1 << Timestamp::LOGICAL_BITS;
         if count == 0 || count >= MAX {
@@ -154,7 +162,8 @@ impl Oracle {
         }
     }
 
-    /// Takes commit timestamps for `count` transactions. Only one flight at a time: there is one committer.
+    /// Reserves commit timestamps for a batch of `count` transactions. Only one batch can be in flight at a
+    /// time, because there is only one writer.
     pub(crate) fn begin_flight(&self, count: usize) -> Result<FlightStart> {
         let mut state = self.state.lock();
         self.advance(&mut state, GAP + count as u64)?;
@@ -172,7 +181,8 @@ impl Oracle {
         })
     }
 
-    /// The batch is applied, or was given up. `stored_bound`: the flight's `new_bound`, if it was written.
+    /// Ends the flight of a batch that was applied or aborted. `stored_bound` is the flight's `new_bound` if
+    /// the batch persisted it.
     pub(crate) fn end_flight(&self, stored_bound: Option<Timestamp>) {
         let mut state = self.state.lock();
         state.flight = None;
@@ -184,23 +194,25 @@ impl Oracle {
         self.flight_ended.notify_waiters();
     }
 
-    /// Another store, whose place this one may take, has handed out `ts`.
+    /// Advances the oracle to at least `ts`, a timestamp allocated by the primary store, so that timestamps
+    /// stay monotonic after a failover.
     pub(crate) fn pass(&self, ts: Timestamp) -> Result<()> {
         self.advance_to(&mut self.state.lock(), ts.0, 0)
     }
 
-    /// Everything handed out so far is at or below it.
+    /// Returns the highest timestamp allocated so far.
     pub(crate) fn last(&self) -> Timestamp {
         Timestamp(self.state.lock().last)
     }
 
-    /// The store's time now, for measuring ages; hands nothing out.
+    /// Returns the store's current time in milliseconds, for measuring ages. It allocates no timestamp.
     pub(crate) fn now_millis(&self) -> u64 {
         let mut state = self.state.lock();
         self.physical(&mut state).max(Timestamp(state.last).millis())
     }
 
-    /// Moves `last` up to the clock, then by `count` more, storing a new bound where it passes the old one.
+    /// Advances `last` to the current time and then by `count`. Persists a new bound if `last` would exceed
+    /// the old bound.
     fn advance(&self, state: &mut State, count: u64) -> Result<()> {
         let now = Timestamp::from_millis(self.physical(state)).0;
         self.advance_to(state, now, count)
@@ -221,9 +233,11 @@ impl Oracle {
         Ok(())
     }
 
-    /// Milliseconds of a clock that never steps back. Behind its greatest reading (the system's clock was set back,
-    /// or a restart began at a stored bound) it goes on at three quarters of the pace until the system's clock has
-    /// caught up: leases in store time still run out.
+    /// Returns the time in milliseconds from a clock that never moves backwards.
+    ///
+    /// The system clock can be earlier than the highest reading if it was set back, or if a restart resumed
+    /// from the persisted bound. Time then advances at three quarters of real speed until the system clock
+    /// catches up, so leases that use store time still expire.
     fn physical(&self, state: &mut State) -> u64 {
         let wall = (self.clock)();
         let elapsed = state.anchor.elapsed().as_millis() as u64;
@@ -255,7 +269,7 @@ mod tests {
         (Oracle::new(stored, clock, persist), bound)
     }
 
-    /// Against F25 of docs/faults.md.
+    /// Guards against a scan missing commits that were in progress when its snapshot timestamp was allocated.
     #[tokio::test]
     async fn a_flight_stays_above_everything_handed_out_meanwhile() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
@@ -309,7 +323,8 @@ mod tests {
         assert!((20..=passed + 2).contains(&moved), "moved {moved} ms");
     }
 
-    /// On a full disk reads go on; what is written afterwards brings the bound that was owed.
+    /// On a full disk, reads continue even though the timestamp bound cannot be persisted. The next
+    /// successful write persists the bound.
     #[tokio::test]
     async fn a_bound_that_cannot_be_stored_is_stored_with_the_next_write() {
         let o = Oracle::new(Timestamp::ZERO, wall_ms, Box::new(|_| Ok(false)));
@@ -334,7 +349,7 @@ mod tests {
             last = upto;
         }
         assert!(o.begin_many(0).await.is_err() && o.begin_many(1 << 18).await.is_err());
-        // During a flight they come from its gap, if they fit.
+        // While a commit batch is in flight, timestamps come from the gap below it if they fit.
         let flight = o.begin_flight(1).unwrap();
         assert!(o.begin_many(100).await.unwrap() < flight.first);
         let o = Arc::new(o);

@@ -1,22 +1,25 @@
-//! The journal's next blocks are written before commits come to them.
+//! Allocates the journal's disk blocks ahead of the commits that will use them.
 //!
-//! The engine's journal is a file with a hole where nothing has been written yet. The sync of a commit that reaches a new block
-//! has to write where the file's blocks are, too, which takes twice as long. So a part of the hole is made blocks at once, as
-//! PostgreSQL and InnoDB fill their logs with zeros. Nothing is written for that: pages are marked as changed, whatever they hold, so
-//! no mistake about where the engine is can cost a byte.
+//! fjall's journal is a sparse file. When a commit reaches a new block, its sync must also write file system
+//! metadata, which takes twice as long. This module therefore allocates many blocks at a time, much as
+//! PostgreSQL and InnoDB fill their logs with zeros. It writes no data itself and only marks mapped pages as
+//! dirty, so misjudging fjall's write position cannot corrupt the journal.
 //!
-//! A journal that was there before the start has no hole: the engine appends to it until it begins the next.
+//! A journal that existed before startup has no sparse region. fjall appends to that journal until it starts
+//! the next one.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::keyspaces::Keyspaces;
 
-/// Batches that are no shorter gain nothing, and would have all written twice.
+/// The batch size from which preallocation is skipped. Such batches gain nothing, and their blocks would be
+/// written twice.
 const LONG_BATCH_BYTES: usize = 32 << 10;
-/// Of short batches between two looks at the journal.
+/// The total bytes of small batches between two checks of the journal.
 const LOOK_BYTES: usize = 32 << 10;
-/// The engine begins a new journal when it writes a memtable and the old one is so long, a little shorter than its hole.
+/// The journal length above which fjall starts a new journal at the next memtable flush. It is slightly less
+/// than the length of the sparse file.
 const FULL_BYTES: u64 = 64_000_000;
 
 #[derive(Default)]
@@ -25,7 +28,7 @@ pub(crate) struct Preallocation {
 }
 
 impl Preallocation {
-    /// A batch of so many bytes was synced.
+    /// Records that a batch of `bytes` bytes was synced, and preallocates more journal blocks when needed.
     pub(crate) fn synced(&self, keyspaces: &Keyspaces, bytes: usize) {
         if bytes >= LONG_BATCH_BYTES || self.since_look_bytes.fetch_add(bytes, Ordering::Relaxed) < LOOK_BYTES
         {
@@ -38,7 +41,7 @@ impl Preallocation {
             tracing::debug!(%error, "the journal's blocks could not be allocated");
             0
         });
-        // The smallest memtable there is.
+        // Flush the smallest memtable to make fjall start a new sparse journal.
         if written > FULL_BYTES
             && keyspaces.db.outstanding_flushes() == 0
             && let Err(error) = keyspaces.meta.rotate_memtable()
@@ -48,7 +51,8 @@ impl Preallocation {
     }
 }
 
-/// Allocates more, if little is left. Returns how far the journal is certainly written.
+/// Allocates more journal blocks if few are left. Returns a lower bound on the number of bytes written to the
+/// journal.
 #[cfg(target_os = "linux")]
 fn allocate(journal: &Path) -> std::io::Result<u64> {
     use std::os::unix::fs::FileExt;
@@ -56,7 +60,8 @@ fn allocate(journal: &Path) -> std::io::Result<u64> {
     use memmap2::{Advice, MmapOptions};
     use rustix::fs::{SeekFrom, fstatfs, seek};
 
-    /// ext4 and XFS. Others have no blocks, or never write one twice.
+    /// The magic numbers of ext4 and XFS. Other file systems do not benefit, because they have no blocks or
+    /// never overwrite blocks in place.
     const IN_PLACE: [u32; 2] = [0xef53, 0x5846_5342];
     const LEFT_BYTES: u64 = 96 << 10;
     const AT_ONCE_BYTES: u64 = 256 << 10;
@@ -74,7 +79,7 @@ fn allocate(journal: &Path) -> std::io::Result<u64> {
     let len = file.metadata()?.len().saturating_sub(hole).min(AT_ONCE_BYTES);
     if len > 0 {
         let pages = MmapOptions::new().offset(hole).len(len as usize).map_raw(&file)?;
-        // Otherwise they are kept in large pieces, each of which a sync looks through.
+        // Without this advice, the page cache uses large folios, and every sync has to scan a whole folio.
         pages.advise(Advice::Random)?;
         pages.advise(Advice::PopulateWrite)?;
     }
@@ -100,7 +105,7 @@ mod tests {
         let mut file = std::fs::File::create(&path).unwrap();
         file.set_len(2 << 20).unwrap();
         let mut ahead = Vec::new();
-        // To its end, and beyond.
+        // Write up to the initial length of the file, and then beyond it.
         for written in (10_000..=2_500_000).step_by(10_000) {
             file.write_all(&[7; 10_000]).unwrap();
             let certain = allocate(&path).unwrap();
@@ -109,7 +114,7 @@ mod tests {
             ahead.push((certain, allocated.saturating_sub(written)));
         }
         assert_eq!(std::fs::read(&path).unwrap(), vec![7; 2_500_000]);
-        // Otherwise the file system is one that is left alone.
+        // Skip the check on file systems for which preallocation is disabled.
         if ahead.iter().any(|(certain, _)| *certain > 0) {
             let is_near = |(_, bytes): &(u64, u64)| (64 << 10..512 << 10).contains(bytes);
             assert!(ahead[..190].iter().all(is_near), "{ahead:?}");

@@ -1,18 +1,21 @@
-//! Rows as they are now, in memory, of ranges that are read often or whose entries are mostly old versions.
+//! The range cache: an in-memory copy of the newest rows of key ranges that are read often or consist mostly
+//! of old versions.
 //!
-//! A row that is written all the time has a version for each write until garbage collection, and a scan must pass them
-//! all; a queue's deleted rows are nothing but markers. A scan that meets such a range copies its newest rows here, as
-//! does a point read where there was one before; later scans and point reads take them from the copy, which commits keep
-//! up to date. TiKV's in-memory engine is made for the same case.
+//! A frequently updated row has one version per write until garbage collection, and a scan must skip all of
+//! them. Similarly, the deleted rows of a queue table leave only delete markers. A scan that encounters such
+//! a range loads its newest rows into the cache, and so does a point read near a recently read key. Later
+//! reads use the cached rows, which commits keep up to date. TiKV's in-memory engine addresses the same
+//! workload.
 //!
-//! How a copy stays right:
-//! - It is announced (a range being filled) before the engine's snapshot it is read from is taken. A commit looks for
-//!   ranges after it is applied. So a commit that the snapshot does not have meets the range: one being filled is given
-//!   up, a filled one gets the write.
-//! - Commits reach it before their timestamps are visible: whoever reads at or above one finds it here.
-//! - Each state of a range has the timestamp since which it is what a reader sees. A reader older than the oldest state
-//!   kept goes to the engine.
-//! - What writes past commits (ingest, the deletion of ranges) drops what is here once it has written.
+//! These rules keep the cache consistent:
+//! - A range is registered as filling before the snapshot that fills it is taken, and a commit looks for
+//!   cached ranges after it is applied. So every commit that the snapshot lacks finds the range. The commit
+//!   invalidates a range that is still filling, and updates a filled range.
+//! - A commit updates the cache before its timestamp becomes visible, so every reader at or above that
+//!   timestamp finds the write in the cache.
+//! - Each cached state of a range records the timestamp from which it is valid. A reader that is older than
+//!   the oldest retained state reads from fjall.
+//! - Ingests and range deletions bypass the commit path, so they clear the keyspace's cache after writing.
 
 pub(crate) mod fill;
 
@@ -28,30 +31,35 @@ use parking_lot::{Mutex, RwLock};
 use crate::metrics::METRICS;
 use ilmenite_store::{KvBatch, Timestamp};
 
-/// What a range holds at most when it is filled, besides `ReadThresholds::cache_range_rows`.
+/// The maximum number of bytes loaded into one cached range. `ReadThresholds::cache_range_rows` limits the
+/// number of rows.
 const RANGE_BYTES: usize = 8 << 10;
-/// States of a range kept for readers that began before its last commits.
+/// The number of states retained per cached range, for readers whose timestamps precede the range's latest
+/// commits.
 const STATES: usize = 4;
 
-/// Calls of `tick` after which a range that nobody reads is dropped.
+/// The number of `tick` calls after which an unread range is evicted.
 const IDLE_TICKS: u8 = 3;
-/// Ranges looked at in one step of `tick`.
+/// The number of ranges that `tick` examines each time it takes the lock.
 const TICK_RANGES: usize = 256;
-/// Point reads remembered, to know those that come again. Each may push out another: it is a guess.
+/// The number of slots in the table that detects repeated point reads. Detection is approximate, because a
+/// read can evict another read's slot.
 const REMEMBERED_READS: usize = 8192;
 
-/// What the range caches of all keyspaces have in common: their memory, and where rows were read lately.
+/// The state that the range caches of all keyspaces share: the memory budget and a record of recent point
+/// reads.
 pub(crate) struct RangeCaches {
     limit_bytes: usize,
     range_rows: usize,
     used_bytes: AtomicUsize,
-    /// Hashes of keys, each at its place.
+    /// A direct-mapped table of the hashes of recently read keys.
     reads: Box<[AtomicU32]>,
     hasher: RandomState,
 }
 
 impl RangeCaches {
-    /// `range_rows`: what a range holds at most when it is filled.
+    /// Creates the shared cache state. `range_rows` is the maximum number of rows loaded into one cached
+    /// range.
     pub(crate) fn new(limit_bytes: usize, range_rows: usize) -> Arc<Self> {
         Arc::new(RangeCaches {
             limit_bytes,
@@ -66,8 +74,8 @@ impl RangeCaches {
         self.used_bytes.load(Ordering::Relaxed) + RANGE_BYTES <= self.limit_bytes
     }
 
-    /// `key` was read from the engine. Whether one near it was not long ago, too: near is what differs in the last byte,
-    /// of an integer 256 rows.
+    /// Records a cache miss for `key`, and returns whether a nearby key was also read recently. Keys are
+    /// nearby if they differ only in the last byte, which covers 256 rows for an integer key.
     fn read_again(&self, key: &[u8]) -> bool {
         let near = &key[..key.len().saturating_sub(1)];
         let hash = self.hasher.hash_one(near);
@@ -82,12 +90,13 @@ impl RangeCaches {
     }
 }
 
-/// One state of a range: the rows of `..end` (from where the range starts) that a reader at `since` or later sees.
+/// One state of a cached range: the rows from the range's start up to `end` that are visible from timestamp
+/// `since` onwards.
 pub(crate) struct Rows {
     since: Timestamp,
-    /// By stored key.
+    /// The rows, sorted by stored key.
     pub pairs: KvBatch,
-    /// Where the range ends, exclusive; `None`: with the keyspace.
+    /// The exclusive end of the range. `None` means the end of the keyspace.
     pub end: Option<Arc<[u8]>>,
     caches: Arc<RangeCaches>,
     bytes: usize,
@@ -114,7 +123,7 @@ impl Rows {
         })
     }
 
-    /// The first pair at or behind `stored_key`.
+    /// Returns the index of the first row at or after `stored_key`.
     pub(crate) fn position(&self, stored_key: &[u8]) -> usize {
         let (mut low, mut high) = (0, self.pairs.len());
         while low < high {
@@ -133,7 +142,7 @@ impl Rows {
         (at < self.pairs.len() && self.pairs.key(at) == stored_key).then(|| self.pairs.value(at))
     }
 
-    /// This state after a write.
+    /// Returns a copy of this state with one write applied at timestamp `ts`.
     fn with(&self, stored_key: &[u8], value: Option<&[u8]>, ts: Timestamp) -> Arc<Rows> {
         let at = self.position(stored_key);
         let replaces = at < self.pairs.len() && self.pairs.key(at) == stored_key;
@@ -157,20 +166,21 @@ impl Drop for Rows {
 
 enum State {
     Filling,
-    /// Newest first, never empty.
+    /// The range's states, newest first. The list is never empty.
     Filled(VecDeque<Arc<Rows>>),
-    /// Not what the engine has; to be removed.
+    /// The range no longer matches the stored data and is waiting for eviction.
     Stale,
 }
 
 struct Range {
     state: Mutex<State>,
-    /// Calls of `tick` until it is dropped.
+    /// The number of `tick` calls that remain until the range is evicted. A read resets it.
     left: AtomicU8,
 }
 
 impl Range {
-    /// What a reader at `at` sees, if it is kept; `newest`: if nothing has been written since.
+    /// Returns the state that is visible at `at`, if it is still retained. If `newest` is set, it returns a
+    /// state only if the range has not been written since `at`.
     fn rows(&self, at: Timestamp, newest: bool) -> Option<Arc<Rows>> {
         let State::Filled(states) = &*self.state.lock() else {
             return None;
@@ -181,9 +191,11 @@ impl Range {
         Some(rows)
     }
 
-    /// Not read for the last calls, or stale. Forgets older states.
+    /// Ages the range by one tick and discards all but its newest state. Returns whether the range should be
+    /// evicted because it is stale or has not been read recently.
     fn is_idle(&self) -> bool {
-        // A read in between may be lost. It is one.
+        // This update can overwrite the reset by a concurrent read. That is harmless, because it loses only
+        // one read.
         let left = self.left.load(Ordering::Relaxed);
         self.left.store(left.saturating_sub(1), Ordering::Relaxed);
         match &mut *self.state.lock() {
@@ -196,7 +208,8 @@ impl Range {
         }
     }
 
-    /// Has what it was announced for (`None`: nothing), unless it was written to meanwhile. Whether it is of use now.
+    /// Completes the fill with the loaded rows. The range becomes stale instead if `rows` is `None` or a
+    /// commit wrote to the range during the fill. Returns whether the range is usable.
     fn fill(&self, rows: Option<Arc<Rows>>) -> bool {
         let mut state = self.state.lock();
         *state = match (rows, &*state) {
@@ -218,14 +231,15 @@ impl Range {
         }
         let full =
             newest.pairs.len() >= 2 * newest.caches.range_rows || newest.pairs.bytes() >= 2 * RANGE_BYTES;
-        // Below what is here: commits of two phases are not applied in their order.
+        // Invalidate the range if it is too large or if the write is older than its newest state. Two-phase
+        // commits can be applied out of timestamp order.
         if full || ts < newest.since {
             *state = State::Stale;
             return;
         }
         let rows = newest.with(stored_key, value, ts);
         if newest.since == ts {
-            // The same transaction's, not visible yet.
+            // The newest state comes from the same transaction and is not yet visible, so replace it.
             states.pop_front();
         }
         states.push_front(rows);
@@ -239,7 +253,8 @@ impl Range {
     }
 }
 
-/// A stored key, behind its first bytes as a number: those decide nearly every comparison, and lie in the map itself.
+/// The start key of a cached range, preceded by its first 16 bytes as an integer. The integer is stored
+/// inline in the map and decides almost every comparison.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Start(u128, UserKey);
 
@@ -251,11 +266,12 @@ impl Start {
     }
 }
 
-/// The ranges of one keyspace.
+/// The cached ranges of one keyspace.
 pub(crate) struct RangeCache {
-    /// By the stored key they start at; no two overlap.
+    /// The cached ranges, by their first stored key. Ranges never overlap.
     ranges: RwLock<BTreeMap<Start, Arc<Range>>>,
-    /// How many there are, to pass by the lock when there are none. Only readers may: see `write`.
+    /// The number of cached ranges, which lets readers skip the lock when the cache is empty. Writers must
+    /// always take the lock (see `write`).
     len: AtomicUsize,
     caches: Arc<RangeCaches>,
 }
@@ -269,12 +285,13 @@ impl RangeCache {
         }
     }
 
-    /// The rows that a reader at `at` sees in the range that has `stored_key`.
+    /// Returns the rows visible at `at` in the cached range that contains `stored_key`, or `None` on a cache
+    /// miss.
     pub(crate) fn lookup(&self, stored_key: &[u8], at: Timestamp) -> Option<Arc<Rows>> {
         self.find_rows(stored_key, at, false)
     }
 
-    /// `lookup`, if nothing there has been written since `at`.
+    /// Works like `lookup`, but returns `None` if the cached range has been written since `at`.
     pub(crate) fn lookup_newest(&self, stored_key: &[u8], at: Timestamp) -> Option<Arc<Rows>> {
         self.find_rows(stored_key, at, true)
     }
@@ -291,9 +308,10 @@ impl RangeCache {
         Some(rows)
     }
 
-    /// A batch of commits has been applied: its writes here, in their order.
+    /// Updates the cached ranges with the writes of an applied commit batch, in their order.
     pub(crate) fn write<'w>(&self, writes: impl Iterator<Item = (&'w [u8], Timestamp, Option<&'w [u8]>)>) {
-        // The lock orders this against `fill`: either the range was announced, or its snapshot has the batch.
+        // The lock orders this update relative to `fill`: either the range is already registered, or the
+        // fill's snapshot contains the batch.
         let ranges = self.ranges.read();
         debug_assert_eq!(ranges.len(), self.len.load(Ordering::Relaxed), "readers go by it");
         if ranges.is_empty() {
@@ -306,20 +324,22 @@ impl RangeCache {
         }
     }
 
-    /// Something was written past `write`.
+    /// Evicts all ranges. It must be called after any change that bypasses `write`.
     pub(crate) fn clear(&self) {
         let mut ranges = self.ranges.write();
         ranges.clear();
         self.len.store(0, Ordering::Relaxed);
     }
 
-    /// The row of `key`, which lies here, was read from the engine. Whether it is worth to fill from there on.
+    /// Records a cache miss for `key`, and returns whether it is worth caching the range that starts at that
+    /// key.
     pub(crate) fn read_again(&self, key: &[u8]) -> bool {
         self.caches.has_room() && self.caches.read_again(key)
     }
 
-    /// Removes what was not read for `IDLE_TICKS` calls, and states that only readers older than the last may need. Some
-    /// ranges at a time: there may be very many, and everyone waits for the lock.
+    /// Evicts ranges that were not read for `IDLE_TICKS` calls, and discards all but the newest state of the
+    /// other ranges. It works in chunks, because there may be many ranges and all readers and writers need
+    /// the lock.
     pub(crate) fn tick(&self) {
         if self.len.load(Ordering::Relaxed) == 0 {
             return;
@@ -352,12 +372,13 @@ impl RangeCache {
         }
     }
 
-    /// A state of one of the ranges, see `Rows`.
+    /// Creates a state for a cached range and charges it to the memory budget. See `Rows`.
     fn rows(&self, since: Timestamp, pairs: KvBatch, end: Option<Arc<[u8]>>) -> Arc<Rows> {
         Rows::new(since, pairs, end, self.caches.clone())
     }
 
-    /// Makes a range to be filled, and says where the next one starts.
+    /// Registers a range to be filled from `stored_key`. Returns the range and the start of the next cached
+    /// range, or `None` if an existing range may already cover the key.
     fn announce(&self, stored_key: &[u8]) -> Option<(Arc<Range>, Option<Vec<u8>>)> {
         let mut ranges = self.ranges.write();
         let start = Start::at(stored_key);
@@ -383,7 +404,7 @@ impl RangeCache {
     }
 }
 
-/// The range that has `stored_key`, or one that ends before it.
+/// Returns the last cached range that starts at or before `stored_key`. That range may end before the key.
 fn find<'r>(ranges: &'r BTreeMap<Start, Arc<Range>>, stored_key: &[u8]) -> Option<&'r Range> {
     let before = ranges.range(..=Start::at(stored_key)).next_back();
     before.map(|(_, range)| &**range)

@@ -1,4 +1,4 @@
-//! Reads of one key at a timestamp.
+//! Point reads: finds the versions of a single key at a timestamp.
 
 use std::sync::Arc;
 
@@ -13,14 +13,16 @@ use crate::staged::View;
 use ilmenite_store::{Result, Timestamp};
 
 pub(crate) struct Version {
-    /// When it was committed; zero: by the reader's own transaction, which goes on.
+    /// The commit timestamp. It is zero for an uncommitted write that the reader's own transaction has
+    /// staged.
     pub ts: Timestamp,
-    /// `None`: a delete marker, or a lock record.
+    /// The value, or `None` for a delete marker or a lock record.
     pub value: Option<Bytes>,
     pub is_lock_record: bool,
 }
 
-/// Gives `goes_on` the versions of a key committed in `since..=at`, newest first, lock records among them.
+/// Calls `goes_on` with each version and lock record of the key that was committed in `since..=at`, newest
+/// first, until the callback returns `false`.
 fn versions_between(
     keyspaces: &Keyspaces,
     view: &View,
@@ -41,7 +43,8 @@ fn versions_between(
     while let Some((entry, raw)) = entries.next().map_err(map_error)?
         && *entry <= *bound
     {
-        // Of another length: a key that begins like this one, which the caller never stored.
+        // An entry of a different length belongs to another key with a common prefix. That happens only when
+        // the requested key was never stored.
         if entry.len() != bound.len() {
             continue;
         }
@@ -63,7 +66,7 @@ fn versions_between(
     Ok(())
 }
 
-/// The newest version of `key` at `at`, a delete marker included.
+/// Returns the newest version of `key` that is visible at `at`, which may be a delete marker.
 pub(crate) fn newest(
     keyspaces: &Keyspaces,
     view: &View,
@@ -73,7 +76,8 @@ pub(crate) fn newest(
     newest_write(keyspaces, view, key, at).map(|(version, _)| version)
 }
 
-/// `newest`, and when the key was last written or locked by a committed transaction, at `at` or before.
+/// Returns the same version as `newest`, and the timestamp of the last commit at or before `at` that wrote or
+/// locked the key.
 pub(crate) fn newest_write(
     keyspaces: &Keyspaces,
     view: &View,
@@ -89,7 +93,8 @@ pub(crate) fn newest_write(
     Ok((newest, written))
 }
 
-/// The value of `key` at `at`, from the engine. One that is read again goes to the range cache.
+/// Reads the value of `key` at `at` from fjall. If a nearby key was read recently, it also loads the range
+/// into the range cache.
 pub(crate) fn get(keyspaces: &Keyspaces, view: &View, key: &[u8], at: Timestamp) -> Result<Option<Bytes>> {
     let value = newest(keyspaces, view, key, at)?.and_then(|version| version.value);
     if value.is_some()
@@ -101,22 +106,23 @@ pub(crate) fn get(keyspaces: &Keyspaces, view: &View, key: &[u8], at: Timestamp)
     Ok(value)
 }
 
-/// The value of `key` at `at`, if the range cache has it.
+/// Returns the value of `key` at `at` from the range cache. The outer `None` means a cache miss.
 pub(crate) fn get_cached(keyspaces: &Keyspaces, key: &[u8], at: Timestamp) -> Option<Option<Bytes>> {
     let (keyspace, stored_key) = partition(keyspaces, key)?;
     let rows = keyspace.cache.lookup(stored_key, at)?;
     Some(rows.get(stored_key).map(Bytes::copy_from_slice))
 }
 
-/// The value of `key` now, if the range cache has it and knows that nothing near it was written since `at`. The caller
-/// holds its lock.
+/// Returns the current value of `key` from the range cache, provided that its cached range has not been
+/// written since `at`. The caller must hold the key's lock.
 pub(crate) fn get_unchanged(keyspaces: &Keyspaces, key: &[u8], at: Timestamp) -> Option<Option<Bytes>> {
     let (keyspace, stored_key) = partition(keyspaces, key)?;
     let rows = keyspace.cache.lookup_newest(stored_key, at)?;
     Some(rows.get(stored_key).map(Bytes::copy_from_slice))
 }
 
-/// The partition's keyspace, when `key` lies in one, and its stored key there.
+/// Returns the partition keyspace and the stored key for `key`, or `None` if the key is not in an existing
+/// partition.
 fn partition<'k>(keyspaces: &Keyspaces, key: &'k [u8]) -> Option<(Arc<VersionedKeyspace>, &'k [u8])> {
     let prefix = keyspaces.partition_of(key);
     if prefix.is_empty() {
@@ -125,7 +131,8 @@ fn partition<'k>(keyspaces: &Keyspaces, key: &'k [u8]) -> Option<(Arc<VersionedK
     Some((keyspaces.lookup(prefix)?, &key[prefix.len()..]))
 }
 
-/// The transaction that goes on and has staged a write of `key`; not the view's own.
+/// Returns the start timestamp of the active transaction that has staged a write of `key`, unless it is the
+/// view's own transaction.
 pub(crate) fn staged_by(keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Result<Option<Timestamp>> {
     let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
         return Ok(None);
@@ -139,7 +146,8 @@ pub(crate) fn staged_by(keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Resul
         let Some((_, place)) = format::split(&entry).filter(|_| entry.len() == entry_len) else {
             continue;
         };
-        // The newest tells: nobody else writes the key meanwhile.
+        // The newest version that is not rolled back decides, because no other transaction can write a key
+        // while it has a staged write.
         if !view.times.is_rolled_back(place) {
             return Ok(view.times.holder(place));
         }
@@ -147,7 +155,7 @@ pub(crate) fn staged_by(keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Resul
     Ok(None)
 }
 
-/// See `Store::versions`.
+/// Implements `Store::versions`.
 pub(crate) fn versions(
     keyspaces: &Keyspaces,
     view: &View,
@@ -159,7 +167,7 @@ pub(crate) fn versions(
     Ok(versions.map(|v| (v.ts, v.value)).collect())
 }
 
-/// Versions and lock records of `key` since `since`, newest first.
+/// Returns the versions and lock records of `key` that were committed at or after `since`, newest first.
 pub(crate) fn writes(
     keyspaces: &Keyspaces,
     view: &View,

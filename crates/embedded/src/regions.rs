@@ -1,4 +1,4 @@
-//! Cuts ranges into regions.
+//! Splits key ranges into regions of similar size, using SST metadata.
 
 use std::ops::Bound;
 
@@ -10,18 +10,20 @@ use crate::keyspaces::Keyspaces;
 use crate::segment::{Segment, segments};
 use ilmenite_store::{KeyRange, Region, Result};
 
-/// What a region should hold at most, by the size on disk and by entries.
+/// The target maximum size of a region, in bytes on disk and in entries.
 const REGION_BYTES: u64 = 64 << 20;
 const REGION_ENTRIES: u64 = 256 << 10;
 
-/// `Store::regions`. Each partition's keyspace makes at least one region; a large one is cut where its tables' metadata
-/// say that equal parts end (each table's entries taken as spread evenly between its first and last key), at a key
-/// that exists. No data are read but the few blocks these seeks touch.
+/// Implements `Store::regions`. Each non-empty keyspace in the range yields at least one region.
+///
+/// A large keyspace is split into parts of about equal size, assuming that the entries of each SST are
+/// distributed uniformly between its first and last key. Each split point is moved to an existing key. Only
+/// the few blocks that these seeks touch are read.
 pub(crate) fn regions(keyspaces: &Keyspaces, range: &KeyRange) -> Result<Vec<Region>> {
     pieces(keyspaces, range, REGION_BYTES, REGION_ENTRIES)
 }
 
-/// `regions`, of at most about so many bytes and entries each.
+/// Works like `regions`, with the given approximate limits on the bytes and entries of each region.
 pub(crate) fn pieces(
     keyspaces: &Keyspaces,
     range: &KeyRange,
@@ -38,7 +40,8 @@ pub(crate) fn pieces(
         let parts = cuts.len() as u64 + 1;
         let starts = std::iter::once(Bytes::from(segment.first_key())).chain(cuts);
         for start in starts {
-            // What lies between two keyspaces goes to the region before it.
+            // The keys between two keyspaces belong to the preceding region. The first region begins at the
+            // start of the range.
             let start = if out.is_empty() {
                 range.start.clone()
             } else {
@@ -73,18 +76,20 @@ pub(crate) fn pieces(
     Ok(out)
 }
 
-/// The same for the same start key, so that it can be told in logs that a region is still the one of before. FNV-1a.
+/// Returns the FNV-1a hash of a region's start key. The id is stable, so that a region can be recognized
+/// across log messages.
 fn region_id(start: &[u8]) -> u64 {
     start.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &b| {
         (hash ^ u64::from(b)).wrapping_mul(0x0000_0100_0000_01b3)
     })
 }
 
-/// Where the entries of a segment lie, as far as metadata tell.
+/// The estimated size and key distribution of a segment, derived from SST metadata.
 struct Extent {
-    /// What all entries begin with; positions are the 16 bytes behind it.
+    /// The common prefix of all entries. A key's position is the 16 bytes after this prefix, read as an
+    /// integer.
     common: Vec<u8>,
-    /// (first position, last position, entries) of each table, cut to the segment.
+    /// The first position, last position and entry count of each SST, clipped to the segment.
     pieces: Vec<(u128, u128, f64)>,
     entries: f64,
     bytes: f64,
@@ -99,7 +104,7 @@ fn position(common: usize, key: &[u8]) -> u128 {
 }
 
 impl Extent {
-    /// `None`: the segment is empty.
+    /// Estimates the segment's size and key distribution. Returns `None` if the segment is empty.
     fn of(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<Extent>> {
         let keyspace = &segment.keyspace.inner;
         let end = match &segment.end {
@@ -146,15 +151,16 @@ impl Extent {
             } else {
                 position(common, max)
             };
-            // A table that sticks out of the segment counts by the share that lies within, by its positions in the
-            // keyspace.
+            // An SST that extends beyond the segment is counted in proportion to the part of its key range
+            // that is inside the segment.
             let share = share_within(min, max, &first, &last);
             let count = meta.item_count as f64 * share;
             extent.pieces.push((from, to.max(from), count));
             extent.entries += count;
             extent.bytes += meta.file_size as f64 * share;
         }
-        // The rest is in memory: taken as spread evenly over the whole keyspace, so that the segment has its share.
+        // The remaining entries are in memtables. Assume that they are distributed uniformly over the
+        // keyspace, and count the segment's share.
         let in_memory = (keyspace.approximate_len() as f64 - in_tables).max(0.0);
         if in_memory > 0.0 {
             let mut all = snapshot.iter(keyspace);
@@ -174,7 +180,7 @@ impl Extent {
         Ok(Some(extent))
     }
 
-    /// The user's keys at which the second and later regions begin.
+    /// Returns the user keys at which the second and later regions begin.
     fn cuts(
         &self,
         keyspaces: &Keyspaces,
@@ -210,12 +216,13 @@ impl Extent {
         Ok(cuts)
     }
 
-    /// The positions that cut the entries into `parts` equal parts, ascending.
+    /// Returns the positions that split the entries into `parts` equal parts, in ascending order.
     fn quantiles(&self, parts: usize) -> Vec<u128> {
         if parts < 2 {
             return Vec::new();
         }
-        // Each piece adds its density where it begins and takes it away where it ends.
+        // Use a sweep line: each SST adds its entry density at its first position and subtracts it at its
+        // last position.
         let mut events: Vec<(u128, f64)> = Vec::with_capacity(self.pieces.len() * 2);
         for &(from, to, count) in &self.pieces {
             let to = to.max(from + 1);
@@ -242,7 +249,7 @@ impl Extent {
     }
 }
 
-/// Which share of a table from `min` to `max` lies between `first` and `last`.
+/// Estimates the fraction of an SST with keys from `min` to `max` that is between `first` and `last`.
 fn share_within(min: &[u8], max: &[u8], first: &[u8], last: &[u8]) -> f64 {
     let common = min.iter().zip(max.iter()).take_while(|(a, b)| a == b).count();
     let (from, to) = (position(common, min), position(common, max));

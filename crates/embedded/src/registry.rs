@@ -1,8 +1,10 @@
-//! The engine's own list of its keyspaces, a tree in `keyspaces/0`.
+//! Limits the disk usage of fjall's internal list of keyspaces, which is an LSM tree in `keyspaces/0`.
 //!
-//! The engine writes all of it anew for every other keyspace that comes or goes, and neither removes a former copy while it runs nor
-//! ever forgets a dropped keyspace: a thousand tables made and dropped left 9 GB there. It has no way to ask for either, so copies are
-//! removed here by its manifest (`lsm-tree`'s `version/recovery.rs` has the format), and the tree is compacted before the engine opens it.
+//! fjall rewrites the whole list for every second keyspace that is created or dropped. It never deletes the
+//! old copies while it runs, and it never purges dropped keyspaces, so creating and dropping a thousand
+//! tables can leave 9 GB there. fjall has no API for either cleanup. This module deletes old copies by
+//! reading the tree's manifest (the format is in `lsm-tree`'s `version/recovery.rs`), and compacts the tree
+//! before fjall opens it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,17 +14,19 @@ use std::path::{Path, PathBuf};
 use lsm_tree::config::CompressionPolicy;
 use lsm_tree::{AbstractTree, SeqNo, SequenceNumberCounter};
 
-/// Fewer are not worth compacting: a keyspace that is dropped leaves some twenty.
+/// The number of tombstones above which the keyspace list is compacted. Each dropped keyspace leaves about
+/// twenty tombstones.
 const MAX_TOMBSTONES: u64 = 1000;
 
 pub(crate) fn folder(store: &Path) -> PathBuf {
     store.join("keyspaces").join("0")
 }
 
-/// Takes dropped keyspaces out of it. The caller has locked the directory, and the engine is not open.
+/// Purges dropped keyspaces from fjall's keyspace list. The caller must have locked the directory, and fjall
+/// must not be open.
 pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
     let folder = folder(store);
-    // New, or damaged, which the engine will say.
+    // The store is either new or corrupt. fjall reports corruption itself.
     if !folder.join("current").exists() {
         return Ok(());
     }
@@ -39,7 +43,8 @@ pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
     Ok(())
 }
 
-/// Removes all but its newest copy. The caller sees to it that no keyspace is made or dropped meanwhile.
+/// Deletes all but the newest copy of fjall's keyspace list. The caller must ensure that no keyspace is
+/// created or dropped concurrently.
 pub(crate) fn sweep(store: &Path) {
     if let Err(error) = remove_former(&folder(store)) {
         tracing::warn!(%error, "former lists of the engine's keyspaces stay until the next start");
@@ -49,7 +54,8 @@ pub(crate) fn sweep(store: &Path) {
 fn remove_former(folder: &Path) -> io::Result<()> {
     let version = u64::from_le_bytes(bytes(&mut fs::File::open(folder.join("current"))?)?);
     let live = tables_of(&folder.join(format!("v{version}")))?;
-    // What is newer than all of them may be of a version that the engine failed to finish.
+    // Keep SSTs that are newer than all live SSTs, because they may belong to a tree version that fjall
+    // failed to complete.
     let newest = live.last().copied().unwrap_or_default();
     remove_numbered(&folder.join("tables"), "", |id| {
         id < newest && !live.contains(&id)
@@ -65,7 +71,8 @@ fn remove_numbered(folder: &Path, prefix: &str, is_former: impl Fn(u64) -> bool)
             .to_str()
             .and_then(|name| name.strip_prefix(prefix)?.parse().ok());
         if number.is_some_and(&is_former) {
-            // The engine may have it open still, which would keep its room on the disk.
+            // Truncate the file as well, because fjall may still have it open, which would keep its disk
+            // space allocated.
             let file = fs::OpenOptions::new().write(true).open(entry.path())?;
             fs::remove_file(entry.path())?;
             file.set_len(0)?;
@@ -89,7 +96,7 @@ fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
         for _ in 0..runs {
             for _ in 0..u32::from_le_bytes(bytes(&mut section)?) {
                 tables.insert(u64::from_le_bytes(bytes(&mut section)?));
-                // The kind of its checksum, the checksum, a sequence number.
+                // Skip the checksum type, the checksum and a sequence number.
                 bytes::<{ 1 + 16 + 8 }>(&mut section)?;
             }
         }

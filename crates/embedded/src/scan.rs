@@ -1,4 +1,4 @@
-//! Reads of ranges at a timestamp.
+//! Forward and reverse range scans at an MVCC timestamp.
 
 mod cursor;
 mod renewed;
@@ -22,12 +22,14 @@ use ilmenite_base::background;
 use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
 pub(crate) use renewed::RenewedScan;
 
-/// Ranges that one scan copies to the cache: a long one passes most rows just once.
+/// The maximum number of ranges that one scan loads into the range cache. A long scan reads most rows only
+/// once, so caching all of them would not help.
 const MAX_FILLS: u32 = 16;
-/// Room that a batch begins with, at most: what short ranges take.
+/// The maximum initial capacity of a result batch, in bytes. It is enough for short ranges.
 const FIRST_BYTES: usize = 32 << 10;
 
-/// Before a batch's first row, room for others like it, `rows` at most: one that grows from nothing is copied again and again.
+/// Reserves capacity in an empty batch for up to `rows` rows of `row_bytes` bytes each, to avoid repeated
+/// reallocation as the batch grows.
 fn make_room(batch: &mut KvBatch, row_bytes: usize, rows: usize, options: &ScanOptions) {
     if batch.is_empty() {
         let rows = rows.min(options.batch_bytes.min(FIRST_BYTES) / row_bytes.max(1) + 1);
@@ -38,21 +40,23 @@ fn make_room(batch: &mut KvBatch, row_bytes: usize, rows: usize, options: &ScanO
 pub(crate) struct EmbeddedScan {
     keyspaces: Arc<Keyspaces>,
     view: View,
-    /// Those to come.
+    /// The segments that remain to be scanned.
     segments: VecDeque<Segment>,
     thresholds: ReadThresholds,
     cursor: Option<Cursor>,
     ts: Timestamp,
     options: ScanOptions,
     remaining: usize,
-    /// Forward: the key that is decided, if one is; its entries behind that are older.
+    /// In a forward scan, the last key whose visible version was found. The remaining entries of that key are
+    /// older and are skipped.
     decided: Option<Vec<u8>>,
-    /// Forward: entries passed over since the last one that was of use.
+    /// In a forward scan, the number of entries skipped since the last visible version or seek.
     passed: u32,
-    /// Forward: entries passed over since the cache was last asked, less those of use.
+    /// In a forward scan, the number of entries skipped since the range cache was last consulted, minus the
+    /// number of rows returned.
     wasted: u32,
     fills: u32,
-    /// Reverse: the newest entry so far, at `ts` or before, of the key being read.
+    /// In a reverse scan, the newest visible version found so far for the current key.
     candidate: Option<(UserKey, UserValue)>,
     scratch: Vec<u8>,
 }
@@ -83,7 +87,7 @@ impl EmbeddedScan {
         }
     }
 
-    /// `Scan::next_batch`, which never waits here.
+    /// Implements `Scan::next_batch` synchronously, because an embedded scan never needs to await.
     pub(crate) fn read_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
         if self.options.reverse {
@@ -101,15 +105,18 @@ impl EmbeddedScan {
         Ok(!batch.is_empty())
     }
 
-    /// Forward, between two batches: goes on in a new snapshot, if what it reads is still all there.
+    /// Switches a forward scan to a new snapshot between two batches, unless garbage collection has passed
+    /// the scan's timestamp.
     fn renew(&mut self, is_readable: impl Fn(Timestamp) -> bool) -> Result<()> {
         let view = self.keyspaces.view();
-        // The snapshot comes first: what it has stays.
+        // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
+        // from an open snapshot.
         if !is_readable(self.ts) {
             return Ok(());
         }
         self.view = view;
-        // A batch ends with the row that fills it: what follows of its key is older.
+        // Resume after all entries of the last returned key. A batch ends at a visible version, so the key's
+        // remaining entries are older.
         if let (Some(cursor), Some(key)) = (&mut self.cursor, &self.decided)
             && cursor.iter.is_some()
         {
@@ -119,7 +126,7 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// Opens the next segment. `false`: there is none.
+    /// Opens the next segment. Returns `false` if no segments remain.
     fn advance(&mut self) -> Result<bool> {
         let next = if self.options.reverse {
             self.segments.pop_back()
@@ -145,7 +152,8 @@ impl EmbeddedScan {
         self.remaining == 0 || batch.bytes() >= self.options.batch_bytes.max(1)
     }
 
-    /// Rows of the cache, as far as they go. `false`: the segment has been read.
+    /// Copies rows from the current cached range until the range ends or the batch is full. Returns `false`
+    /// when the segment is exhausted.
     fn forward_cached(&mut self, batch: &mut KvBatch) -> Result<bool> {
         let Some(cursor) = &mut self.cursor else {
             return Ok(false);
@@ -159,7 +167,8 @@ impl EmbeddedScan {
             .as_ref()
             .map_or(rows.pairs.len(), |end| rows.position(end));
         if !self.options.key_only {
-            // A batch that grows row by row is copied again and again.
+            // Reserve capacity in advance, because growing the batch row by row would reallocate it
+            // repeatedly.
             let wanted = beyond.saturating_sub(*next).min(self.remaining);
             let row_bytes =
                 segment.keyspace.prefix.len() + rows.pairs.bytes().div_ceil(rows.pairs.len().max(1));
@@ -256,7 +265,7 @@ impl EmbeddedScan {
                 self.remaining -= 1;
                 self.wasted = self.wasted.saturating_sub(1);
             } else {
-                // Rows that are gone are passed like old versions.
+                // Deleted rows count as wasted work, like old versions.
                 self.wasted += 1;
             }
             let decided = self.decided.get_or_insert_default();
@@ -273,7 +282,8 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// Behind a row of a partition: those that follow it and need no deciding. How many they are.
+    /// Copies the rows that follow the current partition row in bulk, until the first entry that needs full
+    /// MVCC resolution. Returns the number of rows copied.
     fn copy_rows(&mut self, batch: &mut KvBatch) -> usize {
         let Some(Cursor {
             iter: Some(iter),
@@ -301,8 +311,9 @@ impl EmbeddedScan {
         copied
     }
 
-    /// Passes an entry that is of no use: its key is done with (`decided`), or it is too new. Where there are many such,
-    /// goes on in the cache, or behind those of the key.
+    /// Skips an entry that is either an older version of a resolved key (`decided`) or not visible at the
+    /// scan's timestamp. After many skipped entries, it switches to the range cache or seeks past the key's
+    /// irrelevant versions.
     fn pass(&mut self, decided: bool) -> Result<()> {
         let Some(cursor) = &mut self.cursor else {
             return Ok(());
@@ -338,7 +349,8 @@ impl EmbeddedScan {
             self.passed = 0;
             let suffix = match decided {
                 true => [0xff; SUFFIX_LEN],
-                // Behind this entry in any case: one that is not committed may be older than the reader.
+                // Always seek past the current entry, because an uncommitted staged version can have a
+                // timestamp below the reader's.
                 false => format::suffix(self.ts.min(ts.prev())),
             };
             let to = [key, &suffix].concat();
@@ -348,7 +360,8 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// The versions of a key come oldest first here: the last one at `ts` or before is the one.
+    /// Fills the batch in descending key order. In this direction, a key's versions arrive oldest first, so
+    /// the last visible version is the result.
     fn backward(&mut self, batch: &mut KvBatch) -> Result<()> {
         while !self.full(batch) {
             let Some(cursor) = &mut self.cursor else {

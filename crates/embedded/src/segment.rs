@@ -1,4 +1,4 @@
-//! Ranges of keys, cut where keyspaces begin.
+//! Splits key ranges at keyspace boundaries.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use ilmenite_store::{KeyRange, Result, prefix_end};
 
-/// The part of a range that lies in one keyspace.
+/// The part of a key range that is stored in one keyspace.
 pub(crate) struct Segment {
     pub keyspace: Arc<VersionedKeyspace>,
-    /// Stored keys from here, inclusive …
+    /// The inclusive start bound, as a stored key.
     pub start: Vec<u8>,
-    /// … to here, exclusive; `None`: to the end of the keyspace.
+    /// The exclusive end bound, as a stored key. `None` means the end of the keyspace.
     pub end: Option<Vec<u8>>,
 }
 
@@ -38,11 +38,11 @@ impl Segment {
         }
     }
 
-    /// The user's key at which it begins.
+    /// Returns the user key at which the segment begins.
     pub(crate) fn first_key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         if self.keyspace.is_default() {
-            // A bound is the encoding of a key, so it decodes.
+            // Decoding cannot fail, because the bound was produced by `encode_default`.
             format::decode_default(&self.start, &mut key);
         } else {
             key.extend_from_slice(&self.keyspace.prefix);
@@ -51,7 +51,7 @@ impl Segment {
         key
     }
 
-    /// The user's key of a stored key.
+    /// Converts a stored key to its user key, and writes the result to `out`.
     pub(crate) fn decode_key(&self, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
         if self.keyspace.is_default() {
             if !format::decode_default(stored, out) {

@@ -1,5 +1,5 @@
-//! What a server over the network needs of the engine besides its transactions: rows of its own, safe points of
-//! garbage collection as PD has them, and sizes.
+//! The store functions that a TiKV-compatible server needs besides transactions: server metadata, GC safe
+//! points as in TiKV's Placement Driver (PD), and size estimates.
 
 use bytes::Bytes;
 use fjall::PersistMode;
@@ -13,22 +13,25 @@ use crate::store::EmbeddedStore;
 use crate::twophase::TwoPhase;
 use ilmenite_store::{KeyRange, Region, Result, Timestamp};
 
-/// A hold on garbage collection by one of a server's clients.
+/// A GC hold that a client of the network server has registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceSafePoint {
     pub id: String,
     pub ts: Timestamp,
-    /// Store time at which it ends; `None`: never.
+    /// The time at which the hold expires, in milliseconds of the store's clock. `None` means that it never
+    /// expires.
     pub until_ms: Option<u64>,
 }
 
 impl EmbeddedStore {
-    /// `None`, unless the store was opened with `EmbeddedOptions::two_phase`.
+    /// Returns the two-phase commit API, or `None` if the store was opened without
+    /// `EmbeddedOptions::two_phase`.
     pub fn two_phase(&self) -> Option<TwoPhase> {
         TwoPhase::of(&self.core)
     }
 
-    /// The server's rows under `prefix`, in key order; keys without the prefix.
+    /// Returns the server's metadata rows under `prefix`, in key order, with the prefix removed from the
+    /// keys.
     pub fn server_rows(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
         let keyspaces = &self.core.keyspaces;
         let prefix = [meta::SERVER, prefix].concat();
@@ -43,7 +46,7 @@ impl EmbeddedStore {
         Ok(out)
     }
 
-    /// Writes rows of the server (`None` removes), all or none, durably. Blocks.
+    /// Writes server metadata rows atomically and durably. A `None` value removes a row. This call blocks.
     pub fn put_server_rows(&self, rows: &[(Vec<u8>, Option<Vec<u8>>)]) -> Result<()> {
         self.core.check_open()?;
         self.core.check_space(Purpose::System)?;
@@ -69,22 +72,24 @@ impl EmbeddedStore {
             .commit_batch(record, batch.durability(Some(mode)), apply)
     }
 
-    /// Milliseconds of the store's time.
+    /// Returns the store's current time in milliseconds.
     pub fn now_millis(&self) -> u64 {
         self.core.oracle.now_millis()
     }
 
-    /// The newest timestamp given out.
+    /// Returns the highest timestamp allocated so far.
     pub fn last_timestamp(&self) -> Timestamp {
         self.core.oracle.last()
     }
 
-    /// Where a client wanted the safe point to go. Zero: none did, and it follows the clock.
+    /// Returns the target GC safe point that a client requested. Zero means that there is no target and the
+    /// safe point follows the clock.
     pub fn gc_goal(&self) -> Timestamp {
         self.core.gc.goal()
     }
 
-    /// From now on the safe point goes to `ts` (never back), as far as holds and locks let it.
+    /// Raises the target GC safe point to `ts` and returns the resulting target, which never decreases. The
+    /// safe point advances towards the target as far as GC holds and locks allow.
     pub fn set_gc_goal(&self, ts: Timestamp) -> Result<Timestamp> {
         self.core.check_open()?;
         let keyspaces = &self.core.keyspaces;
@@ -99,7 +104,7 @@ impl EmbeddedStore {
         Ok(self.gc_goal())
     }
 
-    /// The holds that have not ended.
+    /// Returns the GC holds that have not expired.
     pub fn service_safe_points(&self) -> Vec<ServiceSafePoint> {
         let now_ms = self.now_millis();
         let holds = self.core.gc.holds().into_iter();
@@ -121,7 +126,7 @@ impl EmbeddedStore {
         gc_holds::set(&self.core, row).await
     }
 
-    /// Does nothing when there is no such hold.
+    /// Removes the GC hold with this id, if it exists.
     pub async fn remove_service_safe_point(&self, id: &str) -> Result<()> {
         if self.core.gc.holds().iter().any(|hold| hold.id == id) {
             gc_holds::release(&self.core, id).await?;
@@ -129,7 +134,8 @@ impl EmbeddedStore {
         Ok(())
     }
 
-    /// Pieces that cover `range`, of at most about so many bytes and entries each, by estimate.
+    /// Splits `range` into regions whose estimated sizes are at most about `max_bytes` bytes and
+    /// `max_entries` entries.
     pub fn pieces(&self, range: &KeyRange, max_bytes: u64, max_entries: u64) -> Result<Vec<Region>> {
         self.core.check_open()?;
         regions::pieces(&self.core.keyspaces, range, max_bytes, max_entries)

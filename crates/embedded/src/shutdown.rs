@@ -1,4 +1,4 @@
-//! The store's own threads, and how they and all long work are told to end.
+//! Manages the store's background threads, and signals them and other long-running work to stop.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -11,14 +11,15 @@ use ilmenite_store::{Error, Result};
 #[derive(Default)]
 pub(crate) struct Shutdown {
     begun: AtomicBool,
-    /// Held while `begun` is set, and from looking at it to going to sleep.
+    /// The mutex that prevents lost wakeups. It is held while `begun` is set, and between checking `begun`
+    /// and waiting on `wake`.
     sleep: Mutex<()>,
     wake: Condvar,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Shutdown {
-    /// Long work ends early then.
+    /// Returns whether shutdown has begun, in which case long-running work should stop early.
     pub(crate) fn has_begun(&self) -> bool {
         self.begun.load(Ordering::Relaxed)
     }
@@ -30,7 +31,7 @@ impl Shutdown {
         self.wake.notify_all();
     }
 
-    /// Sleeps for `pause`, or until it begins: whether it has.
+    /// Sleeps for `pause` or until shutdown begins. Returns whether shutdown has begun.
     pub(crate) fn sleep(&self, pause: Duration) -> bool {
         let mut sleep = self.sleep.lock();
         if !self.has_begun() {
@@ -39,7 +40,7 @@ impl Shutdown {
         self.has_begun()
     }
 
-    /// Starts a thread that ends once the shutdown begins.
+    /// Starts a background thread, which must exit when shutdown begins.
     pub(crate) fn spawn(&self, name: &str, main: impl FnOnce() + Send + 'static) -> Result<()> {
         let thread = std::thread::Builder::new()
             .name(name.into())
@@ -49,7 +50,7 @@ impl Shutdown {
         Ok(())
     }
 
-    /// Waits for the threads. `false`: that was done before.
+    /// Waits for all background threads to exit. Returns `false` if they had already been joined.
     pub(crate) fn join(&self) -> bool {
         let threads = std::mem::take(&mut *self.threads.lock());
         let any = !threads.is_empty();

@@ -1,8 +1,9 @@
-//! Room on the disk, and who may use how much of the last of it.
+//! Reserves disk space and decides which writes may use the reserve.
 //!
-//! A write that fails half-way closes the engine for all further ones (see `failure`), and nobody knows its outcome. One that
-//! was not begun for want of room is simply tried again later. So a part of the disk is kept in reserve, and the less of
-//! it is left, the more has to depend on a write: a full store can still be emptied.
+//! A write that fails partway has an unknown outcome and makes fjall reject all further writes (see
+//! `failure`). In contrast, a write that is rejected in advance for lack of space can simply be retried. The
+//! store therefore keeps some disk space in reserve. As the reserve shrinks, only increasingly essential
+//! writes are admitted, so data can still be deleted from a full store.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -11,22 +12,22 @@ use ilmenite_store::{Error, Result};
 
 use crate::error::map_io;
 
-/// What a write is for; each kind may use more of the reserve than those before it.
+/// The purpose of a write. Each variant may use more of the disk reserve than the variants before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Rows of tables.
+    /// A write of table or index data.
     Data,
-    /// Removes rows of tables, and makes room in the end.
+    /// A deletion of table or index data, which eventually frees space.
     Removal,
-    /// Rows of no partition, which are few and small: leases, jobs, schemas. Without them nobody could drop a table, or be
-    /// told why a build stands still.
+    /// A write of system rows outside any partition, such as leases, jobs and schemas. These rows are few and
+    /// small, and they are needed to drop a table or to report why an index build is stalled.
     System,
-    /// Ends what was begun, or is a note of the store's own.
+    /// A write that finishes an operation in progress, or that updates the store's own metadata.
     Upkeep,
 }
 
 impl Purpose {
-    /// What of the reserve has to be free for it.
+    /// Returns the number of bytes that must be free to admit a write with this purpose.
     fn share(self, reserve_bytes: u64) -> u64 {
         match self {
             Purpose::Data => reserve_bytes,
@@ -37,12 +38,12 @@ impl Purpose {
     }
 }
 
-/// Bytes that are free where `path` is.
+/// Returns the number of free bytes on the file system that contains `path`.
 pub(crate) fn free_bytes(path: &Path) -> Result<u64> {
     ilmenite_base::disk::free_bytes(path).map_err(|e| map_io(path, &e))
 }
 
-/// Are both on one file system? Where that cannot be told they may be.
+/// Returns whether both paths are on the same file system. Returns `true` if that cannot be determined.
 pub(crate) fn share_a_disk(one: &Path, other: &Path) -> bool {
     match (one.metadata(), other.metadata()) {
         (Ok(one), Ok(other)) => one.dev() == other.dev(),
@@ -50,7 +51,7 @@ pub(crate) fn share_a_disk(one: &Path, other: &Path) -> bool {
     }
 }
 
-/// Refuses to begin a write without room for it.
+/// Returns `DiskFull` if there is too little free space to start a write with this purpose.
 pub(crate) fn check(path: &Path, reserve_bytes: u64, purpose: Purpose) -> Result<()> {
     let (free, wanted) = (free_bytes(path)?, purpose.share(reserve_bytes));
     if free >= wanted {

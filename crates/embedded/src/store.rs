@@ -1,4 +1,4 @@
-//! The engine as a `Store`.
+//! The implementation of the `Store` trait for the embedded engine.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -30,35 +30,38 @@ use ilmenite_store::{
     Stage, Store, Timestamp,
 };
 
-/// Keys asked for at once of which the range cache is not asked.
+/// The number of keys above which `batch_get` tries a batched lookup without consulting the range cache
+/// first.
 const MANY_KEYS: usize = 64;
 
-/// The embedded engine. Dropping it closes it as `close` does, without reporting errors.
+/// The embedded store. Dropping it has the same effect as `close`, except that errors are only logged.
 pub struct EmbeddedStore {
     pub(crate) core: Arc<Core>,
 }
 
 impl EmbeddedStore {
-    /// Opens the store in `path`, creating it when the directory is missing or empty.
-    /// Errors: `Locked`, `Damaged`, `DiskFull`, `Io`.
+    /// Opens the store at `path`, creating it if the directory is missing or empty. Possible errors include
+    /// `Locked`, `Damaged`, `DiskFull` and `Io`.
     pub fn open(path: impl Into<PathBuf>, options: EmbeddedOptions) -> Result<Self> {
         let core = open::open(path.into(), options, ilmenite_base::clock::wall_ms)?;
         Ok(EmbeddedStore { core })
     }
 
-    /// One round of garbage collection, wherever there is any. Returns how many versions it removed. Blocks.
+    /// Runs one garbage collection round on every keyspace that has any garbage, and returns the number of
+    /// versions removed. This call blocks.
     pub fn run_gc(&self) -> Result<u64> {
         self.core.check_open()?;
         collect_garbage(&self.core, true)
     }
 
-    /// Completes when a write has failed, so that the store takes no more, and opening it again would help. Until then reads
-    /// go on.
+    /// Waits until a failed write has made the store read-only and the disk has recovered, so that reopening
+    /// the store would help. Reads continue in the meantime.
     pub async fn wants_reopening(&self) {
         self.core.failure.passed().await;
     }
 
-    /// The value of `key` at `ts`. `view`: made for the first key that needs one.
+    /// Returns the value of `key` at `ts`. The snapshot in `view` is created at the first cache miss and
+    /// reused for later keys.
     fn value(
         &self,
         view: &mut Option<View>,
@@ -91,7 +94,7 @@ impl Drop for EmbeddedStore {
 
 #[async_trait]
 impl Store for EmbeddedStore {
-    /// The directory is locked by this process.
+    /// Returns `true`, because this process holds the lock on the directory.
     fn exclusive(&self) -> bool {
         true
     }
@@ -112,7 +115,7 @@ impl Store for EmbeddedStore {
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
         let Core { keyspaces, .. } = &*self.core;
         self.core.check_open()?;
-        // Many are not all in the range cache.
+        // A large set of keys is unlikely to be entirely in the range cache.
         let many = keys.len() > MANY_KEYS;
         if many && let Some(values) = lookup::batch_get(&self.core, keys, ts)? {
             return Ok(values);
@@ -154,7 +157,8 @@ impl Store for EmbeddedStore {
         }
         let view = keyspaces.view();
         let scan = EmbeddedScan::new(keyspaces, view, &range, ts, options);
-        // The snapshot comes first: what it has stays.
+        // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
+        // from an open snapshot.
         self.core.gc.check_readable(ts)?;
         Ok(match reverse {
             true => Box::new(scan),
@@ -206,7 +210,8 @@ impl Store for EmbeddedStore {
             format::check_key(key)?;
         }
         let (taken, view) = staged::lock(&self.core, start_ts, &keys, wait, shared).await?;
-        // Which the range cache does not know.
+        // The range cache cannot be used if the transaction has staged writes, because the cache does not
+        // contain them.
         let has_own = view.times.has_own();
         let mut values = Vec::with_capacity(keys.len());
         let mut existed = Vec::with_capacity(keys.len());
@@ -259,7 +264,8 @@ impl Store for EmbeddedStore {
         match keys {
             Some(keys) => self.core.transactions.locks.unlock(start_ts, Some(keys)),
             None => {
-                // Before its locks: who waits for them must not find its writes.
+                // Roll back the staged writes before releasing the locks, so that waiting transactions do not
+                // find them still active.
                 self.core.keyspaces.staged.roll_back(start_ts);
                 self.core.transactions.end(start_ts);
             }
@@ -295,7 +301,8 @@ impl Store for EmbeddedStore {
     async fn delete_range(&self, range: KeyRange) -> Result<()> {
         self.core.check_open()?;
         let core = self.core.clone();
-        // Milliseconds for a dropped keyspace, seconds for a large piece of one.
+        // Use a blocking thread, because dropping a keyspace takes milliseconds and deleting a large part of
+        // a keyspace takes seconds.
         let work = tokio::task::spawn_blocking(move || delete_range(&core, &range));
         work.await
             .unwrap_or_else(|e| Err(Error::Bug(format!("delete range: {e}"))))
@@ -357,7 +364,8 @@ impl Store for EmbeddedStore {
     }
 }
 
-/// What nobody has finished or given back yet, in this process.
+/// The numbers of active transactions, running ingests and locked keys in this process. Tests use them to
+/// detect leaks.
 #[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Unfinished {

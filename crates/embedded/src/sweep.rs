@@ -1,4 +1,4 @@
-//! Removes the versions of a keyspace that nobody can read any more.
+//! The garbage collection sweep, which removes the versions in a keyspace that no reader can see.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,16 +13,17 @@ use crate::shutdown::Shutdown;
 use crate::staged::CommitTimes;
 use ilmenite_store::{Result, Timestamp};
 
-/// Entries read, and at most removed, between two pauses.
+/// The maximum number of entries read, and of key bytes removed, between two pauses of a sweep.
 const CHUNK_ENTRIES: usize = 4096;
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_PAUSE: Duration = Duration::from_millis(2);
-/// A memtable with more is written to a table. The engine goes by the bytes of keys and values, of which what is removed has
-/// few: millions of such entries take a gigabyte.
+/// The number of memtable entries above which a sweep triggers a flush. fjall's own limit counts only key and
+/// value bytes. Tombstones have few of those, yet millions of tombstones use a gigabyte of memory.
 const MAX_MEMTABLE_ENTRIES: usize = 500_000;
 
-/// Removes the versions of one keyspace that nobody at or above `safe_point` can see, and those that lie at the timestamps
-/// `rolled_back`, ascending. Returns how many.
+/// Removes the keyspace's versions that are invisible at or above `safe_point`, and all versions stored at
+/// the `rolled_back` timestamps, which must be sorted in ascending order. Returns the number of versions
+/// removed.
 pub(crate) fn sweep(
     keyspaces: &Keyspaces,
     keyspace: &Arc<VersionedKeyspace>,
@@ -47,8 +48,9 @@ pub(crate) fn sweep(
     loop {
         let mut batch = keyspaces.db.batch();
         let ended = sweep.chunk(keyspaces, &mut batch, &mut resume)?;
-        // In a batch of their own: a snapshot may see one while it is applied (see `Keyspaces::view`), and who reads backward
-        // would have the version from before and miss its marker.
+        // Remove delete markers in a separate, later batch. A snapshot can see a partly applied batch (see
+        // `Keyspaces::view`), so a reverse scan could otherwise read an old version and then miss the marker
+        // that deletes it.
         let mut markers = keyspaces.db.batch();
         for marker in sweep.markers.drain(..) {
             markers.remove(&keyspace.inner, marker);
@@ -63,7 +65,8 @@ pub(crate) fn sweep(
         let dropped = keyspaces
             .lookup(&keyspace.prefix)
             .is_none_or(|current| !Arc::ptr_eq(&current, keyspace));
-        // The partition may have another keyspace by now, and the pieces may lie there.
+        // If the keyspace was dropped, do not report the rolled-back pieces as removed. They may be in a new
+        // keyspace of the same partition.
         if dropped {
             break;
         }
@@ -89,20 +92,22 @@ pub(crate) fn sweep(
     Ok(removed)
 }
 
-/// Where a sweep stands within the versions of one key.
+/// The state of a sweep, including its progress through the versions of the current key.
 struct Sweep<'k> {
     keyspace: &'k VersionedKeyspace,
     safe_point: Timestamp,
     rolled_back: &'k [Timestamp],
     key: Vec<u8>,
-    /// The newest version at or below the safe point has been met: the rest is garbage.
+    /// Whether the key's newest version at or below the safe point has been found. All older versions are
+    /// garbage.
     covered: bool,
-    /// The delete marker that was that version. It goes last: without it, an older version not yet removed would
-    /// be seen again.
+    /// The key's newest version at or below the safe point, if it is a delete marker. It is removed last,
+    /// because older versions would otherwise become visible again.
     marker: Option<UserKey>,
-    /// Such of the keys that have ended in this chunk.
+    /// The delete markers to remove for the keys that were finished in this chunk.
     markers: Vec<UserKey>,
-    /// Garbage that is not to be removed yet, and since when.
+    /// The number of obsolete versions that cannot be removed yet, and the oldest commit timestamp that
+    /// created such garbage.
     left: u64,
     left_since: Timestamp,
 }
@@ -113,7 +118,8 @@ impl Sweep<'_> {
         self.left_since = self.left_since.min(ts);
     }
 
-    /// Goes through some entries behind `resume`, and puts into the batch what is to go. Whether that was the last.
+    /// Scans one chunk of entries after `resume` and adds the removals to the batch. Returns whether the end
+    /// of the keyspace was reached.
     fn chunk(
         &mut self,
         keyspaces: &Keyspaces,
@@ -140,7 +146,8 @@ impl Sweep<'_> {
         Ok(true)
     }
 
-    /// The key has no more versions.
+    /// Finishes the current key and schedules the removal of its delete marker, if any. Returns the length of
+    /// the marker's key in bytes.
     fn end_key(&mut self) -> usize {
         self.covered = false;
         self.marker.take().map_or(0, |marker| {
@@ -150,7 +157,7 @@ impl Sweep<'_> {
         })
     }
 
-    /// Returns the bytes of what is to go.
+    /// Processes one entry. Returns the number of key bytes scheduled for removal.
     fn entry(
         &mut self,
         entry: &UserKey,
@@ -178,13 +185,15 @@ impl Sweep<'_> {
             self.key.clear();
             self.key.extend_from_slice(key);
         }
-        // Not by where it lies: the safe point may stand between a piece and its commit.
+        // Use the commit timestamp, not the stored timestamp, because the safe point can be between a staged
+        // piece's timestamp and its commit.
         if !times.sees(ts, self.safe_point) {
             if !first || value.is_none() {
                 self.leave(times.of(ts).unwrap_or(ts));
             }
         } else if self.covered || lock_record {
-            // A lock record only stands in the way of transactions that are older.
+            // A lock record at or below the safe point is garbage, because it can conflict only with older
+            // transactions.
             bytes += entry.len();
             batch.remove(&self.keyspace.inner, entry.clone());
         } else {

@@ -1,11 +1,13 @@
-//! Reads past the engine's iterator, which makes values of their own of each entry and hands them through seven layers
-//! even where a range lies in one run of tables.
+//! A fast iterator that reads fjall's SSTs and memtable directly. fjall's own iterator copies every entry and
+//! passes it through seven layers, even if the range is within one sorted run.
 //!
-//! What is read is the same: the tables of a keyspace and its memtable, entries up to a snapshot's sequence number, of each key
-//! the newest. Tables that have changed since the snapshot (`Seen`) would not do: the engine drops entries that an
-//! open snapshot needs from a table it writes anew, and counts on the old one for it.
+//! Both iterators return the same data: the newest entry of each key up to the snapshot's sequence number.
+//! Direct reading is not possible if the set of SSTs has changed since the snapshot (see `Seen`). A
+//! compaction drops entries that an open snapshot still needs, because fjall serves that snapshot from the
+//! old SSTs.
 //!
-//! The engine's interfaces for this are those it has for its own crates: hence the exact version of it in Cargo.toml.
+//! This module uses interfaces that fjall intends only for its own crates, which is why `Cargo.toml` pins the
+//! exact version.
 
 mod block;
 mod rows;
@@ -22,17 +24,17 @@ use crate::format;
 pub(crate) use rows::RowsWanted;
 use source::Source;
 
-/// Tables in order, which do not overlap.
+/// A sorted run: a sequence of SSTs in key order that do not overlap.
 type Run = Arc<dyn Deref<Target = [Table]> + Send + Sync>;
 
-/// What a reader wants.
+/// The key range and caching hint of a forward read.
 #[derive(Clone, Copy)]
 pub(crate) struct Reach<'k> {
-    /// The first entry.
+    /// The inclusive lower bound on entry keys.
     pub from: &'k [u8],
-    /// Entries of this stored key, and of those behind it, may be left out.
+    /// An optional end hint. The iterator may omit the entries of this stored key and of all later keys.
     pub end: Option<&'k [u8]>,
-    /// Its blocks must not drive out of the cache what is read again and again.
+    /// Whether this is a long scan, whose blocks must not evict frequently read blocks from the block cache.
     pub is_long: bool,
 }
 
@@ -50,12 +52,14 @@ fn is_beyond(entry: &[u8], end: Option<&[u8]>) -> bool {
     end.is_some_and(|end| format::split(entry).is_some_and(|(key, _)| key >= end))
 }
 
-/// The engine's number for the tables of a keyspace when they were last looked at, and a sequence number at which they were that.
+/// The last observed version id of a keyspace's set of SSTs, and a sequence number at which that version was
+/// current.
 #[derive(Default)]
 pub(crate) struct Seen(Mutex<Option<(u64, SeqNo)>>);
 
 impl Seen {
-    /// From which sequence number on snapshots have these tables, at the latest. Each change of tables takes one.
+    /// Returns a sequence number from which all snapshots are known to use this version of the SST set. Every
+    /// change to the set consumes a sequence number.
     fn since(&self, version: u64, db: &Database) -> SeqNo {
         let mut seen = self.0.lock();
         match *seen {
@@ -65,7 +69,8 @@ impl Seen {
     }
 }
 
-/// Has long memtables written to tables, in the background, for the next long scan: tables are read many times as fast.
+/// Schedules a background flush of memtables with many entries. This speeds up the next long scan, because
+/// SSTs are many times faster to read than memtables.
 pub(crate) fn seal_long_memtables<'k>(
     keyspaces: impl Iterator<Item = &'k Keyspace>,
     max_memtable_entries: usize,
@@ -78,23 +83,25 @@ pub(crate) fn seal_long_memtables<'k>(
     }
 }
 
-/// The entries of several sources as one: of each key the newest, unless it is a tombstone. What is given lies where it
-/// was read.
+/// A merging iterator over a memtable and sorted runs. It returns the newest entry of each key, unless that
+/// entry is a tombstone. Entries are borrowed from their sources.
 pub(crate) struct TableIter {
     sources: Vec<Source>,
-    /// The source with the least key, and the least key of the others.
+    /// The index of the source with the smallest key (`lead`), and the smallest key of all other sources
+    /// (`bound`).
     lead: usize,
     bound: Option<Vec<u8>>,
-    /// Others have the key of the lead, older.
+    /// Whether other sources have older entries for the lead source's key.
     tie: bool,
-    /// The lead's entry has been given.
+    /// Whether `advance` has already returned the lead source's current entry.
     given: bool,
-    /// See `Reach`.
+    /// The end hint of the read. See `Reach`.
     end: Option<UserKey>,
 }
 
 impl TableIter {
-    /// `None`: a memtable is being written to a table, or the tables may be newer than the snapshot.
+    /// Opens the iterator. Returns `None` if a memtable is being flushed or the SSTs may be newer than the
+    /// snapshot, in which case the caller must use fjall's iterator.
     pub(crate) fn open(
         db: &Database,
         keyspace: &Keyspace,
@@ -103,7 +110,8 @@ impl TableIter {
         reach: Reach<'_>,
     ) -> fjall::Result<Option<TableIter>> {
         let (tree, seqno) = (&keyspace.tree, snapshot.seqno());
-        // In the order in which entries move, so that none slips between two looks.
+        // Check the active memtable, the sealed memtables and the SSTs in that order. Entries move in the
+        // same order, so a concurrent flush cannot hide any of them.
         let memtable = tree.active_memtable();
         if tree.sealed_memtable_count() > 0 {
             return Ok(None);
@@ -146,7 +154,7 @@ impl TableIter {
         self.lead = lead;
     }
 
-    /// Leaves the key of the lead.
+    /// Advances all sources past the lead source's current key.
     fn leave(&mut self) -> lsm_tree::Result<()> {
         let left = cfg!(debug_assertions).then(|| self.sources[self.lead].key().to_vec());
         self.leave_lead()?;
@@ -161,7 +169,7 @@ impl TableIter {
 
     fn leave_lead(&mut self) -> lsm_tree::Result<()> {
         if self.tie {
-            // The bound is the lead's key.
+            // In a tie, `bound` equals the lead source's key.
             for source in &mut self.sources {
                 if Some(source.key()) == self.bound.as_deref() {
                     source.advance()?;
@@ -178,7 +186,7 @@ impl TableIter {
         Ok(())
     }
 
-    /// Goes on to the next entry. `false`: there is none.
+    /// Moves to the next entry. Returns `false` at the end.
     pub(crate) fn advance(&mut self) -> fjall::Result<bool> {
         loop {
             if self.given {
@@ -192,7 +200,8 @@ impl TableIter {
             if !lead.is_tombstone() {
                 return Ok(true);
             }
-            // Garbage collection may have left millions.
+            // Stop at the first tombstone after the end bound, because garbage collection may have left
+            // millions of tombstones there.
             if is_beyond(lead.key(), self.end.as_deref()) {
                 self.sources.clear();
                 self.given = false;
@@ -200,7 +209,8 @@ impl TableIter {
         }
     }
 
-    /// Goes on so that `advance` finds the first entry at or behind `to`; or the one that it gave last, if that is no less.
+    /// Positions the iterator so that `advance` finds the first entry at or after `to`. The iterator never
+    /// moves backwards: if the current entry is already at or after `to`, `advance` returns it again.
     pub(crate) fn seek(&mut self, to: &[u8]) -> fjall::Result<()> {
         for source in &mut self.sources {
             source.seek(to)?;
@@ -210,7 +220,7 @@ impl TableIter {
         Ok(())
     }
 
-    /// The entry that `advance` went to.
+    /// Returns the key and value of the current entry.
     #[inline]
     pub(crate) fn entry(&self) -> Option<(&[u8], &[u8])> {
         self.sources.get(self.lead).map(|lead| (lead.key(), lead.value()))

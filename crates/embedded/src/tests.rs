@@ -1,4 +1,4 @@
-//! The engine as a whole.
+//! Tests of the embedded store as a whole, and their shared helpers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,14 @@ mod model;
 mod pending;
 mod staged;
 
-/// Keys of tests: `p` and one letter name a partition, e.g. `pA…`; its keys all have one length, so none is a prefix of
-/// another. Everything else is in the default keyspace.
+/// The partition function for tests. `p` followed by an uppercase letter identifies a partition, as in `pA…`,
+/// and all other keys use the default keyspace. Tests use keys of equal length within a partition, so that
+/// the keys are prefix-free.
 pub(crate) fn test_partition(key: &[u8]) -> Option<usize> {
     (key.len() >= 2 && key[0] == b'p' && key[1].is_ascii_uppercase()).then_some(2)
 }
 
-/// A few rows meet every way to read them.
+/// Thresholds that are small enough for a few rows to exercise every read path.
 pub(crate) const SMALL_THRESHOLDS: ReadThresholds = ReadThresholds {
     seek_after_entries: 3,
     cache_after_entries: 2,
@@ -43,7 +44,7 @@ pub(crate) fn test_options() -> EmbeddedOptions {
     }
 }
 
-/// With the thresholds that a store has when nobody says otherwise.
+/// Returns the test options with the default read thresholds.
 pub(crate) fn production_options() -> EmbeddedOptions {
     EmbeddedOptions {
         read_thresholds: ReadThresholds::default(),
@@ -59,7 +60,7 @@ async fn write(store: &EmbeddedStore, pairs: &[(&str, Option<&str>)]) -> Timesta
     ilmenite_store::conformance::write(store, pairs).await
 }
 
-/// The rules of the trait, which every engine obeys.
+/// The conformance tests that every `Store` implementation must pass.
 mod rules {
     use super::*;
 

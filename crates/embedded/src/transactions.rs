@@ -1,4 +1,4 @@
-//! Transactions under way, in memory: when they began, and what they have locked.
+//! Tracks active transactions in memory: their start timestamps, locks and latches.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,17 +11,18 @@ use crate::locks::LockTable;
 use crate::twophase::index::LockIndex;
 use ilmenite_store::Timestamp;
 
-/// Latches that nobody holds are forgotten when so many more have been made, at the earliest.
+/// The minimum number of new latches between two purges of unused latches.
 const SPARE_LATCHES: usize = 64;
 
 pub(crate) struct Transactions {
-    /// Who holds which key.
+    /// The lock table, which records the holders of each key.
     pub locks: Arc<LockTable>,
-    /// Of transactions in two phases: what the locks on keys say.
+    /// The details of the locks of two-phase transactions, by key.
     pub index: LockIndex,
-    /// Each has its own: one that holds its latch may wait for a key of another that is about to take its own.
+    /// One latch per two-phase transaction. Transactions cannot share latches, because a transaction that
+    /// holds its latch may wait for a key of another transaction that is about to take its own latch.
     latches: Mutex<AHashMap<Timestamp, Arc<tokio::sync::Mutex<()>>>>,
-    /// Those that have begun here and not ended.
+    /// The start timestamps of the transactions that began in this process and have not ended.
     active: Mutex<BTreeSet<Timestamp>>,
 }
 
@@ -39,14 +40,15 @@ impl Transactions {
         self.active.lock().insert(start_ts);
     }
 
-    /// Gives back all its locks, and what it kept from garbage collection.
+    /// Ends the transaction: releases all its locks and stops it from blocking garbage collection.
     pub(crate) fn end(&self, start_ts: Timestamp) {
         self.locks.unlock(start_ts, None);
         self.active.lock().remove(&start_ts);
     }
 
-    /// The oldest of which somebody may still want to know what it read and locked. Those that began before `since` have
-    /// been active for too long and no longer count, unless they have prewritten locks.
+    /// Returns the start timestamp of the oldest transaction that blocks garbage collection. Transactions
+    /// that began before `since` have exceeded the maximum age and no longer count, unless they have prewrite
+    /// locks.
     pub(crate) fn oldest(&self, since: Timestamp) -> Option<Timestamp> {
         let mut active = self.active.lock();
         *active = active.split_off(&since);
@@ -55,7 +57,7 @@ impl Transactions {
         [first, self.index.oldest()].into_iter().flatten().min()
     }
 
-    /// The latch of a transaction in two phases.
+    /// Acquires the latch that serializes the requests of a two-phase transaction.
     pub(crate) async fn latch(&self, start_ts: Timestamp) -> OwnedMutexGuard<()> {
         let latch = {
             let mut latches = self.latches.lock();

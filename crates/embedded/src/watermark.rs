@@ -1,17 +1,19 @@
-//! What fjall's recovery would lose without a word, found.
+//! Detects data loss that fjall's recovery would otherwise ignore.
 //!
-//! fjall ends the replay of a journal at the first batch it cannot read, as it must: after a crash the last one may be
-//! torn. The same happens when an older batch is damaged, or files are missing, and acknowledged commits would be gone.
-//! So batches of commits are numbered, the number is a row of each batch, and the watermark says up to which number
-//! batches are known to be synced. A store in which a lower number is found at the next start has lost data and is not
-//! opened. Holes within the journals are found before that, by `journal::check`, and missing keyspaces by
-//! `Keyspaces::open`.
+//! fjall stops replaying a journal at the first unreadable batch, because the last batch may be torn after a
+//! crash. It does the same if an older batch is corrupt or files are missing, which would silently lose
+//! acknowledged commits. Each commit batch therefore contains a row with its number, and the *watermark*
+//! records the highest batch number that is known to be synced. If the newest recovered batch is below the
+//! watermark, data was lost and the store refuses to open. Before that check, `journal::check` detects
+//! corruption within journals and `Keyspaces::open` detects missing keyspaces.
 //!
-//! The watermark is in two small files. One is written before a batch is acknowledged, in its place, and not synced: it
-//! outlives the process. The other is synced every few seconds, and when the store closes: it outlives the machine.
+//! The watermark is stored in two small files. One is overwritten in place before a batch is acknowledged and
+//! is not synced, so it survives a process crash. The other is synced every few seconds and when the store
+//! closes, so it survives a machine crash.
 //!
-//! Not found: damage at the very end of the journal to what was written in the last seconds before the machine itself
-//! crashed, since it looks like a torn batch; and damage inside a table, until it is read (blocks carry checksums).
+//! Two kinds of corruption are not detected at startup. Corruption at the very end of the journal, in data
+//! from the last seconds before a machine crash, looks like a torn batch. Corruption inside an SST is
+//! detected by block checksums only when the block is read.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -29,16 +31,17 @@ use ilmenite_store::{Error, Result};
 
 const FILE: &str = "WATERMARK";
 const TEMPORARY: &str = "WATERMARK.new";
-/// The one that is not synced. It may be missing, torn or behind: then it says nothing.
+/// The watermark file that is not synced. It may be missing, torn or outdated, in which case it is ignored.
 const LATEST: &str = "WATERMARK.latest";
 const MAGIC: &str = "ilmenite-watermark-1";
 const LOCK_FILE: &str = "store.lock";
-/// fjall's own files.
+/// The names of fjall's own files in the data directory.
 const ENGINE_MARKER: &str = "version";
 const ENGINE_LOCK: &str = "lock";
 const KEYSPACES: &str = "keyspaces";
 
-/// The numbers of batches.
+/// The numbering of commit batches: the next number to assign, and the newest batches that are applied,
+/// synced and saved in the watermark file.
 pub(crate) struct Batches {
     next: AtomicU64,
     applied: AtomicU64,
@@ -70,27 +73,29 @@ impl Batches {
         mark
     }
 
-    /// Batch `number` is applied, and nobody has been told yet. When it was synced, so was all before it: the journal is
-    /// one.
+    /// Records that batch `number` is applied. It must be called before the batch is acknowledged. If the
+    /// batch was synced, so were all earlier batches, because they share one journal.
     pub(crate) fn applied(&self, number: u64, synced: bool) {
         let before = self.applied.fetch_max(number, Ordering::SeqCst);
         debug_assert!(before < number, "batches are applied in their order");
         if synced {
             self.synced.fetch_max(number, Ordering::SeqCst);
             if let Err(error) = self.latest.write_all_at(line(number).as_bytes(), 0) {
-                // The other file follows, and complains as well.
+                // Log only at debug level, because the periodic write of the synced watermark file reports
+                // failures too.
                 tracing::debug!(%error, "the latest watermark could not be written");
             }
         }
     }
 
-    /// The whole journal was synced, and nothing is being written.
+    /// Marks all applied batches as synced. The caller must have synced the whole journal while no batch was
+    /// being written.
     pub(crate) fn synced_all(&self) {
         self.synced
             .fetch_max(self.applied.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 
-    /// Writes the watermark, when it has moved.
+    /// Writes and syncs the watermark file if the watermark has advanced.
     pub(crate) fn save(&self, path: &Path) -> Result<()> {
         let mut saved = self.saved.lock();
         let synced = self.synced.load(Ordering::SeqCst);
@@ -113,7 +118,8 @@ fn damaged(path: &Path, detail: impl Into<String>) -> Error {
     }
 }
 
-/// What a file says. Always as long, so that it can be written over.
+/// Formats the contents of a watermark file. The length is fixed, so that the file can be overwritten in
+/// place.
 fn line(number: u64) -> String {
     let body = format!("{MAGIC} {number:020}");
     format!("{body} {:08x}\n", checksum(body.as_bytes()))
@@ -130,7 +136,7 @@ fn write_file(path: &Path, number: u64) -> Result<()> {
     written.map_err(|e| map_io(path, &e))
 }
 
-/// FNV-1a, folded: against garbage, not against malice.
+/// Computes an FNV-1a hash folded to 32 bits. It detects accidental corruption, but not tampering.
 fn checksum(bytes: &[u8]) -> u32 {
     let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325u64, |hash, &b| {
         (hash ^ u64::from(b)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -150,7 +156,7 @@ fn read_file(path: &Path) -> Result<u64> {
     parse(&text).ok_or_else(|| damaged(&file, "its content is not what was written"))
 }
 
-/// The number that a file says, if it is whole.
+/// Parses the batch number from the contents of a watermark file. Returns `None` if the contents are corrupt.
 fn parse(text: &[u8]) -> Option<u64> {
     let (body, sum) = std::str::from_utf8(text).ok()?.trim_end().rsplit_once(' ')?;
     let intact = u32::from_str_radix(sum, 16).ok()? == checksum(body.as_bytes());
@@ -158,22 +164,24 @@ fn parse(text: &[u8]) -> Option<u64> {
     intact.then_some(number)
 }
 
-/// A lock outlasts its store for a moment: in a process that is ending, and in each child that was started meanwhile, until that has
-/// become another program.
+/// The number of attempts to lock the directory, and the pause between attempts. A lock can briefly outlive
+/// its store, either in a process that is exiting or in a forked child that has not yet called `exec`.
 const LOCK_TRIES: u32 = 50;
 const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
-/// What `before_open` found.
+/// The directory lock and the watermarks that `before_open` obtained.
 pub(crate) struct Opened {
-    /// Zero for a store that has just been made.
+    /// The highest batch number that is known to be synced. It is zero for a newly created store.
     watermark: u64,
-    /// What of it is synced.
+    /// The batch number in the synced watermark file.
     saved: u64,
-    /// Ours, held before anything is looked at: the engine takes its own only while it opens.
+    /// The store's own directory lock, which is taken before any file is inspected. fjall takes its lock only
+    /// when it opens the directory.
     pub lock: File,
 }
 
-/// Locks the directory, and refuses those in which fjall would begin anew, or clean up, where it should fail.
+/// Locks and validates the directory. It rejects a damaged directory that fjall would silently reinitialize
+/// or clean up.
 pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     let map_err = |e| map_io(path, &e);
     std::fs::create_dir_all(path).map_err(map_err)?;
@@ -218,7 +226,8 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     }
     let saved = read_file(path)?;
     if saved == 0 {
-        // Its creation was interrupted, before anything could be acknowledged: begin again.
+        // Creating the store was interrupted before any commit could be acknowledged, so start the creation
+        // again.
         let keyspaces = path.join(KEYSPACES);
         if names.contains(KEYSPACES) {
             std::fs::remove_dir_all(keyspaces).map_err(map_err)?;
@@ -242,7 +251,7 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
         return Err(damaged(path, "no journal (*.jnl) is there"));
     }
     journal::check(path, watermark)?;
-    // Without its list of keyspaces fjall would take them all for strays and remove them.
+    // Without its keyspace list, fjall would treat all keyspaces as orphans and delete them.
     let manifest = path.join(KEYSPACES).join("0").join("current");
     if !manifest.metadata().is_ok_and(|m| m.len() > 0) {
         return Err(damaged(
@@ -257,7 +266,8 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     })
 }
 
-/// Opens the engine; its panics on damaged files become errors, and a file that is plainly damaged is named.
+/// Opens fjall through `open`, and converts its panics on corrupt files into errors. The error names the
+/// corrupt file if one can be identified.
 pub(crate) fn guarded(
     path: &Path,
     open: impl FnOnce() -> fjall::Result<fjall::Database>,
@@ -280,13 +290,14 @@ pub(crate) fn guarded(
             path: find_damaged(path).unwrap_or(whole),
             detail,
         }),
-        // A file that is listed but not there.
+        // "Not found" here means that a file listed in a manifest is missing.
         Error::Io(text) if text.contains("os error 2") => Err(damaged(path, text)),
         e => Err(e),
     }
 }
 
-/// Every table and manifest of the engine ends with a trailer of this form; the first without it.
+/// Returns the path of the first SST or manifest that lacks fjall's file trailer, or of an empty `current`
+/// file.
 fn find_damaged(path: &Path) -> Option<String> {
     let mut folders = vec![path.join(KEYSPACES)];
     while let Some(folder) = folders.pop() {
@@ -321,7 +332,8 @@ fn has_trailer(file: &Path) -> bool {
     })
 }
 
-/// Compares what was recovered with the watermark. `newest`: the number of the newest batch found.
+/// Compares `newest`, the number of the newest recovered batch, with the watermark. Returns `Damaged` if
+/// synced batches are missing.
 pub(crate) fn after_open(path: &Path, opened: &Opened, newest: Option<u64>) -> Result<Batches> {
     let newest = newest.unwrap_or(0);
     if newest < opened.watermark {
@@ -357,8 +369,8 @@ impl Opened {
     }
 }
 
-/// Puts the watermark back, as after a crash of the machine; zero makes a store look as if its creation had been
-/// interrupted.
+/// Resets the watermark to simulate a machine crash. A value of zero simulates an interrupted creation of the
+/// store.
 #[cfg(test)]
 pub(crate) fn set_watermark(path: &Path, number: u64) {
     write_file(path, number).unwrap();

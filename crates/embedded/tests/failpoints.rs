@@ -1,4 +1,5 @@
-//! Errors injected at the engine's own steps: what callers are told, and that the store goes on.
+//! Tests that inject errors at the store's failpoints. They check the errors that callers receive and that
+//! the store keeps working.
 
 use std::sync::Arc;
 
@@ -46,7 +47,7 @@ async fn a_failed_commit_leaves_nothing_or_says_it_does_not_know() {
     fail::cfg("embedded::commit::after", "1*return").unwrap();
     assert!(matches!(put(&store, "a", "3").await, Err(Error::Undetermined(_))));
 
-    // A panic of the committer is the end of its batch, not of the store.
+    // A panic in the committer fails only the current batch, and the store remains usable.
     fail::cfg("embedded::commit::before", "1*panic").unwrap();
     assert!(matches!(put(&store, "b", "1").await, Err(Error::Undetermined(_))));
     put(&store, "a", "4").await.unwrap();
@@ -77,7 +78,7 @@ async fn an_ingest_that_failed_is_repeated() {
     fail::cfg("embedded::ingest::before", "1*return").unwrap();
     attempt().await.unwrap_err();
     assert_eq!(get(&store, "pA007").await, None);
-    // Done, but the caller is told otherwise: the same again changes nothing.
+    // The ingest succeeds but reports an error. Repeating it must change nothing.
     fail::cfg("embedded::ingest::after", "1*return").unwrap();
     attempt().await.unwrap_err();
     put(&store, "pA007", "newer").await.unwrap();
@@ -85,7 +86,7 @@ async fn an_ingest_that_failed_is_repeated() {
     assert_eq!(get(&store, "pA007").await.unwrap(), "newer");
     assert_eq!(get(&store, "pA008").await.unwrap(), "v");
 
-    // The writer panics: an error, and the next attempt works.
+    // A panic in the writer thread is reported as an error, and the next attempt succeeds.
     fail::cfg("embedded::ingest::before", "1*panic").unwrap();
     assert!(matches!(attempt().await, Err(Error::Bug(_))));
     attempt().await.unwrap();
@@ -126,7 +127,7 @@ async fn a_delete_range_that_was_interrupted_reaches_a_replica() {
         }),
         ..plain.clone()
     };
-    // A panic leaves what a kill at that place does.
+    // A panic leaves the same state as killing the process at that point.
     for (action, left) in [("1*panic", None), ("1*return", Some("v"))] {
         let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let lead = || {
@@ -142,7 +143,7 @@ async fn a_delete_range_that_was_interrupted_reaches_a_replica() {
         fail::cfg("embedded::delete_range::after", action).unwrap();
         store.delete_range(KeyRange::prefix(b"p")).await.unwrap_err();
         drop(store);
-        // Nobody asks for it again, and what is written there afterwards stays.
+        // The deletion is not retried by the caller, and later writes to the range must survive.
         let (store, _) = lead();
         put(&store, "pA2", "later").await.unwrap();
         drop(store);

@@ -1,4 +1,4 @@
-//! Transactions over the embedded engine.
+//! Tests of the `Transaction` API on the embedded store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use ilmenite_store::*;
 
 fn store(dir: &tempfile::TempDir) -> StoreRef {
     let options = EmbeddedOptions {
-        // The tests of transactions are about order, not about the disk.
+        // These tests check ordering and isolation, not durability.
         sync: false,
         ..EmbeddedOptions::default()
     };
@@ -110,7 +110,7 @@ async fn savepoints_bring_back_buffer_and_bytes() {
     assert_eq!(txn.buffered(b"a").unwrap().unwrap(), "22");
     assert_eq!(txn.buffered(b"b").unwrap().unwrap(), "2");
     assert!(txn.buffered(b"c").is_none());
-    // Again from the same savepoint.
+    // The same savepoint can be rolled back to more than once.
     txn.put("b", "4", Check::None).unwrap();
     txn.rollback_to(second);
     assert_eq!(txn.buffered(b"b").unwrap().unwrap(), "2");
@@ -118,7 +118,7 @@ async fn savepoints_bring_back_buffer_and_bytes() {
     assert_eq!(txn.buffered_bytes(), bytes);
     assert_eq!(txn.buffered(b"a").unwrap().unwrap(), "1");
     assert!(txn.buffered(b"b").is_none());
-    // The check of the first write survives all of it.
+    // The conflict check of the first write survives the later writes and rollbacks.
     put(&s, &[("a", "other")]).await;
     let refused = txn.commit(CommitOptions::default()).await;
     assert!(matches!(refused, Err(Error::WriteConflict { .. })));
@@ -176,13 +176,14 @@ async fn pessimistic_locks_hold_until_the_end() {
     let mut two = begin(&s, TxnMode::Pessimistic).await;
     let refused = two.lock(vec!["a".into()], now, Duration::ZERO).await;
     assert!(matches!(refused, Err(Error::LockNotAvailable { holder, .. }) if holder == stale));
-    // An optimistic writer meets the lock.
+    // An optimistic writer conflicts with the pessimistic lock.
     let mut three = begin(&s, TxnMode::Optimistic).await;
     three.put("a", "3", Check::Unchanged).unwrap();
     let refused = three.commit(CommitOptions::default()).await;
     assert!(matches!(refused, Err(Error::WriteConflict { .. })));
 
-    // Waiting, it gets the lock when the first commits, and learns that the value has changed.
+    // The second transaction waits until the first commits, and then gets a write conflict because the value
+    // has changed.
     let waiting = tokio::spawn(async move {
         let outcome = two.lock(vec!["a".into()], now, Duration::from_secs(5)).await;
         (two, outcome)
@@ -194,11 +195,12 @@ async fn pessimistic_locks_hold_until_the_end() {
     let now = s.timestamp().await.unwrap();
     let got = two.lock(vec!["a".into()], now, Duration::ZERO).await.unwrap();
     assert_eq!(got, vec![Some("2".into())]);
-    // `MustNotExist` under the own lock asks for the value only, not for the version's age.
+    // On a key that the transaction has locked, `MustNotExist` checks only that no value exists, not the
+    // version's timestamp.
     two.put("b", "new", Check::MustNotExist).unwrap();
     two.commit(CommitOptions::default()).await.unwrap();
 
-    // Dropped, and rolled back, transactions give their locks back.
+    // A transaction releases its locks when it is dropped or rolled back.
     for dropped in [true, false] {
         let mut txn = begin(&s, TxnMode::Pessimistic).await;
         let now = s.timestamp().await.unwrap();
@@ -275,7 +277,8 @@ async fn a_queue_is_not_read_from_where_its_first_rows_were_removed() {
     txn.delete("q/2", Check::Unchanged).unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
     assert_eq!(there().await, [3]);
-    // Against the queue's rule that keys ascend, to tell where the scan began.
+    // Insert a key before the queue's head, which violates its rule of ascending keys. The row is not
+    // returned, which shows where the scan starts.
     put(&s, &[("q/2", "2"), ("q/4", "4")]).await;
     assert_eq!(there().await, [3, 4]);
 }

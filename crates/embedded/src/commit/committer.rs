@@ -1,4 +1,5 @@
-//! The committer: the thread that merges the requests that wait into one batch of the engine. Who is alone writes its own.
+//! The committer thread, which merges queued write requests into one fjall batch. An uncontended caller runs
+//! the same code on its own thread.
 
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
@@ -22,10 +23,10 @@ use crate::read;
 use crate::space::Purpose;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// What a batch takes in the journal besides its requests, about.
+/// The approximate size of a batch in the journal, excluding its requests.
 const MARK_BYTES: usize = 80;
 
-/// The committer's thread.
+/// Runs the committer thread until the queue is closed and empty.
 pub(crate) fn run(core: &Core) {
     loop {
         let requests = core.queue.take();
@@ -36,9 +37,11 @@ pub(crate) fn run(core: &Core) {
     }
 }
 
-/// Writes requests that are the caller's to write: see `Queue::written`.
+/// Writes the requests as one batch. The caller must be the queue's current writer, and this function gives
+/// up that role through `Queue::written`.
 pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
-    // A panic must not leave every later commit waiting for ever: its requests end as undetermined, the rest go on.
+    // A panic must not block all later commits forever. The requests of this batch fail as undetermined, and
+    // later batches proceed.
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| process(core, requests)));
     if outcome.is_err() {
         tracing::error!("the committer panicked; the batch's outcome is unknown");
@@ -62,7 +65,7 @@ fn process(core: &Core, requests: Vec<QueuedRequest>) {
     group.write();
 }
 
-/// With too little space on the disk only some are accepted: see `space`.
+/// Rejects the requests for which there is too little free disk space (see `space`), and returns the others.
 fn refuse_without_space(core: &Core, requests: Vec<QueuedRequest>) -> Vec<QueuedRequest> {
     if core.check_space(Purpose::Data).is_ok() {
         return requests;
@@ -77,21 +80,22 @@ fn refuse_without_space(core: &Core, requests: Vec<QueuedRequest>) -> Vec<Queued
     accepted
 }
 
-/// A batch on its way: what is in it, what had to wait for the next one, what comes with it.
+/// A group commit batch under construction, with its accepted and deferred requests.
 struct Group<'c> {
     core: &'c Core,
-    /// Until the batch is applied no keyspace is dropped.
+    /// A guard that prevents keyspaces from being dropped until the batch is applied.
     pin: RwLockReadGuard<'c, ()>,
-    /// The next commit timestamp, and the oracle's new bound, if the batch is to store it.
+    /// The next commit timestamp to assign, and the oracle's new timestamp bound if this batch must persist
+    /// one.
     next_ts: Timestamp,
     new_bound: Option<Timestamp>,
     batch: OwnedWriteBatch,
-    /// The same for the log, if there is one.
+    /// The replication log record with the same writes as the batch, if the log is enabled.
     record: Option<NewRecord>,
     sync: bool,
     accepted: Vec<Accepted>,
     put_off: Vec<QueuedRequest>,
-    /// The keys that are written, when anybody of the batch asks for them.
+    /// The keys that the batch writes. They are tracked only if a request in the batch has preconditions.
     written: Option<HashSet<Bytes, RandomState>>,
 }
 
@@ -100,12 +104,12 @@ struct Accepted {
     queued: QueuedRequest,
     commit_ts: Timestamp,
     keyspaces: Vec<Arc<VersionedKeyspace>>,
-    /// What was written to each.
+    /// The stored key and value of each version, in the same order as `keyspaces`.
     entries: Vec<(UserKey, UserValue)>,
 }
 
 impl<'c> Group<'c> {
-    /// For at most these requests. Takes their commit timestamps.
+    /// Starts a batch for up to the given requests, and reserves their commit timestamps.
     fn begin(core: &'c Core, requests: &[QueuedRequest]) -> Result<Self> {
         let pin = core.keyspaces.pin();
         let takes_next = |queued: &&QueuedRequest| matches!(queued.request.at, CommitAt::Next(_));
@@ -115,7 +119,7 @@ impl<'c> Group<'c> {
         };
         let has_preconditions = |queued: &QueuedRequest| !queued.request.preconditions.is_empty();
         let entries = requests.iter().map(|queued| queued.request.entries());
-        // The mark, the bound and the position in the log come besides.
+        // Three extra entries hold the batch mark, the timestamp bound and the log position.
         let capacity = entries.sum::<usize>() + 3;
         Ok(Group {
             core,
@@ -131,7 +135,7 @@ impl<'c> Group<'c> {
         })
     }
 
-    /// Takes the request into the batch, rejects it, or puts it off.
+    /// Adds the request to the batch, rejects it, or defers it to the next batch.
     fn add(&mut self, mut queued: QueuedRequest) {
         let commit_ts = match queued.request.at {
             CommitAt::Given(ts) => ts,
@@ -141,7 +145,8 @@ impl<'c> Group<'c> {
                 ts
             }
         };
-        // An earlier request of this batch writes what this one depends on: it is checked once that is applied.
+        // If an earlier request in this batch writes a key that this request has a precondition on, defer the
+        // request until that write is applied.
         let depends = |written: &HashSet<Bytes, RandomState>| {
             let mut preconditions = queued.request.preconditions.iter();
             preconditions.any(|p| written.contains(&p.key))
@@ -169,7 +174,8 @@ impl<'c> Group<'c> {
         }
     }
 
-    /// The keyspace of each version. Those of one come together, as a rule.
+    /// Returns the keyspace of each version in the request, creating missing keyspaces. Consecutive versions
+    /// usually share a keyspace.
     fn targets(&self, request: &WriteRequest) -> Result<Vec<Arc<VersionedKeyspace>>> {
         let keyspaces = &self.core.keyspaces;
         let mut targets: Vec<Arc<VersionedKeyspace>> = Vec::with_capacity(request.versions.len());
@@ -183,7 +189,7 @@ impl<'c> Group<'c> {
         Ok(targets)
     }
 
-    /// Puts what is to be written into the batch. Returns the versions' entries.
+    /// Adds the request's writes to the batch. Returns the stored key and value of each version.
     fn insert(
         &mut self,
         request: &mut WriteRequest,
@@ -199,7 +205,8 @@ impl<'c> Group<'c> {
                 written.insert(w.key.clone());
             }
         }
-        // Behind the versions: who finds a lock gone counts on what it has become.
+        // Write the unversioned rows after the versions, because a reader that finds a lock removed expects
+        // the committed version to be present.
         for row in std::mem::take(&mut request.rows) {
             self.put(&row.keyspace, row.key.into(), row.value.map(Into::into));
         }
@@ -216,7 +223,7 @@ impl<'c> Group<'c> {
         entries
     }
 
-    /// `None` removes.
+    /// Adds a write to the batch and to its log record. A `None` value removes the key.
     fn put(&mut self, keyspace: &fjall::Keyspace, key: UserKey, value: Option<UserValue>) {
         if let Some(record) = &mut self.record {
             record.write(keyspace, &key, value.as_deref());
@@ -227,7 +234,7 @@ impl<'c> Group<'c> {
         }
     }
 
-    /// Writes the batch, and tells everybody.
+    /// Writes the batch, updates the range caches and the oracle, and notifies the callers.
     fn write(mut self) {
         let core = self.core;
         if !self.put_off.is_empty() {
@@ -255,14 +262,14 @@ impl<'c> Group<'c> {
             .observe(began.elapsed().as_secs_f64());
         METRICS.commit_batch_size.observe(self.accepted.len() as f64);
         if let Err(e) = outcome {
-            // It does not say that nothing was written.
+            // The batch may have been written despite the error, so the range caches may be stale.
             let keyspaces = self.accepted.iter().flat_map(|a| &a.keyspaces);
             keyspaces.for_each(|keyspace| keyspace.cache.clear());
             drop(self.pin);
             core.oracle.end_flight(None);
             return reject_all(self.accepted.into_iter().map(|a| a.queued).collect(), &e);
         }
-        // Before the commits are visible.
+        // Update the staged transactions and the range caches before the commit timestamps become visible.
         for accepted in &mut self.accepted {
             if let Some(staged) = accepted.queued.request.staged.take() {
                 staged.applied(accepted.commit_ts);
@@ -286,7 +293,7 @@ impl<'c> Group<'c> {
 }
 
 impl Accepted {
-    /// Tells the range caches.
+    /// Applies the request's writes to the range caches.
     fn write_to_caches(&self) {
         debug_assert_eq!(
             self.keyspaces.len(),
@@ -319,7 +326,7 @@ fn apply(core: &Core, batch: OwnedWriteBatch) -> Result<()> {
         Error::Io("injected before the batch was written".into())
     )));
     batch.commit().map_err(|e| match e {
-        // Found before anything was written.
+        // fjall detects poisoning before it writes anything, so the commit has definitely failed.
         fjall::Error::Poisoned => core.keyspaces.map_error(e),
         e => {
             let e = core.keyspaces.map_error(e);
@@ -333,7 +340,8 @@ fn apply(core: &Core, batch: OwnedWriteBatch) -> Result<()> {
     Ok(())
 }
 
-/// The checks that are the committer's: the lease, and the preconditions against what is applied.
+/// Checks that the commit timestamp does not exceed the request's limit (its lease), and validates the
+/// preconditions against the applied data.
 fn check(core: &Core, request: &WriteRequest, commit_ts: Timestamp) -> Result<()> {
     if let CommitAt::Next(Some(max_commit_ts)) = request.at
         && commit_ts > max_commit_ts

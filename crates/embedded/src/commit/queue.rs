@@ -1,4 +1,4 @@
-//! Requests on their way to the committer.
+//! The queue of write requests that wait for the committer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,13 +12,14 @@ use crate::transactions::Transactions;
 use ilmenite_base::background;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// Bounds of one batch.
+/// The maximum number of requests and bytes in one batch.
 const MAX_BATCH_REQUESTS: usize = 512;
 const MAX_BATCH_BYTES: usize = 16 << 20;
-/// Bytes of requests waiting for the committer; those beyond wait before they are queued.
+/// The maximum total size of queued requests, in KiB. Further requests wait for capacity, which applies
+/// backpressure.
 const MAX_QUEUED_KIB: u32 = 128 << 10;
 
-/// Room in the queue, for the bytes of one request.
+/// A reservation of queue capacity for the bytes of one request.
 pub(crate) struct Room {
     bytes: usize,
     _permit: OwnedSemaphorePermit,
@@ -26,7 +27,7 @@ pub(crate) struct Room {
 
 pub(crate) struct QueuedRequest {
     pub request: WriteRequest,
-    /// To tell its sender.
+    /// The channel that reports the outcome to the submitter.
     done: oneshot::Sender<Result<Timestamp>>,
     room: Room,
 }
@@ -36,19 +37,20 @@ impl QueuedRequest {
         self.room.bytes
     }
 
-    /// It was not written, or nobody knows; what it holds is given back.
+    /// Fails a request that was not written, or whose outcome is unknown. The locks that the request holds
+    /// are released first.
     pub(crate) fn reject(self, error: Error) {
         let QueuedRequest { request, done, .. } = self;
         drop(request);
-        // The sender may have gone.
+        // The submitter may have stopped waiting.
         let _ = done.send(Err(error));
     }
 
-    /// It is applied.
+    /// Completes a request that was applied: runs its callback and reports the commit timestamp.
     pub(crate) fn finish(self, transactions: &Transactions, commit_ts: Timestamp) {
         let QueuedRequest { request, done, .. } = self;
         (request.applied)(transactions, commit_ts);
-        // The sender may have gone; the commit stands.
+        // The submitter may have stopped waiting. The commit remains valid.
         let _ = done.send(Ok(commit_ts));
     }
 }
@@ -56,18 +58,20 @@ impl QueuedRequest {
 #[derive(Default)]
 struct State {
     requests: VecDeque<QueuedRequest>,
-    /// Somebody writes a batch: the committer, or a caller in place.
+    /// Whether a batch is being written, either by the committer or directly by a caller.
     writing: bool,
-    /// Requests came while the last batch was written: the next one's caller does better to wait for the committer.
+    /// Whether requests arrived while the last batch was being written. If so, the next caller queues its
+    /// request, so that it can be batched with others.
     busy: bool,
     closed: bool,
 }
 
-/// What becomes of a request that was pushed.
+/// The result of pushing a request: it is either queued or handed back for the caller to write.
 pub(crate) enum Pushed {
-    /// The committer writes it. The commit timestamp will arrive here; not waited for, it is written all the same.
+    /// The committer will write the request, even if the receiver is dropped. The receiver delivers the
+    /// commit timestamp.
     Queued(oneshot::Receiver<Result<Timestamp>>),
-    /// Nobody else writes: the caller is to do it, and to say so by `written`.
+    /// No other thread is writing, so the caller must write the request itself and then call `written`.
     Yours(QueuedRequest, oneshot::Receiver<Result<Timestamp>>),
 }
 
@@ -86,7 +90,7 @@ impl Queue {
         }
     }
 
-    /// Waits for room for a request of so many bytes.
+    /// Waits until the queue has capacity for a request of `bytes` bytes, and reserves that capacity.
     pub(crate) async fn room(&self, bytes: usize) -> Result<Room> {
         let kib = (bytes / 1024 + 1).min(MAX_QUEUED_KIB as usize) as u32;
         let permit = self.room.clone().acquire_many_owned(kib).await;
@@ -96,8 +100,11 @@ impl Queue {
         })
     }
 
-    /// Two threads that hand each other a commit cost as much as its write: who is alone writes in place. Not a background
-    /// thread: all commits that come meanwhile would wait for one that waits for the processor.
+    /// Queues the request, or hands it back for the caller to write if the queue is idle, because a handoff
+    /// between threads costs as much as the write.
+    ///
+    /// A low-priority background thread never writes directly, because all other commits would have to wait
+    /// while that thread waits for a CPU.
     pub(crate) fn push(&self, request: WriteRequest, room: Room) -> Result<Pushed> {
         let (done, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, done, room };
@@ -116,7 +123,8 @@ impl Queue {
         Ok(Pushed::Queued(outcome))
     }
 
-    /// What was taken, or the caller's to write, is written or refused.
+    /// Reports that the current writer has written or rejected its requests, so that the next batch can
+    /// start.
     pub(crate) fn written(&self) {
         let mut state = self.state.lock();
         state.writing = false;
@@ -126,13 +134,14 @@ impl Queue {
         }
     }
 
-    /// What is queued is still written.
+    /// Closes the queue to new requests. Requests that are already queued are still written.
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.wake.notify_all();
     }
 
-    /// The next batch's requests, in order, for the committer to write; none when closed and done.
+    /// Waits for requests and returns the next batch of them, in order. Returns an empty vector when the
+    /// queue is closed and drained.
     pub(crate) fn take(&self) -> Vec<QueuedRequest> {
         let mut state = self.state.lock();
         while state.writing || (state.requests.is_empty() && !state.closed) {
@@ -151,7 +160,7 @@ impl Queue {
         requests
     }
 
-    /// To be taken next.
+    /// Returns deferred requests to the front of the queue, in their original order.
     pub(crate) fn put_back(&self, requests: Vec<QueuedRequest>) {
         let mut state = self.state.lock();
         for queued in requests.into_iter().rev() {

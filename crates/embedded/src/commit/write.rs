@@ -1,4 +1,4 @@
-//! What the committer is asked to write.
+//! The write requests that the committer processes.
 
 use bytes::Bytes;
 use fjall::{UserKey, UserValue};
@@ -11,21 +11,23 @@ use crate::transactions::Transactions;
 use crate::twophase::{LockKind, LockRecord};
 use ilmenite_store::{Precondition, Timestamp};
 
-/// What a write takes in the queue besides the bytes of its key and value, about.
+/// The approximate memory overhead of a queued write, in addition to its key and value.
 pub(crate) const WRITE_OVERHEAD_BYTES: usize = 64;
 
-/// A version, or a lock record, to be written.
+/// A write of an MVCC version or a lock record.
 pub(crate) struct VersionWrite {
     pub key: Bytes,
-    /// The stored key, with room for the commit timestamp behind it.
+    /// The stored key, followed by a placeholder for the commit timestamp.
     stored: Vec<u8>,
     raw: Vec<u8>,
-    /// It hides an older version, or is a delete marker.
+    /// Whether the write creates garbage: it may supersede an older version, or it is a delete marker or lock
+    /// record.
     pub garbage: bool,
 }
 
 impl VersionWrite {
-    /// `raw`: the value as stored. `hides`: there may be an older version.
+    /// Creates a write of `raw`, which is a value in its stored encoding. `hides` specifies whether the key
+    /// may have an older version.
     pub(crate) fn new(keyspaces: &Keyspaces, key: Bytes, raw: Vec<u8>, hides: bool) -> Self {
         let prefix = keyspaces.partition_of(&key);
         let mut stored = Vec::with_capacity(key.len() + SUFFIX_LEN + 2);
@@ -43,7 +45,8 @@ impl VersionWrite {
         }
     }
 
-    /// Key and value as stored, committed at `ts`; they are gone from it then.
+    /// Moves out the stored key, with `ts` as its commit timestamp, and the stored value. It can be called
+    /// only once.
     pub(crate) fn take(&mut self, ts: Timestamp) -> (UserKey, UserValue) {
         let mut stored = std::mem::take(&mut self.stored);
         debug_assert!(stored.len() > SUFFIX_LEN, "a write is taken once");
@@ -61,7 +64,7 @@ impl VersionWrite {
     }
 }
 
-/// A row without versions, of a keyspace that has none, to be written (or with `None` removed).
+/// A write of a row in an unversioned keyspace. A `None` value removes the row.
 pub(crate) struct PlainWrite {
     pub keyspace: fjall::Keyspace,
     pub key: Vec<u8>,
@@ -69,7 +72,8 @@ pub(crate) struct PlainWrite {
 }
 
 impl PlainWrite {
-    /// Those with a key of a table are locks: of a value, or of its removal.
+    /// Returns whether the row is a prewrite lock for a put. An unversioned row whose key belongs to a table
+    /// is always a lock, for either a put or a delete.
     fn has_value(&self) -> bool {
         let lock = self.value.as_deref().and_then(LockRecord::decode);
         lock.is_some_and(|(lock, _)| lock.kind == LockKind::Put)
@@ -80,36 +84,38 @@ impl PlainWrite {
     }
 }
 
-/// Where the commit timestamp of a request's versions comes from.
+/// The source of the commit timestamp for a request's versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CommitAt {
-    /// The next one, if it is not greater than the limit.
+    /// The oracle's next timestamp. The commit fails if that timestamp exceeds the optional limit.
     Next(Option<Timestamp>),
-    /// A client of two-phase commit was given it before; or there is nothing to commit.
+    /// A timestamp that a two-phase commit client obtained earlier, or a placeholder if the request has no
+    /// versions.
     Given(Timestamp),
 }
 
-/// Called by the committer when the request is applied, before its sender is told.
+/// A callback that the committer runs after a request is applied and before the submitter is notified.
 pub(crate) type Applied = Box<dyn FnOnce(&Transactions, Timestamp) + Send>;
 
-/// What the committer is to write, all of it or nothing.
+/// A set of writes that the committer applies atomically.
 pub(crate) struct WriteRequest {
     pub versions: Vec<VersionWrite>,
     pub rows: Vec<PlainWrite>,
     pub preconditions: Vec<Precondition>,
     pub at: CommitAt,
-    /// The pieces of a large transaction, which are committed with it.
+    /// The staged writes of a large transaction, which are committed together with this request.
     pub staged: Option<StagedCommit>,
-    /// Write down that the transaction of this start timestamp is committed, for those that ask later.
+    /// The start timestamp of a two-phase transaction to record as committed, for later status checks.
     pub status_of: Option<Timestamp>,
     pub sync: bool,
-    /// It ends a transaction, and may use the last room there is for that.
+    /// Whether the request may use the last of the reserved disk space, because it is needed to finish a
+    /// transaction.
     pub urgent: bool,
     pub applied: Applied,
 }
 
 impl WriteRequest {
-    /// Of rows only: nothing is committed.
+    /// Creates a request that writes only unversioned rows and needs no commit timestamp.
     pub(crate) fn of_rows(rows: Vec<PlainWrite>, sync: bool, applied: Applied) -> WriteRequest {
         WriteRequest {
             versions: Vec::new(),
@@ -124,7 +130,7 @@ impl WriteRequest {
         }
     }
 
-    /// How much it may take of the last room on the disk.
+    /// Classifies the request, which determines how much of the reserved disk space it may use.
     pub(crate) fn purpose(&self, keyspaces: &Keyspaces) -> Purpose {
         if self.urgent {
             return Purpose::Upkeep;
@@ -144,7 +150,7 @@ impl WriteRequest {
         purpose
     }
 
-    /// How many entries of the engine it makes, at most.
+    /// Returns the expected number of fjall entries that the request writes, for sizing the batch.
     pub(crate) fn entries(&self) -> usize {
         let rows_of_its_end = usize::from(self.status_of.is_some()) + usize::from(self.staged.is_some());
         self.versions.len() + self.rows.len() + rows_of_its_end

@@ -1,8 +1,10 @@
-//! The tables of an ingest go to the disk while they are written.
+//! Syncs the SSTs of an ingest incrementally, so that the ingest does not stall commits.
 //!
-//! The engine syncs a table when it is complete, and the last one while it holds the journal: commits would wait until up to 64 MiB
-//! are written, for the lock, or else behind them at the disk. It also writes the keyspace's memtable then, on the ingest's thread,
-//! whose priority may be low: so its own threads are given that to do before. Nothing rests on either: the engine does what is left.
+//! fjall syncs an SST only when it is complete, and syncs the last SST while holding the journal lock.
+//! Commits would wait until up to 64 MiB are written, either for that lock or for the disk. When an ingest
+//! finishes, fjall also flushes the keyspace's memtable on the ingest's thread, which may have a low
+//! priority. This module therefore asks fjall's workers to flush the memtable beforehand. Correctness depends
+//! on neither step, because fjall does any remaining work.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,35 +15,40 @@ use std::time::Duration;
 use fjall::{AbstractTree, Keyspace};
 use ilmenite_base::{background, disk};
 
-/// Of keys and values between two syncs. A commit waits behind no more.
+/// The bytes of keys and values to write between two syncs. This bounds the disk writes that a commit can
+/// wait for.
 const AT_ONCE_BYTES: usize = 8 << 20;
-/// Of keys and values, after which the disk is told to begin with them.
+/// The bytes of keys and values after which asynchronous writeback is started.
 const STARTED_BYTES: usize = 4 << 20;
-/// The table that is being written is among so many, unless many others are written beside it.
+/// The number of most recent SSTs for which writeback is started. They include the ingest's current SST,
+/// unless many other SSTs are written concurrently.
 const NEWEST_TABLES: u64 = 8;
-/// Less is left to the engine in the end: it takes no longer than a sync does anyway.
+/// The minimum size worth syncing or flushing before the ingest finishes. Less data is left to fjall, because
+/// writing it takes no longer than a sync.
 const LEAST_BYTES: usize = 512 << 10;
-/// With so many runs in level 0 none is added for that: at 20 the engine holds up writers.
+/// The number of level 0 runs at which an ingest stops adding runs by flushing the memtable early. fjall
+/// stalls writers at 20 runs.
 pub(super) const MANY_RUNS: usize = 8;
-/// The engine's threads are waited for so often, at most.
+/// The polling interval and the maximum number of polls while waiting for fjall's workers to flush memtables.
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSES: usize = 1000;
 
 pub(super) struct WriteOut<'a> {
     keyspace: &'a Keyspace,
-    /// The engine does not tell which tables are the ingest's; none before this one is.
+    /// The lowest SST id that can belong to the ingest. fjall does not expose the exact ids.
     first_table: u64,
-    /// How long each table was when it was synced last.
+    /// The length of each SST at its last sync, by SST id.
     synced_bytes: BTreeMap<u64, u64>,
     pending_bytes: usize,
-    /// Since the disk was last told to begin.
+    /// The bytes written since writeback was last started.
     unstarted_bytes: usize,
-    /// As many as had come at the last sync.
+    /// The process's statement count at the last sync. A change shows that statements are running
+    /// concurrently.
     statements: u64,
 }
 
 impl<'a> WriteOut<'a> {
-    /// Before the ingestion is started.
+    /// Creates the syncer. It must be called before the ingestion is started.
     pub(super) fn new(keyspace: &'a Keyspace) -> Self {
         WriteOut {
             keyspace,
@@ -53,14 +60,16 @@ impl<'a> WriteOut<'a> {
         }
     }
 
-    /// The ingestion has taken so much more.
+    /// Records that `bytes` more bytes were ingested, and syncs or starts writeback if enough have
+    /// accumulated.
     pub(super) fn wrote(&mut self, bytes: usize) -> io::Result<()> {
         self.pending_bytes += bytes;
         self.unstarted_bytes += bytes;
         if background::statements() != self.statements {
             return self.sync_from(AT_ONCE_BYTES);
         }
-        // Several syncs take longer than one: where nobody would wait, the disk only works beside the processor.
+        // Several syncs take longer than one. While no statements are running, only start asynchronous
+        // writeback, so that I/O overlaps with CPU work.
         if self.unstarted_bytes >= STARTED_BYTES {
             self.unstarted_bytes = 0;
             let next = self.keyspace.tree.next_table_id();
@@ -73,12 +82,13 @@ impl<'a> WriteOut<'a> {
         Ok(())
     }
 
-    /// Before the ingestion is finished.
+    /// Syncs the remaining data. It is called before the ingestion is finished.
     pub(super) fn rest(&mut self) -> io::Result<()> {
         self.sync_from(LEAST_BYTES)
     }
 
-    /// Last before the ingestion is finished: what others have written to the keyspace meanwhile goes to a table.
+    /// Flushes the writes that other transactions have made to the keyspace's memtable. This is the last step
+    /// before the ingestion is finished.
     pub(super) fn memtable(&self) -> fjall::Result<()> {
         let tree = &self.keyspace.tree;
         if tree.active_memtable().size() >= LEAST_BYTES as u64 && tree.l0_run_count() < MANY_RUNS {
@@ -94,7 +104,7 @@ impl<'a> WriteOut<'a> {
         self.keyspace.path().join("tables").join(table.to_string())
     }
 
-    /// Syncs the tables that have grown, if so much is pending.
+    /// Syncs the SSTs that have grown, if at least `bytes` bytes are unsynced.
     fn sync_from(&mut self, bytes: usize) -> io::Result<()> {
         if self.pending_bytes < bytes {
             return Ok(());
@@ -108,7 +118,8 @@ impl<'a> WriteOut<'a> {
                     false => Ok(()),
                 }
             });
-            // A compaction may have removed it, or be about to make it.
+            // A missing file is not an error, because a compaction may have removed the SST or not yet
+            // created it.
             if let Err(error) = synced
                 && error.kind() != ErrorKind::NotFound
             {

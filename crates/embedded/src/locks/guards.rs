@@ -1,4 +1,4 @@
-//! Keys that are held as long as somebody wants them, and given back when he is gone.
+//! RAII guards that release key locks when a request fails, is cancelled or completes.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::{Holder, LockTable};
 use ilmenite_store::Timestamp;
 
-/// Locks a request took. Dropped without `keep`, it gives them back.
+/// The locks that a request has newly acquired. Dropping the guard releases them, unless `keep` is called.
 pub(crate) struct Taken<'t> {
     pub(crate) table: &'t LockTable,
     pub(crate) start_ts: Timestamp,
@@ -29,11 +29,12 @@ impl Drop for Taken<'_> {
     }
 }
 
-/// A key counted as the transaction's that it does not hold yet.
+/// A guard for a key that is reserved for a transaction but not yet locked. Dropping the armed guard cancels
+/// the lock request.
 pub(crate) struct Reserved<'t> {
     pub(crate) table: &'t LockTable,
     pub(crate) start_ts: Timestamp,
-    /// The transaction did not share it before.
+    /// Whether the reservation is new. It is `false` when the request upgrades the transaction's shared lock.
     pub(crate) new: bool,
     pub(crate) key: Bytes,
     pub(crate) waiting: Option<u64>,
@@ -60,10 +61,11 @@ impl Drop for Reserved<'_> {
             Some(i) => {
                 debug_assert!(waited, "whoever is in a queue is in the graph");
                 lock.waiters.remove(i);
-                // Others may have waited behind it only.
+                // Later waiters may have been blocked only by this waiter.
                 self.table.pass_on(&mut shard, &self.key);
             }
-            // No longer in the queue: it was granted and nobody took note.
+            // The request is no longer queued, so the lock was granted just as the request was cancelled.
+            // Release the lock.
             None if self.new => {
                 let holder = Holder::Txn(self.start_ts);
                 self.table.release_in(&mut shard, &holder, &self.key);
@@ -73,7 +75,8 @@ impl Drop for Reserved<'_> {
     }
 }
 
-/// Keys taken with `try_lock` or `lock_one` that the transaction gives back, unless `keep` is called.
+/// A guard for keys locked with `try_lock` or `lock_one`. Dropping it releases the keys, except those
+/// retained with `keep`.
 pub(crate) struct HeldKeys {
     table: Arc<LockTable>,
     start_ts: Timestamp,
@@ -97,15 +100,16 @@ impl HeldKeys {
         self.keys.lock().contains(key)
     }
 
-    /// Those for which `keep` says so stay the transaction's.
+    /// Removes the keys that match `keep` from the guard, so that the transaction keeps their locks.
     pub(crate) fn keep(&self, keep: impl Fn(&Bytes) -> bool) {
         self.keys.lock().retain(|key| !keep(key));
     }
 
-    /// Gives them back now.
+    /// Releases the guarded locks immediately.
     pub(crate) fn release(&self) {
         for key in std::mem::take(&mut *self.keys.lock()) {
-            // It may have ended meanwhile, by another request, and then knows nothing of this key any more.
+            // Another request may have ended the transaction and cleared its key list. Release the lock
+            // directly, because `unlock` would skip it.
             self.table.unreserve(self.start_ts, &key);
             self.table.release(Holder::Txn(self.start_ts), &key);
         }
@@ -118,7 +122,7 @@ impl Drop for HeldKeys {
     }
 }
 
-/// The keys of a commit under way; dropped when it is applied or given up.
+/// A guard for the commit locks of a commit in progress. It is dropped when the commit is applied or aborted.
 pub(crate) struct CommitLocks {
     pub(crate) table: Arc<LockTable>,
     pub(crate) start_ts: Timestamp,

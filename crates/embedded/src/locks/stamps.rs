@@ -1,8 +1,10 @@
-//! When a key was last held by a transaction that wrote something.
+//! Records when each recently locked key was last held by a transaction that committed writes.
 //!
-//! `SELECT MAX(n) … FOR UPDATE` locks the last row and then inserts another: the row itself gets no new version. Whoever read before
-//! that commit and locks the row after it has to read again all the same, or takes the same number. TiKV writes a record of the lock
-//! for this. Nothing that reads outlives the process, so memory does here; it holds the latest keys only.
+//! A transaction that runs `SELECT MAX(n) … FOR UPDATE` and then inserts a row locks the last row without
+//! creating a new version of it. Another transaction that reads before that commit and locks the row
+//! afterwards must read again, or it would choose the same number. TiKV writes a lock record to detect this
+//! conflict. In the embedded store no reader outlives the process, so a fixed-size in-memory table of the
+//! most recent keys is used instead.
 
 use parking_lot::Mutex;
 
@@ -10,10 +12,11 @@ use super::LockTable;
 use ilmenite_store::Timestamp;
 
 const SLOTS: usize = 1 << 14;
-/// A transaction that holds more leaves only some of them, lest it push out everybody else's.
+/// The maximum number of keys recorded for one commit, so that a large transaction does not evict all other
+/// entries.
 const KEYS_PER_COMMIT: usize = 64;
 
-/// Hashes of keys with commit timestamps, each in the slot that its hash names.
+/// A direct-mapped table of key hashes and commit timestamps, indexed by key hash.
 pub(super) struct Stamps(Vec<Mutex<(u64, Timestamp)>>);
 
 impl Stamps {
@@ -27,7 +30,8 @@ impl Stamps {
 }
 
 impl LockTable {
-    /// The transaction has committed, and is about to give its keys back.
+    /// Records the commit timestamp for the transaction's locked keys. It is called after the commit and
+    /// before the locks are released.
     pub(crate) fn stamp(&self, start_ts: Timestamp, commit_ts: Timestamp) {
         let shard = self.held(start_ts).lock();
         let keys = shard.get(&start_ts).into_iter().flat_map(|held| held.keys.keys());
@@ -37,7 +41,8 @@ impl LockTable {
         }
     }
 
-    /// The commit after `ts` of a transaction that held the key.
+    /// Returns the commit timestamp of the last recorded transaction that locked the key, if it committed
+    /// after `ts`.
     pub(crate) fn stamped_after(&self, key: &[u8], ts: Timestamp) -> Option<Timestamp> {
         let hash = self.hasher.hash_one(key);
         let (stamped, commit_ts) = *self.stamps.slot(hash).lock();

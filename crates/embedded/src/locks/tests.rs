@@ -63,7 +63,7 @@ async fn a_wait_ends_in_time_and_leaves_the_queue() {
     assert!(began.elapsed() >= Duration::from_millis(50));
     let refused = spawn_lock(&t, 3, "a", 0).await.unwrap();
     assert!(matches!(refused, Err(Error::LockNotAvailable { .. })));
-    // Aborted while it waits.
+    // Cancel a request while it is waiting.
     let waiting = spawn_lock(&t, 4, "a", 5000);
     pause().await;
     waiting.abort();
@@ -103,7 +103,7 @@ async fn all_keys_or_none() {
     assert!(refused.is_err());
     drop(refused);
     spawn_lock(&t, 3, "a", 0).await.unwrap().unwrap();
-    // Again by the holder: no conflict, and nothing counted twice.
+    // Locking the key again in the same transaction does not conflict and is not counted twice.
     spawn_lock(&t, 3, "a", 0).await.unwrap().unwrap();
     t.unlock(Timestamp(3), Some(&[key("a")]));
     t.unlock(Timestamp(1), None);
@@ -131,7 +131,7 @@ async fn commits_conflict_with_transactions_and_wait_for_commits() {
     assert!(!second.is_finished() && !waiter.is_finished());
     drop(first);
     waiter.await.unwrap().unwrap();
-    // The transaction was queued for the lock, so the second commit meets it now.
+    // The queued transaction gets the lock first, so the second commit conflicts with it.
     assert!(second.await.is_err());
     t.unlock(Timestamp(5), None);
 }
@@ -203,12 +203,12 @@ async fn several_share_a_key_and_a_writer_waits_for_all_of_them() {
     for ts in 1..=3 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
     }
-    // Not even at once.
+    // An exclusive NOWAIT request fails while the key has shared locks.
     let refused = spawn_lock(&t, 4, "a", 0).await.unwrap();
     assert!(matches!(refused, Err(Error::LockNotAvailable { .. })));
     let writer = spawn_lock(&t, 4, "a", 5000);
     pause().await;
-    // Who comes later does not pass him by.
+    // A later shared request does not overtake the waiting writer.
     let late = spawn_share(&t, 5, "a", 5000);
     pause().await;
     for ts in 1..=3 {

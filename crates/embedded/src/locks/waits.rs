@@ -1,4 +1,4 @@
-//! Who waits for whom. A request that would close a circle is refused.
+//! The wait-for graph that detects deadlocks. A lock request that would close a cycle is rejected.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -11,7 +11,8 @@ use super::Waiter;
 use crate::metrics::METRICS;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// A link of a circle of waiting transactions, or a wait as it stands.
+/// One transaction's wait for another transaction's lock, as reported in a deadlock cycle or in the list of
+/// current waits.
 #[derive(Debug, Clone)]
 pub struct LockWait {
     pub waiter: Timestamp,
@@ -22,7 +23,7 @@ pub struct LockWait {
 
 struct Wait {
     waiter: Timestamp,
-    /// Several may share what it waits for.
+    /// The transactions that hold the requested lock. A shared lock can have several holders.
     holders: Vec<Timestamp>,
     key: Bytes,
     since: Instant,
@@ -39,14 +40,16 @@ impl Wait {
     }
 }
 
-/// For each waiting request, by its number: its transaction, and what it waits for.
+/// The wait-for graph. It maps the id of each waiting request to its transaction and the lock holders that
+/// block it.
 #[derive(Default)]
 pub(super) struct WaitGraph {
     waits: Mutex<HashMap<u64, Wait, RandomState>>,
 }
 
 impl WaitGraph {
-    /// Request `id` of `waiter` waits for `holders`, unless that closed a circle.
+    /// Records that request `id` of transaction `waiter` waits for `holders`. Returns `Deadlock` if that
+    /// would close a cycle.
     pub(super) fn add(&self, id: u64, waiter: Timestamp, holders: Vec<Timestamp>, key: &Bytes) -> Result<()> {
         let mut waits = self.waits.lock();
         let mut frontier = holders.clone();
@@ -83,13 +86,15 @@ impl WaitGraph {
         Ok(())
     }
 
-    /// The request gave up. `false`: it had got what it waited for.
+    /// Removes the wait of a request that timed out or was cancelled. Returns `false` if the lock had already
+    /// been granted.
     pub(super) fn remove(&self, id: u64) -> bool {
         self.waits.lock().remove(&id).is_some()
     }
 
-    /// These requests are next, beside `holders`, who have it already; the `others` wait for all of them from now on. Returns
-    /// whether one could be given it, and who holds it now. At one go: nobody is taken to wait for what he has.
+    /// Grants the lock to the `next` waiters in addition to the current `holders`, and makes the `others`
+    /// wait for all holders. Returns whether any waiter received the lock, and the new holders. The update is
+    /// atomic, so a transaction never appears to wait for a lock that it holds.
     pub(super) fn pass(
         &self,
         next: Vec<Waiter>,
@@ -121,12 +126,13 @@ impl WaitGraph {
         (granted, holders)
     }
 
-    /// All waits there are.
+    /// Returns all current lock waits.
     pub(super) fn all(&self) -> Vec<LockWait> {
         self.waits.lock().values().map(Wait::report).collect()
     }
 
-    /// The circle that a request of `waiter` for what `holder` holds would close, from the request on.
+    /// Returns the deadlock cycle that would form if `waiter` waited for `holder`'s lock on `key`, starting
+    /// with that wait.
     pub(super) fn circle(&self, waiter: Timestamp, holder: Timestamp, key: &Bytes) -> Vec<LockWait> {
         let waits = self.waits.lock();
         let mut chain = vec![LockWait {
@@ -135,7 +141,7 @@ impl WaitGraph {
             key: key.clone(),
             waited: Duration::ZERO,
         }];
-        // Depth first; what leads nowhere is taken back.
+        // Search depth-first, and backtrack at dead ends.
         let mut seen = vec![holder];
         while let Some(last) = chain.last() {
             let at = last.holder;

@@ -1,4 +1,4 @@
-//! A base: all that the store has at one position of its log, as records.
+//! Base backups: the complete contents of the store at one log position, encoded as log records.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use crate::meta;
 use ilmenite_base::background;
 use ilmenite_store::{Result, Timestamp};
 
-/// What the store's own rows begin with that are of its data, and not of its directory.
+/// The key prefixes of the metadata rows that a base backup includes. These rows describe the data, whereas
+/// the other rows are specific to one directory.
 const COPIED: [&[u8]; 6] = [
     meta::FORMAT,
     meta::GC_SAFE_POINT,
@@ -25,17 +26,17 @@ const COPIED: [&[u8]; 6] = [
 
 pub struct Base {
     pub position: Position,
-    /// No commit in it is later.
+    /// An upper bound on the commit timestamps in the base backup.
     pub ts: Timestamp,
     keyspaces: Arc<Keyspaces>,
     snapshot: Snapshot,
-    /// Those that are not read to their ends, and how far the first of them is.
+    /// The keyspaces that are not yet completely read, and the iterator over the first of them.
     left: VecDeque<Keyspace>,
     entries: Option<fjall::Iter>,
 }
 
 impl Base {
-    /// Nothing that is logged happens meanwhile.
+    /// Takes a snapshot for a base backup. The caller must prevent logged changes during the call.
     pub(super) fn of(core: &Core, position: Position) -> Base {
         let keyspaces = core.keyspaces.clone();
         let own = keyspaces.two_phase.iter();
@@ -51,7 +52,7 @@ impl Base {
         }
     }
 
-    /// The next records, of about so many bytes; none at the end. Blocks.
+    /// Reads about `wanted_bytes` bytes of records, or returns an empty vector at the end. This call blocks.
     pub fn read(&mut self, wanted_bytes: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < wanted_bytes

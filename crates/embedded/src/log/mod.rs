@@ -1,12 +1,16 @@
-//! The log: all that changes the store, as records in one order, for whoever keeps a copy elsewhere.
+//! The replication log: an ordered sequence of all changes to the store, used for backups and standbys.
 //!
-//! Records say what the engine was given (`record`), not what it meant. So a base (`base`) and the records behind it, applied up to
-//! any one of them (`replica`), make **what a crash at that moment would have left**, and opening it does the rest: nothing here
-//! knows of transactions, jobs or tables. Garbage collection is not logged: only how far it may go.
+//! The log is physical: its records contain the writes given to fjall (`record`), and it knows nothing about
+//! transactions, jobs or tables. A base backup (`base`) and the following records, applied up to any record
+//! (`replica`), produce **the state that a crash at that moment would have left**. Normal recovery does the
+//! rest when that directory is opened. Garbage collection logs only its safe point, not the versions that it
+//! removes.
 //!
-//! A batch is written to the `spool` first, then applied together with its position, and only then shown to the shipper. So after a
-//! crash of the process the log goes on where the store is. Where it cannot (the machine crashed, the spool was full, the store
-//! was opened without a log) a new *timeline* begins, which is of no use without a base of its own. No commit waits for room.
+//! A batch is first written to the `spool`, then applied together with its log position, and only then made
+//! available to the shipper. After a process crash, the log therefore resumes exactly at the store's state.
+//! If it cannot resume (the machine crashed, the spool was full, or the store was opened without a log), a
+//! new *timeline* begins, which is unusable until it has its own base backup. Commits never wait for spool
+//! space.
 
 mod base;
 mod position;
@@ -38,11 +42,11 @@ pub use shipping::{Records, StoreLog};
 use spool::Spool;
 
 const DIRECTORY: &str = "log";
-/// Read at once to be shipped, unless one record is longer.
+/// The maximum number of bytes read for shipping at a time, unless a single record is larger.
 const RECORDS_BYTES: usize = 8 << 20;
-/// For so long a commit waits to be shipped, where it has to.
+/// The maximum time that a commit waits for synchronous log shipping.
 const SHIP_TIMEOUT: Duration = Duration::from_secs(30);
-/// While the spool is more than half full, an ingest rests so long after each batch.
+/// The pause after each ingest batch while the spool is more than half full.
 const INGEST_REST: Duration = Duration::from_millis(100);
 
 impl Position {
@@ -64,27 +68,28 @@ impl Position {
 pub(crate) struct Log {
     options: LogOptions,
     directory: PathBuf,
-    /// Held while a record is written, and its batch applied. With the ingests that are under way.
+    /// The mutex that orders records. It is held while a record is written and its batch is applied. Its
+    /// value is the number of running ingests.
     order: Mutex<usize>,
-    /// Held for a moment, and taken after `order`.
+    /// The log's state. This mutex is held only briefly, and is taken after `order` if both are needed.
     state: Mutex<State>,
-    /// Somebody waits for what is not shipped.
+    /// A signal that asks the shipper to ship now, because a commit is waiting or much data has accumulated.
     wanted: Notify,
-    /// More of it is.
+    /// A signal that shipping has made progress or that the timeline has changed.
     progressed: Notify,
     opened: Instant,
-    /// Milliseconds after `opened` until which no other store can have taken this one's place.
+    /// The end of the log lease, in milliseconds after `opened`. No standby can take over before then.
     lease_end_ms: AtomicU64,
 }
 
 struct State {
     spool: Spool,
     end: Position,
-    /// Where the last batch ends: there the spool is read from after a crash.
+    /// The log offset at which the last applied batch ends. Crash recovery reads the spool from this offset.
     applied: u64,
-    /// As far as the spool is needed no more.
+    /// The log offset up to which records have been shipped.
     shipped: u64,
-    /// Are a base and all that was shipped since enough to make the store again?
+    /// Whether this timeline has a base backup, so that the store can be restored from the shipped data.
     has_base: bool,
     shown: Shipping,
 }
@@ -94,7 +99,8 @@ fn is_replica(keyspaces: &Keyspaces) -> Result<bool> {
     found.map_err(|e| keyspaces.map_error(e))
 }
 
-/// Goes on with the log, or notes that the store is changed without one. From here on the store is nobody's replica.
+/// Opens the replication log and resumes it if possible. Without `options`, it invalidates the stored log
+/// position, because later changes will not be logged. In both cases, the directory stops being a replica.
 pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result<Option<Log>> {
     let directory = keyspaces.path.join(DIRECTORY);
     let io = |e| map_io(&directory, &e);
@@ -157,13 +163,13 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
     }))
 }
 
-/// Where those who ship the log of the store in `path` may keep something of their own.
+/// Returns the log directory of the store at `path`. The log shipper may keep its own files there.
 pub fn log_directory(path: &Path) -> PathBuf {
     path.join(DIRECTORY)
 }
 
 impl Log {
-    /// Has the batch applied, of which `record` says what it does.
+    /// Appends `record` to the log and applies the corresponding batch, together with the new log position.
     pub(crate) fn commit(
         &self,
         keyspaces: &Keyspaces,
@@ -175,14 +181,14 @@ impl Log {
         let _order = self.order.lock();
         let end = self.write(&record);
         batch.insert(&keyspaces.meta, meta::LOG_POSITION, end.encode());
-        // It does not say that nothing was written.
+        // The batch may have been written despite the error, so the log must start a new timeline.
         apply(batch).inspect_err(|error| self.begin_anew(error))?;
         let mut state = self.state.lock();
         (state.end, state.applied) = (end, end.offset);
         Ok(())
     }
 
-    /// Of what is done already, and may be done again.
+    /// Appends a record for an idempotent change that the store has already made.
     pub(crate) fn append(&self, record: NewRecord) {
         let record = record.finish();
         let _order = self.order.lock();
@@ -190,7 +196,8 @@ impl Log {
         self.state.lock().end = end;
     }
 
-    /// Where the log ends with the record; without it, if a new timeline had to begin. The caller holds `order`.
+    /// Writes the record to the spool and returns the new end of the log. If the spool is full or the write
+    /// fails, it starts a new timeline without the record. The caller must hold `order`.
     fn write(&self, record: &[u8]) -> Position {
         let (place, mut end, waiting_bytes) = {
             let mut state = self.state.lock();
@@ -213,11 +220,11 @@ impl Log {
         end
     }
 
-    /// The caller holds `order`.
+    /// Discards the spool and starts a new timeline. The caller must hold `order`.
     fn begin_anew(&self, reason: &dyn std::fmt::Display) {
         tracing::error!(%reason, "the log has a gap: what follows is safe only once a new base is shipped");
         let end = Position::of_new_timeline();
-        // Then the next record tries again.
+        // If the spool file cannot be created, use an empty spool. The next record retries the creation.
         let empty = |_| Spool::empty(&self.directory, end.timeline);
         let spool = Spool::begin(&self.directory, end).unwrap_or_else(empty);
         let mut state = self.state.lock();
@@ -227,7 +234,8 @@ impl Log {
         self.progressed.notify_waiters();
     }
 
-    /// No base is taken as long as this lives: it would lack entries whose records lie before it.
+    /// Registers a running ingest. No base backup can start until the returned guard is dropped, because the
+    /// backup would lack ingested entries that were logged before its position.
     pub(crate) fn ingest(&self) -> LoggedIngest<'_> {
         *self.order.lock() += 1;
         LoggedIngest {
@@ -236,7 +244,7 @@ impl Log {
         }
     }
 
-    /// Errors: `Unavailable` where another store may have taken this one's place.
+    /// Returns `Unavailable` if the log lease has expired, because a standby may have taken over.
     pub(crate) fn check_lease(&self) -> Result<()> {
         let end_ms = self.lease_end_ms.load(Ordering::Acquire);
         if end_ms == u64::MAX || (self.opened.elapsed().as_millis() as u64) < end_ms {
@@ -253,7 +261,8 @@ impl Log {
         error.map_or_else(String::new, |error| format!(": {error}"))
     }
 
-    /// Before somebody is told that what he wrote is durable. Errors: `Undetermined`.
+    /// Waits for synchronous shipping, if it is enabled, and checks the lease. It must be called before a
+    /// write is acknowledged as durable. Returns `Undetermined` on a timeout or an expired lease.
     pub(crate) async fn acknowledge(&self) -> Result<()> {
         if self.options.sync && tokio::time::timeout(SHIP_TIMEOUT, self.shipped()).await.is_err() {
             return Err(Error::Undetermined(format!(
@@ -265,7 +274,7 @@ impl Log {
         self.check_lease().map_err(|e| Error::Undetermined(e.to_string()))
     }
 
-    /// Completes when the store can be made again elsewhere, with all that it has now.
+    /// Waits until the store's current state can be restored from a base backup and the shipped log.
     async fn shipped(&self) {
         let mut wanted = self.state.lock().end;
         loop {
@@ -286,7 +295,8 @@ impl Log {
     }
 }
 
-/// An ingest whose entries are logged as they come. A replica takes them in whether it is finished or not, as TiKV does.
+/// An ingest whose entries are logged as they are written. A replica applies them even if the ingest never
+/// finishes, as TiKV does.
 pub(crate) struct LoggedIngest<'a> {
     log: &'a Log,
     stream: u64,
@@ -297,7 +307,8 @@ impl LoggedIngest<'_> {
         NewRecord::entries(self.stream, keyspace)
     }
 
-    /// `may_rest`: no commit waits for it.
+    /// Appends a record of ingested entries. If `may_rest` is set, which means that no commit is waiting for
+    /// the ingest, it pauses when the spool is more than half full.
     pub(crate) fn append(&self, record: NewRecord, may_rest: bool) {
         self.log.append(record);
         let waiting_bytes = {

@@ -1,14 +1,14 @@
-//! Where in the log something is.
+//! Positions in the replication log.
 
 use ilmenite_base::rng;
 use serde::{Deserialize, Serialize};
 
-/// A place between two records.
+/// A position between two records of the replication log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// Drawn when it begins.
+    /// The id of the timeline, which is chosen randomly when the timeline begins.
     pub timeline: u64,
-    /// Bytes of its records before.
+    /// The number of record bytes that precede this position in the timeline.
     pub offset: u64,
 }
 
@@ -20,7 +20,7 @@ impl Position {
         }
     }
 
-    /// Is everything before `other` before this, too?
+    /// Returns whether this position is at or after `other` on the same timeline.
     pub fn has_reached(self, other: Position) -> bool {
         self.timeline == other.timeline && self.offset >= other.offset
     }

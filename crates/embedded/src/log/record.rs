@@ -1,4 +1,6 @@
-//! What the log is made of. Integers are little-endian.
+//! The record format of the replication log. Integers are little-endian. The first byte of the body selects
+//! one of four record types: a write batch, sorted entries from an ingest or base backup, a range deletion,
+//! or the limits for garbage collection.
 //!
 //! ```text
 //! record  := length u32, checksum u32 (the low half of xxh3_64 of the body), body
@@ -19,7 +21,7 @@ const ENTRIES: u8 = 2;
 const DELETE_RANGE: u8 = 3;
 const SAFE_POINT: u8 = 4;
 
-/// A record while it is made.
+/// A builder for one log record.
 pub(crate) struct NewRecord(Vec<u8>);
 
 impl NewRecord {
@@ -31,12 +33,12 @@ impl NewRecord {
         NewRecord(bytes)
     }
 
-    /// No commit of it is later than `ts`.
+    /// Starts a batch record. `ts` is an upper bound on the commit timestamps in the batch.
     pub(crate) fn batch(ts: Timestamp) -> Self {
         NewRecord::of(BATCH, Some(ts.0))
     }
 
-    /// Those of one `stream` ascend over all its records.
+    /// Starts a record of sorted entries. Keys must ascend across all records with the same `stream` id.
     pub(crate) fn entries(stream: u64, keyspace: &fjall::Keyspace) -> Self {
         let mut record = NewRecord::of(ENTRIES, Some(stream));
         record.put(keyspace.name().as_bytes());
@@ -55,7 +57,7 @@ impl NewRecord {
         record
     }
 
-    /// One more of a batch.
+    /// Adds a write to a batch record. A `None` value removes the key.
     pub(crate) fn write(&mut self, keyspace: &fjall::Keyspace, key: &[u8], value: Option<&[u8]>) {
         self.entry(keyspace.name().as_bytes(), key);
         self.0.push(u8::from(value.is_some()));
@@ -64,7 +66,7 @@ impl NewRecord {
         }
     }
 
-    /// One more of entries.
+    /// Adds a key-value pair to a record of sorted entries.
     pub(crate) fn entry(&mut self, key: &[u8], value: &[u8]) {
         self.put(key);
         self.put(value);
@@ -92,7 +94,7 @@ impl NewRecord {
     }
 }
 
-/// A record that was read.
+/// A decoded log record.
 pub(crate) enum Record<'a> {
     Batch(Timestamp, Fields<'a>),
     Entries {
@@ -107,13 +109,15 @@ pub(crate) enum Record<'a> {
     },
 }
 
-/// The bytes of the record that begins so, if its head is there.
+/// Returns the total length of the record at the start of `bytes`, or `None` if its length field is
+/// incomplete.
 pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
     Some(HEAD_BYTES + u32::from_le_bytes(*bytes.first_chunk()?) as usize)
 }
 
 impl<'a> Record<'a> {
-    /// Takes the first off `bytes`. `None`: no whole and sound one is there.
+    /// Decodes the first record and advances `bytes` past it. Returns `None` if the record is incomplete or
+    /// corrupt.
     pub(crate) fn take(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
         let (whole, rest) = bytes.split_at_checked(length(bytes)?)?;
         let (head, body) = whole.split_at(HEAD_BYTES);
@@ -143,10 +147,11 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The name of a keyspace, a key, and its value unless it is removed.
+/// One write in a batch record: the keyspace name, the key, and the value, which is `None` for a removal.
 type Write<'a> = (&'a [u8], &'a [u8], Option<&'a [u8]>);
 
-/// What is left of a body. Its functions give `None` where that is something else.
+/// A reader over the remaining bytes of a record's body. Its methods return `None` if the bytes are
+/// malformed.
 pub(crate) struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {

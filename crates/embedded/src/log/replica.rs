@@ -1,4 +1,5 @@
-//! A directory that follows the log of another store. Nobody reads it; opened as a store, it is one, and follows no more.
+//! A replica directory, which applies the replication log of a primary store. A replica serves no reads.
+//! Opening its directory as a store promotes it, and it then stops following the primary.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,25 +17,29 @@ use crate::space::Purpose;
 use crate::{meta, open, staged, twophase};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-/// Entries of one stream go into a table of their own from so many bytes on.
+/// The minimum size at which a stream's entries are ingested as an SST. Smaller amounts are written as a
+/// normal batch.
 const TABLE_BYTES: usize = 1 << 20;
 
-/// Dropping it closes it.
+/// A directory that applies a primary store's replication log. Dropping the replica closes the directory.
 pub struct Replica {
     core: Arc<Core>,
     position: Option<Position>,
-    /// What the other store's garbage collection has said, and this one's has not done.
+    /// The primary's latest GC safe point and oldest needed transaction status, if the replica has not yet
+    /// collected garbage up to them.
     garbage: Option<(Timestamp, Timestamp)>,
 }
 
-/// The entries that records have of each stream, with the name of its keyspace.
+/// The keyspace name and the buffered entries of each ingest or base backup stream, by stream id.
 type Streams<'a> = BTreeMap<u64, (&'a [u8], Vec<Fields<'a>>)>;
 
 impl Replica {
-    /// Opens one, or makes one of a directory that is missing or empty. Errors: `Invalid` where a store of its own is there.
+    /// Opens a replica, or creates one if the directory is missing or empty. Returns `Invalid` if the
+    /// directory contains a non-replica store with data.
     pub fn open(path: &Path, options: &EmbeddedOptions) -> Result<Replica> {
         let options = EmbeddedOptions {
-            // Locks are the other store's to end, and it says when there is garbage.
+            // The primary decides when locks are resolved and when garbage is collected, so the replica does
+            // neither on its own.
             two_phase: true,
             gc_interval: Duration::MAX,
             ..options.clone()
@@ -59,12 +64,12 @@ impl Replica {
         Ok(replica)
     }
 
-    /// How far it has followed. `None`: it has no whole base.
+    /// Returns the log position that the replica has reached, or `None` if it has no complete base backup.
     pub fn position(&self) -> Option<Position> {
         self.position
     }
 
-    /// Forgets all that it has, for a base to be applied.
+    /// Deletes all data, in preparation for applying a base backup.
     pub fn clear(&mut self) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
         let map_err = |e| keyspaces.map_error(e);
@@ -86,8 +91,8 @@ impl Replica {
         delete_range(&self.core, &KeyRange::default())
     }
 
-    /// Applies records, of a base or of the log, but no batch later than `until` and nothing behind that. Gives the bytes of those
-    /// that it did apply. Doing so again changes nothing.
+    /// Applies records from a base backup or the log, stopping at the first batch whose timestamp is later
+    /// than `until`. Returns the number of bytes applied. Applying the same records again changes nothing.
     pub fn apply(&mut self, records: &[u8], until: Timestamp) -> Result<usize> {
         self.core.check_space(Purpose::Data)?;
         let mut streams = Streams::new();
@@ -119,7 +124,8 @@ impl Replica {
         Ok(applied)
     }
 
-    /// All before `position` is applied, and the other store's time has come to `ts`: notes that durably.
+    /// Durably records that all records before `position` are applied and that the primary's clock has
+    /// reached `ts`.
     pub fn reached(&mut self, position: Position, ts: Timestamp) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
         self.core.oracle.pass(ts)?;
@@ -131,7 +137,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Removes what the other store may have removed at the position that was reached.
+    /// Removes the versions and transaction statuses that the primary was allowed to remove at the replica's
+    /// position.
     pub fn collect_garbage(&mut self) -> Result<()> {
         let Some((safe_point, oldest_status)) = self.garbage.take() else {
             return Ok(());
@@ -142,7 +149,7 @@ impl Replica {
             shutdown,
             ..
         } = &*self.core;
-        // No transaction goes on there that began before its safe point.
+        // No transaction that began before the safe point can still be active on the primary.
         staged::load(keyspaces, safe_point)?;
         gc.follow(keyspaces, safe_point, shutdown)?;
         staged::forget(&self.core)?;
@@ -185,7 +192,8 @@ impl Replica {
             }
             batch.commit().map_err(map_err)?;
             if let Some(ingestion) = ingestion {
-                // Tables are durable at once: so must be what the journal says of their keyspace.
+                // Ingested SSTs become durable immediately. Sync the journal first, so that the metadata of
+                // their keyspace is durable too.
                 keyspaces.db.persist(PersistMode::SyncData).map_err(map_err)?;
                 ingestion.finish().map_err(map_err)?;
             }
@@ -193,7 +201,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The keyspace of that name, in which something of `ts` is about to be written.
+    /// Returns or creates the named keyspace, for a write with timestamp `ts`.
     fn keyspace(&self, name: &[u8], ts: Timestamp) -> Result<Keyspace> {
         let keyspaces = &self.core.keyspaces;
         let own = keyspaces.two_phase.iter();
@@ -203,7 +211,7 @@ impl Replica {
             return Ok(keyspace.clone());
         }
         let keyspace = keyspaces.obtain_by_name(name)?.ok_or_else(|| self.damaged())?;
-        // Whether it hides an older version is not known here.
+        // The replica cannot tell whether the write supersedes an older version, so count it as garbage.
         keyspace.garbage.add(1, ts);
         Ok(keyspace.inner.clone())
     }

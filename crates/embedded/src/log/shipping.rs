@@ -1,4 +1,4 @@
-//! The log as it is seen by whoever ships it.
+//! The API through which the log shipper reads the replication log and reports its progress.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,17 +10,18 @@ use crate::core::Core;
 use crate::store::EmbeddedStore;
 use ilmenite_store::{Result, Shipping, Timestamp};
 
-/// Records that follow each other.
+/// A run of consecutive log records.
 pub struct Records {
     pub from: Position,
     pub bytes: Vec<u8>,
-    /// Every commit up to this is among them or before them; zero: they tell nothing of that.
+    /// A timestamp up to which all commits are contained in these records or earlier ones. Zero means that
+    /// the records give no such guarantee.
     pub until: Timestamp,
-    /// There are more already.
+    /// Whether more records are already available.
     pub more: bool,
 }
 
-/// The log of a store that was opened with one.
+/// A handle to a store's replication log, for use by the log shipper.
 #[derive(Clone)]
 pub struct StoreLog {
     core: Arc<Core>,
@@ -28,7 +29,7 @@ pub struct StoreLog {
 }
 
 impl EmbeddedStore {
-    /// `None`, unless the store was opened with `EmbeddedOptions::log`.
+    /// Returns the replication log, or `None` if the store was opened without `EmbeddedOptions::log`.
     pub fn log(&self) -> Option<StoreLog> {
         Some(StoreLog {
             log: self.core.log.clone()?,
@@ -50,8 +51,8 @@ impl Log {
 }
 
 impl StoreLog {
-    /// Before anything is written: what was shipped so far ends `at` this position. Where the log cannot go on from there, it
-    /// begins anew.
+    /// Resumes shipping from `at`, the end of the previously shipped log. It must be called before any write.
+    /// If the local log cannot continue from that position, a new timeline begins.
     pub fn go_on(&self, at: Position) {
         let _order = self.log.order.lock();
         let mut state = self.log.state.lock();
@@ -68,10 +69,10 @@ impl StoreLog {
         self.log.state.lock().end
     }
 
-    /// The next that are not shipped; perhaps none. Blocks.
+    /// Reads the next unshipped records, if there are any. This call blocks.
     pub fn read(&self) -> Result<Records> {
         loop {
-            // First: what was committed until then is in the log by now.
+            // Take the timestamp first, so that every commit up to it is already in the log.
             let now = self.core.oracle.timestamp()?;
             let (place, from, end) = {
                 let state = self.log.state.lock();
@@ -93,7 +94,8 @@ impl StoreLog {
                         more,
                     });
                 }
-                // The next time there is nothing to read, and nothing to fail.
+                // Start a new timeline. Its spool is empty, so the next iteration cannot fail in the same
+                // way.
                 Err(error) => {
                     let _order = self.log.order.lock();
                     self.log.begin_anew(&format!("its files: {error}"));
@@ -102,7 +104,8 @@ impl StoreLog {
         }
     }
 
-    /// All before `end` is elsewhere, and with it every commit up to `until`. Blocks.
+    /// Records that the log is shipped up to `end`, including all commits up to `until`, and deletes spool
+    /// files that are no longer needed. This call blocks.
     pub fn shipped(&self, end: Position, until: Timestamp) {
         let mut state = self.log.state.lock();
         if state.end.timeline != end.timeline {
@@ -123,7 +126,7 @@ impl StoreLog {
         }
     }
 
-    /// How far it is shipped.
+    /// Returns the position up to which the log has been shipped.
     pub fn shipped_to(&self) -> Position {
         let state = self.log.state.lock();
         Position {
@@ -132,13 +135,15 @@ impl StoreLog {
         }
     }
 
-    /// The store as it is now. `None`: not while an ingest is under way. Blocks.
+    /// Starts a base backup of the store's current state. Returns `None` while an ingest is running. This
+    /// call blocks.
     pub fn base(&self) -> Option<Base> {
         let ingests = self.log.order.lock();
         (*ingests == 0).then(|| Base::of(&self.core, self.end()))
     }
 
-    /// There is a base of this timeline elsewhere; or of none.
+    /// Records the timeline for which a base backup has been shipped. `None` means that there is no base
+    /// backup.
     pub fn based(&self, timeline: Option<u64>) {
         let mut state = self.log.state.lock();
         state.has_base = timeline == Some(state.end.timeline);
@@ -146,30 +151,33 @@ impl StoreLog {
         self.log.progressed.notify_waiters();
     }
 
-    /// Completes when it is time to ship before the time.
+    /// Waits until the log should be shipped ahead of schedule, because a commit is waiting or much data has
+    /// accumulated.
     pub async fn wanted(&self) {
         self.log.wanted.notified().await;
     }
 
-    /// Completes when the store can be made again elsewhere, with all that it has now.
+    /// Waits until the store's current state can be restored from a base backup and the shipped log.
     pub async fn all_shipped(&self) {
         self.log.shipped().await;
     }
 
-    /// From `end` on the store refuses everything, until it is told another.
+    /// Sets the end of the log lease. From `end` on, the store rejects all requests until the lease is
+    /// extended.
     pub fn lease_until(&self, end: Instant) {
         let end_ms = end.saturating_duration_since(self.log.opened).as_millis();
         self.log.lease_end_ms.store(end_ms as u64, Ordering::Release);
     }
 
-    /// Changes what people are told, and gives all of that.
+    /// Updates the shipping status that is shown to users, and returns the complete status.
     pub fn show(&self, change: impl FnOnce(&mut Shipping)) -> Shipping {
         change(&mut self.log.state.lock().shown);
         self.log.shipping()
     }
 }
 
-/// The timestamp of the last batch among the records, all of which are checked; zero: there is none.
+/// Validates all the records and returns the timestamp of the last batch among them, or zero if there is no
+/// batch.
 fn last_batch(mut bytes: &[u8]) -> std::io::Result<Timestamp> {
     let mut last = Timestamp::ZERO;
     while !bytes.is_empty() {

@@ -1,5 +1,6 @@
-//! The files in which records wait until they are shipped: `log/TIMELINE-OFFSET.log`. They are not synced: they outlive the
-//! process, and when they have not outlived the machine, that is noticed.
+//! The spool: the files `log/TIMELINE-OFFSET.log`, which hold log records until they are shipped. The files
+//! are not synced. They survive a process crash, and recovery detects records that were lost in a machine
+//! crash.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,18 +12,18 @@ use std::sync::Arc;
 use super::Position;
 use super::record::{self, HEAD_BYTES, Record};
 
-/// A file is followed by another once it is so long. No record lies in two.
+/// The size at which a new spool file is started. A record never spans two files.
 const FILE_BYTES: u64 = 32 << 20;
 
 pub(super) struct Spool {
     directory: PathBuf,
     timeline: u64,
-    /// By the offset of their first bytes.
+    /// The spool files, by the log offset of their first byte.
     files: BTreeMap<u64, Arc<File>>,
 }
 
 impl Spool {
-    /// Without any record. What the directory had goes.
+    /// Creates an empty spool that starts at position `at`, and deletes all existing spool files.
     pub(super) fn begin(directory: &Path, at: Position) -> io::Result<Spool> {
         let mut spool = Spool::empty(directory, at.timeline);
         fs::create_dir_all(directory)?;
@@ -41,7 +42,8 @@ impl Spool {
         }
     }
 
-    /// As a process has left it whose last batch ended at `applied`, and where its records end. `None`: something is missing.
+    /// Reopens the spool of a store whose last applied batch ends at `applied`. Returns the spool and the
+    /// offset at which its records end, or `None` if records are missing.
     pub(super) fn recover(directory: &Path, applied: Position) -> io::Result<Option<(Spool, u64)>> {
         let mut spool = Spool::empty(directory, applied.timeline);
         let names = names(directory)?.into_iter();
@@ -58,7 +60,8 @@ impl Spool {
         if place.file.metadata()?.len() < place.at {
             return Ok(None);
         }
-        // What is no batch was done when it was written, and may have been shipped. A batch from here on was never applied.
+        // Keep non-batch records, because their changes were made before they were logged and they may have
+        // been shipped. Truncate at the first batch record, because that batch was never applied.
         while let Some(place) = spool.place(end) {
             match place.read(1, place.file.metadata()?.len() - place.at) {
                 Ok(bytes) if !matches!(Record::take(&mut &bytes[..]), None | Some(Record::Batch(..))) => {
@@ -82,12 +85,13 @@ impl Spool {
         Ok(())
     }
 
-    /// The offset of the first record that is still there.
+    /// Returns the log offset of the first record that is still in the spool.
     pub(super) fn start(&self) -> u64 {
         self.files.keys().next().copied().unwrap_or(0)
     }
 
-    /// Where the record lies, or would, that begins at `offset`.
+    /// Returns the file location that corresponds to the log offset `offset`, or `None` if the offset
+    /// precedes the first file.
     pub(super) fn place(&self, offset: u64) -> Option<Place> {
         let (start, file) = self.files.range(..=offset).next_back()?;
         let next = self.files.range(offset + 1..).next();
@@ -98,7 +102,7 @@ impl Spool {
         })
     }
 
-    /// Where the next record is to be written.
+    /// Returns the file location for the next record, starting a new file if necessary.
     pub(super) fn place_for(&mut self, end: u64) -> io::Result<Place> {
         if self.place(end).is_none_or(|place| place.at >= FILE_BYTES) {
             fs::create_dir_all(&self.directory)?;
@@ -107,7 +111,8 @@ impl Spool {
         self.place(end).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Gives up the files that have nothing from `offset` on: for the caller to remove, which takes a while.
+    /// Detaches the files that end at or before `offset` and returns them. The caller deletes them, because
+    /// deletion is slow.
     pub(super) fn trim(&mut self, offset: u64) -> Vec<(PathBuf, Arc<File>)> {
         let first = self.files.range(..=offset).next_back();
         let kept = self.files.split_off(&first.map_or(0, |(start, _)| *start));
@@ -117,11 +122,11 @@ impl Spool {
     }
 }
 
-/// A place in one of the files.
+/// A location in a spool file.
 pub(super) struct Place {
     file: Arc<File>,
     at: u64,
-    /// The offset in the log at which the next file begins.
+    /// The log offset at which the next spool file begins.
     pub file_end: u64,
 }
 
@@ -130,7 +135,8 @@ impl Place {
         self.file.write_all_at(record, self.at)
     }
 
-    /// Whole records, unchecked, out of the `there` bytes that follow: as many as `wanted_bytes` hold, and one at least.
+    /// Reads as many whole records as fit in `wanted_bytes`, but at least one, from the next `there` bytes.
+    /// Checksums are not verified.
     pub(super) fn read(&self, wanted_bytes: usize, there: u64) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; there.min(wanted_bytes.max(HEAD_BYTES) as u64) as usize];
         self.file.read_exact_at(&mut bytes, self.at)?;
@@ -152,7 +158,7 @@ fn path(directory: &Path, timeline: u64, offset: u64) -> PathBuf {
     directory.join(format!("{timeline:016x}-{offset:016x}.log"))
 }
 
-/// Timeline and offset of each file.
+/// Returns the timeline and start offset of each spool file in the directory.
 fn names(directory: &Path) -> io::Result<Vec<(u64, u64)>> {
     let parse = |name: &str| {
         let (timeline, offset) = name.strip_suffix(".log")?.split_once('-')?;

@@ -1,20 +1,22 @@
-//! Tables that were merged into others are deleted here, not by the engine.
+//! Deletes the SSTs that compactions have replaced, so that fjall does not delete them while holding a lock.
 //!
-//! It deletes one when the last version that has it goes, under the lock that every read and write of the keyspace needs. A file system
-//! may take half a second for each gigabyte, and so long all statements on a large table would stand still after its compaction.
+//! fjall deletes an SST when the last tree version that refers to it is dropped, under a lock that every read
+//! and write of the keyspace needs. A file system can take half a second per gigabyte to delete files, which
+//! would stall all statements on a large table after a compaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
 use lsm_tree::Table;
 
-/// Tables are deleted until so much is, each time: who does it has more to look after.
+/// The approximate maximum number of SST bytes deleted in one call, because the monitor thread has other
+/// duties.
 const AT_ONCE_BYTES: u64 = 512 << 20;
 
-/// Holds all tables, so that the engine is never the last who does.
+/// References to all SSTs, which ensure that fjall never drops the last reference and deletes a file itself.
 #[derive(Default)]
 pub(super) struct Retired {
-    /// By the keyspace's id.
+    /// The SST references of each keyspace, by keyspace id.
     kept: BTreeMap<u64, Kept>,
 }
 
@@ -22,7 +24,8 @@ pub(super) struct Retired {
 struct Kept {
     version: Option<u64>,
     current: Vec<Table>,
-    /// With a sequence number at which they were not current any more.
+    /// The replaced SSTs, each with a sequence number at which it was no longer part of the current tree
+    /// version.
     retired: Vec<(SeqNo, Table)>,
 }
 
@@ -43,7 +46,8 @@ impl Retired {
         }
     }
 
-    /// Those that the engine has no more, having let go of what no snapshot from `unseen_before` on sees.
+    /// Deletes the replaced SSTs that fjall no longer references. fjall must already have released the tree
+    /// versions that no snapshot at or after `unseen_before` needs.
     pub(super) fn delete(&mut self, all: &[Keyspace], unseen_before: SeqNo) {
         let mut bytes = 0;
         for keyspace in all {

@@ -1,4 +1,4 @@
-//! Copies rows from the engine to the range cache.
+//! Loads rows from fjall into the range cache.
 
 use std::sync::Arc;
 
@@ -12,11 +12,14 @@ use crate::staged::View;
 use crate::tables::Reach;
 use ilmenite_store::{KvBatch, Result, Timestamp};
 
-/// Entries walked to fill one range.
+/// The maximum number of entries scanned to fill one cached range.
 const FILL_ENTRIES: usize = 4096;
 
-/// Copies the newest rows from `stored_key` on, unless there are some, or no room. Reads some thousand entries at most.
-/// An error is not the reader's, who may want none of these rows: where it wants one, the engine says so again.
+/// Caches the newest rows from `stored_key` onwards, unless they are already cached or the cache is full. It
+/// reads at most a few thousand entries.
+///
+/// Errors are only logged, because the reader may not need the affected rows. If it does need them, its own
+/// read reports the error.
 pub(crate) fn fill(keyspaces: &Keyspaces, keyspace: &VersionedKeyspace, stored_key: &[u8]) {
     let cache = &keyspace.cache;
     if !cache.caches.has_room() {
@@ -35,7 +38,8 @@ pub(crate) fn fill(keyspaces: &Keyspaces, keyspace: &VersionedKeyspace, stored_k
     }
 }
 
-/// The newest rows from `start` on, up to `limit` and as many as a range holds. `None`: too large a row is among them.
+/// Reads the newest rows from `start` onwards, until `limit` or the size limit of a cached range. Returns
+/// `None` if a row is too large to cache or an entry is malformed.
 pub(super) fn read(
     keyspaces: &Keyspaces,
     view: &View,
@@ -45,8 +49,9 @@ pub(super) fn read(
 ) -> Result<Option<Arc<Rows>>> {
     let thresholds = &keyspaces.thresholds;
     let mut pairs = KvBatch::with_capacity(thresholds.cache_range_rows, 2 * RANGE_BYTES);
-    // A scan goes on in its snapshot when the safe point has passed it. This one may lack what it sees: a row that was deleted
-    // since leaves no trace.
+    // The cached rows are not valid below the safe point. A scan can continue in its snapshot after the safe
+    // point has passed its timestamp, and garbage collection may have removed every trace of a row that the
+    // scan still sees.
     let mut since = Timestamp(keyspaces.meta_u64(meta::GC_SAFE_POINT)?.unwrap_or(0));
     let mut end: Option<Arc<[u8]>> = limit.map(Arc::from);
     let mut decided: Option<Vec<u8>> = None;
@@ -58,7 +63,7 @@ pub(super) fn read(
             break;
         };
         let Some((key, place)) = format::split(entry) else {
-            // The scan that goes on in the engine says so.
+            // Leave the range uncached. The scan reports the corruption when it reads this entry from fjall.
             return Ok(None);
         };
         if decided.as_deref() == Some(key) {
@@ -97,6 +102,6 @@ pub(super) fn read(
     if pairs.bytes() > 2 * RANGE_BYTES {
         return Ok(None);
     }
-    // A copy has no room to spare, which would count against the cache.
+    // Cloning drops the batch's spare capacity, which would count against the cache's memory budget.
     Ok(Some(keyspace.cache.rows(since, pairs.clone(), end)))
 }

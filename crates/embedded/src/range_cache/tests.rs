@@ -17,7 +17,7 @@ fn stored_key(i: usize) -> Vec<u8> {
     key(i).as_bytes()[2..].to_vec()
 }
 
-/// Has a range filled from the first row on; with its keyspace and that row's stored key.
+/// Fills a cached range from the first row. Returns the keyspace and that row's stored key.
 fn filled(s: &EmbeddedStore) -> (Arc<VersionedKeyspace>, Vec<u8>) {
     let (keyspace, stored) = (cache_of(s), stored_key(0));
     fill(&s.core.keyspaces, &keyspace, &stored);
@@ -70,7 +70,7 @@ async fn a_range_of_old_versions_is_copied_and_kept_up_to_date() {
     after[9].1 = "new".into();
     after.remove(8);
     assert_eq!(rows(&s, changed).await, after);
-    // A reader that began before still sees what was.
+    // A reader with an older timestamp still sees the old rows.
     assert_eq!(rows(&s, ts).await, before);
     assert!(
         keyspace.cache.lookup_newest(&stored, ts).is_none(),
@@ -107,12 +107,13 @@ async fn without_room_readers_go_to_the_engine() {
     write_often(&s, 10, 8).await;
     let ts = s.timestamp().await.unwrap();
     let first = rows(&s, ts).await;
-    // Room for one range and no more.
+    // The cache has capacity for only one range.
     assert_eq!(len(&s), 1);
     assert_eq!(rows(&s, ts).await, first);
 }
 
-/// A range being filled while a commit to it is applied is given up: its snapshot may lack the commit.
+/// A commit to a range that is being filled invalidates the range, because the fill's snapshot may lack the
+/// commit.
 #[tokio::test]
 async fn a_commit_during_the_filling_is_not_lost() {
     let dir = tempfile::tempdir().unwrap();
@@ -127,7 +128,7 @@ async fn a_commit_during_the_filling_is_not_lost() {
     let read = read(&s.core.keyspaces, &view, &keyspace, &stored, limit);
     assert_eq!(read.unwrap().unwrap().pairs.len(), 2);
     assert!(keyspace.cache.lookup(&stored, ts).is_none());
-    // And the next one is free to fill it.
+    // A later fill of the same range succeeds.
     fill(&s.core.keyspaces, &keyspace, &stored);
     let second = stored_key(1);
     assert_eq!(
@@ -136,7 +137,8 @@ async fn a_commit_during_the_filling_is_not_lost() {
     );
 }
 
-/// Two-phase commits are applied in any order: what readers in between would see is not known.
+/// Two-phase commits can be applied out of timestamp order. The cache cannot reconstruct the intermediate
+/// states, so it must invalidate the range.
 #[tokio::test]
 async fn a_commit_older_than_the_newest_gives_the_range_up() {
     let dir = tempfile::tempdir().unwrap();
@@ -153,7 +155,8 @@ async fn a_commit_older_than_the_newest_gives_the_range_up() {
     assert!(keyspace.cache.lookup(&stored, now).is_none());
 }
 
-/// Whoever locks a key that no large transaction holds may take its row from a copy: an old one would lose that transaction's update.
+/// A transaction that locks a key may read the row from the range cache as soon as no large transaction owns
+/// the key. A stale cached row would cause the large transaction's update to be lost.
 #[tokio::test]
 async fn nobody_sees_a_large_transaction_ended_while_copies_have_its_old_rows() {
     let dir = tempfile::tempdir().unwrap();
@@ -217,7 +220,8 @@ async fn a_commit_goes_by_a_copy_only_where_nothing_was_written_since_it_began()
     assert!(matches!(refused, Err(Error::WriteConflict { .. })), "{refused:?}");
     let last = commit_row(&s, beside, 0, Check::Unchanged).await.unwrap();
 
-    // The engine is not asked: it has this row.
+    // Remove the row from the cache only. The insert succeeds, which proves that the check does not read
+    // fjall, where the row still exists.
     let gone = stored_key(1);
     keyspace.cache.write([(&gone[..], last, None)].into_iter());
     commit_row(&s, begin().await, 1, Check::MustNotExist)
@@ -247,7 +251,7 @@ async fn checks_read_past_the_cache() {
     write_often(&s, 2, 4).await;
     let (keyspace, _) = filled(&s);
     let ts = s.timestamp().await.unwrap();
-    // The scan begins in the engine, and finds the second row in the cache.
+    // The scan starts in fjall and then finds the second row in the cache.
     let second = stored_key(1);
     keyspace
         .cache

@@ -1,4 +1,4 @@
-//! Walks the entries of a segment.
+//! The cursor that a scan uses to iterate over one segment.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,20 +13,21 @@ use crate::segment::Segment;
 use crate::tables::Reach;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
 
-/// Walks the rows of a segment: its entries in the engine, or copies of rows in the range cache.
+/// A cursor over the rows of a segment. It reads either entries from fjall or rows from the range cache.
 ///
-/// A partition's keys are free of prefixes of each other, but the bounds of a segment need not be keys: `key ‖ 00`,
-/// the usual way to go on behind `key`, sorts before `key`'s own entries, which carry eight bytes more. So at the
-/// start entries of a key below it are skipped, and at the end those of a key below it are still taken.
+/// A partition's keys are prefix-free, but a segment's bounds need not be real keys. For example, `key ‖ 00`
+/// is the usual bound for resuming after `key`, yet it sorts before the entries of `key`, which end with an
+/// 8-byte timestamp. Bounds are therefore compared with keys and not with whole entries. Entries of a key
+/// below the start bound are skipped, and entries of a key below the end bound are included.
 pub(super) struct Cursor {
     pub(super) segment: Segment,
     is_long: bool,
-    /// Forward. `None`: `cached` is read.
+    /// The iterator of a forward scan. It is `None` while rows are read from `cached`.
     pub(super) iter: Option<Entries>,
-    /// `None`: there are no entries.
+    /// The iterator of a reverse scan. It is `None` if the segment is empty.
     backward: Option<fjall::Iter>,
     pub(super) started: bool,
-    /// Forward: the rows being read, and the next of them.
+    /// In a forward scan, the cached rows being read and the index of the next row.
     pub(super) cached: Option<(Arc<Rows>, usize)>,
 }
 
@@ -60,7 +61,7 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Those of the segment from `from` on.
+    /// Opens a forward iterator over the segment's entries, starting at `from`.
     pub(super) fn entries(&self, keyspaces: &Keyspaces, snapshot: &Snapshot, from: &[u8]) -> Result<Entries> {
         let reach = Reach {
             from,
@@ -70,14 +71,16 @@ impl Cursor {
         Entries::open(keyspaces, snapshot, &self.segment.keyspace, reach).map_err(|e| keyspaces.map_error(e))
     }
 
-    /// The rows that a reader at `ts` finds in the cache where `stored` lies, and the first of them behind it.
+    /// Returns the cached rows that are visible at `ts` in the range containing `stored`, and the index of
+    /// the first row at or after `stored`.
     pub(super) fn cached(segment: &Segment, stored: &[u8], ts: Timestamp) -> Option<(Arc<Rows>, usize)> {
         let rows = segment.keyspace.cache.lookup(stored, ts)?;
         let next = rows.position(stored);
         Some((rows, next))
     }
 
-    /// The rows of the cache have been read up to `end`: goes on there, in the next ones or in the engine.
+    /// Continues the scan at `end` after a cached range is exhausted, either in the next cached range or in
+    /// fjall.
     pub(super) fn go_on(
         &mut self,
         keyspaces: &Keyspaces,
@@ -94,7 +97,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// The entry before, of a cursor that goes backward.
+    /// Returns the next entry of a reverse scan.
     pub(super) fn previous(&mut self) -> fjall::Result<Option<(UserKey, UserValue)>> {
         let previous = self.backward.as_mut().and_then(fjall::Iter::next_back);
         previous.map(fjall::Guard::into_inner).transpose()
@@ -119,8 +122,9 @@ fn backward(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Re
     Ok((!is_empty).then(|| snapshot.range(&segment.keyspace.inner, range)))
 }
 
-/// The last possible entry of the key, if there is one, whose entries lie around `end` although it is below it: the
-/// one that `end` begins with. Prefix-free keys make it the first entry at or behind `end`.
+/// Finds a key that is a proper prefix of `end`, and returns the greatest entry that the key could have. Such
+/// a key is below `end`, but its entries can sort after `end`. Because keys are prefix-free, only the first
+/// entry at or after `end` needs checking.
 fn key_below(
     keyspaces: &Keyspaces,
     snapshot: &Snapshot,

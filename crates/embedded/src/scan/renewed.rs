@@ -1,6 +1,8 @@
-//! A scan that takes a new snapshot of the engine from time to time. The engine keeps in memory all that was written since the
-//! oldest snapshot that is open, also what it has written to tables: beside an index build of an hour that was all that
-//! the application wrote meanwhile.
+//! A scan that periodically replaces its fjall snapshot.
+//!
+//! fjall keeps in memory all data written since the oldest open snapshot, even after flushing it to SSTs.
+//! Without renewal, an index build that scans for an hour would pin all the application's writes from that
+//! hour in memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ use ilmenite_store::{KvBatch, Result, Scan};
 
 const SNAPSHOT_TIME: Duration = Duration::from_millis(500);
 
-/// Forward.
+/// A forward scan that renews its snapshot between batches.
 pub(crate) struct RenewedScan {
     core: Arc<Core>,
     scan: EmbeddedScan,

@@ -1,4 +1,4 @@
-//! How a scan goes on, at the thresholds of production.
+//! Tests of how scans switch between read paths, using the production thresholds.
 
 use super::*;
 use crate::EmbeddedStore;
@@ -7,14 +7,15 @@ use ilmenite_store::Store;
 use ilmenite_store::conformance::{ingest, scan_all, write};
 
 const ROWS: usize = 10_000;
-/// A few are written again and again.
+/// The number of rows that are updated repeatedly.
 const HOT: usize = 20;
 
 fn key(i: usize) -> String {
     format!("pA{i:05}")
 }
 
-/// Rows in tables, and newer versions of each seventh and of the hot ones in the memtable. With what is to be read.
+/// Creates a store with rows in SSTs, and newer versions of the hot rows and every seventh row in the
+/// memtable. Also returns the expected scan result.
 async fn filled(dir: &tempfile::TempDir) -> (EmbeddedStore, Vec<(String, String)>) {
     let options = crate::EmbeddedOptions {
         sync: false,
@@ -50,7 +51,8 @@ async fn filled(dir: &tempfile::TempDir) -> (EmbeddedStore, Vec<(String, String)
     (s, expected.collect())
 }
 
-/// All rows, and whether the scan ended in tables. `renew`: in a new snapshot after each batch.
+/// Returns all rows in the range, and whether the scan was reading SSTs directly at the end. If `renew` is
+/// set, the snapshot is renewed after each batch.
 fn read(
     s: &EmbeddedStore,
     view: View,
@@ -91,7 +93,7 @@ async fn a_scan_reads_the_tables_unless_they_are_newer_than_its_snapshot() {
         let (range, old) = (KeyRange::new(key(from), key(to)), keyspaces.view());
         write(&s, &[(&key(5100), None)]).await;
         keyspace.inner.major_compact().unwrap();
-        // The engine's own compactions may come in between.
+        // Retry, because a background compaction can force a scan to use fjall's iterator.
         let reads = (0..100).map(|_| read(&s, keyspaces.view(), ts, &range, false));
         let mut reads = reads.inspect(|(rows, _)| assert_eq!(*rows, expected[from..to]));
         assert!(reads.any(|(_, in_tables)| in_tables));
@@ -102,7 +104,8 @@ async fn a_scan_reads_the_tables_unless_they_are_newer_than_its_snapshot() {
     }
 }
 
-/// Rows that are copied in runs, and among them in the same blocks all that ends a run.
+/// Checks bulk row copying on blocks that contain every condition that must end a run: old versions, delete
+/// markers, range ends and limits.
 #[tokio::test]
 async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
     let dir = tempfile::tempdir().unwrap();
@@ -138,7 +141,8 @@ async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
             let rows = scan_all(&s, range, ts, options).await;
             assert_eq!(rows, expected[from..to][..limit.min(to - from)]);
         }
-        // As a join looks them up: ranges of 1 to 40 rows, in batches that end within some.
+        // Read as an index join does: ranges of 1 to 40 rows, in batches that sometimes end in the middle of
+        // a range.
         let spans = Vec::from_iter((0..200usize).map(|nth| (40 * nth, 40 * nth + 1 + nth % 40)));
         let range =
             |(from, to): &(usize, usize)| KeyRange::new(expected[*from].0.clone(), expected[*to].0.clone());
@@ -156,7 +160,8 @@ async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
     }
 }
 
-/// A snapshot of the engine's keeps all in memory that is written after it.
+/// Renewing a scan's snapshot must not change its results. Renewal is needed because a fjall snapshot pins
+/// all later writes in memory.
 #[tokio::test]
 async fn a_scan_that_renews_its_snapshot_reads_the_same() {
     let dir = tempfile::tempdir().unwrap();

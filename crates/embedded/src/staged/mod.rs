@@ -1,18 +1,23 @@
-//! Transactions too large for memory: what they write lies in the engine before they commit.
+//! Staged writes for transactions that are too large for memory. Such a transaction stores its writes in
+//! fjall before it commits.
 //!
-//! Such a transaction puts its writes down in *pieces* (`write`), each as versions at a timestamp of its own, taken once
-//! the piece's keys are the transaction's. The timestamps are known here, and whoever meets a version asks when it was
-//! committed (`CommitTimes`) instead of going by where it lies: not at all, as long as the transaction goes on; then at its
-//! commit timestamp. So a commit is one row (`rows`), however much was written; a rollback, or a crash before that row,
-//! leaves versions that nobody sees, and the next sweep removes them.
+//! The transaction writes in *pieces* (`write`). Each piece is a set of versions at its own timestamp, which
+//! is allocated after the transaction has locked the piece's keys. This module tracks the piece timestamps. A
+//! reader resolves each version's timestamp through `CommitTimes`: a piece is invisible while its transaction
+//! is active, and afterwards it is visible from the transaction's commit timestamp. A commit therefore writes
+//! one metadata row (`rows`), regardless of the transaction's size. A rollback, or a crash before that row is
+//! written, leaves invisible versions that the next garbage collection sweep removes.
 //!
-//! **The versions of a key stay in the order of their commits**: from the piece's timestamp to the transaction's end nobody
-//! else writes the key. Whoever wants to finds the version, and waits for that end (`wait`).
+//! **The versions of a key stay in commit order.** No other transaction writes the key between the piece's
+//! timestamp and the end of the piece's transaction. A competing writer finds the staged version and waits
+//! for that transaction to end (`wait`).
 //!
-//! **No reader goes wrong**: a piece is known before versions lie at its timestamp, and forgotten after they are removed, or
-//! when nobody can read before its commit any more; and with a snapshot of the engine comes what was known then (`View`).
+//! **Readers always resolve versions correctly.** A piece is registered before any of its versions is
+//! written. It is unregistered only after its versions are removed, or when no reader can read below its
+//! commit timestamp. Each fjall snapshot is paired with the piece registry from the same moment (`View`).
 //!
-//! Ingests into ranges that are in use are such a transaction, too, which outlives the process: `pending`.
+//! An ingest into a range that is in use is also a staged transaction, but one that survives restarts
+//! (`pending`).
 
 pub(crate) mod pending;
 mod read_back;
@@ -37,11 +42,11 @@ pub(crate) use under_way::Pending;
 pub(crate) use wait::lock;
 pub(crate) use write::EmbeddedStage;
 
-/// What became of a transaction that has pieces.
+/// The status of a transaction that has staged pieces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Open,
-    /// Its commit is on the way: nobody but the committer decides any more.
+    /// The commit is in progress, and only the committer can decide the outcome.
     Committing,
     Committed(Timestamp),
     RolledBack,
@@ -49,22 +54,22 @@ enum Fate {
 
 #[derive(Debug, Clone)]
 struct Piece {
-    /// The transaction's start timestamp.
+    /// The start timestamp of the transaction that owns the piece.
     txn: Timestamp,
     fate: Fate,
-    /// Prefixes of the partitions whose keyspaces have versions of it.
+    /// The prefixes of the partitions that contain versions of the piece.
     partitions: Arc<[Bytes]>,
-    /// Alive as long as versions may still be added.
+    /// A token that is alive while a writer may still add versions to the piece.
     writing: Weak<()>,
 }
 
-/// By the timestamps their versions lie at.
+/// Staged pieces, by the timestamp at which their versions are stored.
 type Pieces = BTreeMap<Timestamp, Piece>;
 
 #[derive(Default)]
 struct Known {
     pieces: Pieces,
-    /// Their transactions that go on.
+    /// The start timestamps of the active transactions that have pieces.
     open: Vec<Timestamp>,
 }
 
@@ -84,17 +89,19 @@ impl Piece {
     }
 }
 
-/// When versions were committed, for one reader.
+/// A mapping from the timestamps in stored keys to commit timestamps, as seen by one reader.
 #[derive(Clone)]
 pub(crate) struct CommitTimes {
-    /// `None`: there are none, and versions were committed at the timestamps they lie at.
+    /// The registered pieces. `None` means that there are no pieces, so every stored timestamp is a commit
+    /// timestamp.
     known: Option<Arc<Known>>,
-    /// The transaction that reads, which sees its own pieces.
+    /// The start timestamp of the reading transaction, which sees its own uncommitted pieces.
     reader: Timestamp,
 }
 
 impl CommitTimes {
-    /// When the version that lies at `ts` was committed; `None`: it was not. The reader's own came before all others.
+    /// Returns the commit timestamp of a version stored at `ts`, or `None` if the version is uncommitted or
+    /// rolled back. The reader's own staged versions map to zero, so the reader always sees them.
     #[inline]
     pub(crate) fn of(&self, ts: Timestamp) -> Option<Timestamp> {
         match &self.known {
@@ -114,18 +121,21 @@ impl CommitTimes {
         }
     }
 
-    /// Whether a reader at `at` sees the version that lies at `ts`, unless there is a newer one.
+    /// Returns whether a version stored at `ts` is visible to a reader at `at`, disregarding newer versions
+    /// of the key.
     #[inline]
     pub(crate) fn sees(&self, ts: Timestamp, at: Timestamp) -> bool {
         self.of(ts).is_some_and(|commit_ts| commit_ts <= at)
     }
 
-    /// Where versions that a reader at `at` sees may lie: at or before. His own may be newer.
+    /// Returns the highest stored timestamp that can be visible to a reader at `at`. If the reader has staged
+    /// pieces, there is no limit, because its own pieces can be newer than `at`.
     pub(crate) fn newest_place(&self, at: Timestamp) -> Timestamp {
         if self.has_own() { Timestamp::MAX } else { at }
     }
 
-    /// The transaction, another than the reader, that goes on and wrote what lies at `ts`.
+    /// Returns the active transaction that staged the piece at `ts`, unless it is the reader's own
+    /// transaction.
     pub(crate) fn holder(&self, ts: Timestamp) -> Option<Timestamp> {
         let piece = self.known.as_ref()?.pieces.get(&ts)?;
         (piece.goes_on() && piece.txn != self.reader).then_some(piece.txn)
@@ -136,14 +146,14 @@ impl CommitTimes {
         piece.is_some_and(|piece| piece.fate == Fate::RolledBack)
     }
 
-    /// Whether the reader has pieces.
+    /// Returns whether the reader's transaction has uncommitted staged pieces.
     pub(crate) fn has_own(&self) -> bool {
         self.known
             .as_ref()
             .is_some_and(|known| known.open.contains(&self.reader))
     }
 
-    /// Whether others that go on have pieces.
+    /// Returns whether any other active transaction has staged pieces.
     pub(crate) fn others_go_on(&self) -> bool {
         self.known
             .as_ref()
@@ -151,7 +161,7 @@ impl CommitTimes {
     }
 }
 
-/// A snapshot of the engine, and when the versions in it were committed.
+/// A fjall snapshot, together with the mapping that resolves the commit timestamps of its versions.
 pub(crate) struct View {
     engine: Snapshot,
     pub times: CommitTimes,
@@ -165,16 +175,18 @@ impl Deref for View {
     }
 }
 
-/// The pieces there are.
+/// The in-memory registry of staged pieces.
 #[derive(Default)]
 pub(crate) struct Staged {
-    /// Even: there are none, so that readers need not look. Another number after each change.
+    /// A change counter for the registry. An even value means that there are no pieces, so readers can skip
+    /// the mutex.
     state: AtomicU64,
     known: Mutex<Arc<Known>>,
 }
 
 impl Staged {
-    /// The view of transaction `reader` (zero: of nobody's) on the snapshot that `snapshot` takes.
+    /// Takes a fjall snapshot through `snapshot` and pairs it with a consistent state of the registry.
+    /// `reader` is the start timestamp of the reading transaction, or zero if there is none.
     pub(crate) fn view(&self, reader: Timestamp, snapshot: impl Fn() -> Snapshot) -> View {
         loop {
             let (state, known) = self.current();
@@ -209,8 +221,9 @@ impl Staged {
         outcome
     }
 
-    /// Decides about the transaction, unless that is done or on its way elsewhere. `meanwhile` gets the partitions of its pieces,
-    /// and nobody takes a view until it returns. Whether there were any.
+    /// Changes the status of the transaction's pieces from `from` to `to`, and returns whether any piece had
+    /// the status `from`. `meanwhile` receives the partitions of those pieces, and no view can be taken until
+    /// it returns.
     fn decide(&self, txn: Timestamp, from: Fate, to: Fate, meanwhile: impl FnOnce(&[Bytes])) -> bool {
         if !self.has_any(txn) {
             return false;
@@ -228,17 +241,17 @@ impl Staged {
         })
     }
 
-    /// Does the transaction go on, and have pieces?
+    /// Returns whether the transaction is active and has staged pieces.
     fn has_any(&self, txn: Timestamp) -> bool {
         self.current().1.is_some_and(|known| known.open.contains(&txn))
     }
 
-    /// The transaction is rolled back, unless it has ended, or its commit is on the way.
+    /// Rolls back the transaction's pieces, unless the transaction has already ended or is committing.
     pub(crate) fn roll_back(&self, txn: Timestamp) {
         self.decide(txn, Fate::Open, Fate::RolledBack, |_| ());
     }
 
-    /// These pieces of a transaction that goes on are rolled back.
+    /// Rolls back the given pieces of a transaction that remains active.
     fn undo(&self, undone: Vec<Timestamp>) {
         if !undone.is_empty() {
             self.change(|pieces| {
@@ -251,7 +264,8 @@ impl Staged {
         }
     }
 
-    /// The greatest safe point up to `wanted`: not behind the start of a transaction that has pieces and goes on.
+    /// Returns the highest allowed safe point up to `wanted`. The safe point must not pass the start
+    /// timestamp of an active transaction that has staged pieces.
     pub(crate) fn safe_point(&self, wanted: Timestamp) -> Timestamp {
         let Some(known) = self.current().1 else {
             return wanted;
@@ -259,13 +273,14 @@ impl Staged {
         let needed = known.pieces.values().filter(|piece| match piece.fate {
             Fate::Open | Fate::Committing => true,
             Fate::Committed(_) => false,
-            // Until a sweep knows it: it would take its versions for committed ones.
+            // A rolled-back piece blocks the safe point while it is still being written. Sweeps do not yet
+            // treat it as garbage, and would mistake its versions for committed ones.
             Fate::RolledBack => piece.writing.strong_count() > 0,
         });
         needed.map(|piece| piece.txn).fold(wanted, Timestamp::min)
     }
 
-    /// The timestamps of pieces in the partition that were rolled back, and to which nothing is added any more.
+    /// Returns the timestamps of the partition's rolled-back pieces that are no longer being written.
     pub(crate) fn garbage(&self, partition: &[u8]) -> Vec<Timestamp> {
         let Some(known) = self.current().1 else {
             return Vec::new();
@@ -278,7 +293,7 @@ impl Staged {
         garbage.map(|(ts, _)| *ts).collect()
     }
 
-    /// No version of these pieces is left in the partition.
+    /// Records that all versions of the given pieces have been removed from the partition.
     pub(crate) fn removed(&self, partition: &[u8], garbage: &[Timestamp]) {
         if garbage.is_empty() {
             return;

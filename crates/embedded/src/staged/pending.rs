@@ -1,8 +1,12 @@
-//! `PendingIngests`: a transaction of one piece, which lies at the transaction's own timestamp. That is how it is told from others, which
-//! end with their process: it goes on until its row says otherwise.
+//! Implements `PendingIngests`: ingests into ranges that are in use, which stay invisible until they are
+//! published.
 //!
-//! Its keys are not locked before they are written, so its versions may lie above or below those of other transactions in any order.
-//! That it is published only where they do not is up to `read_back`.
+//! A pending ingest is a staged transaction with one piece, whose timestamp equals the transaction's start
+//! timestamp. That equality distinguishes it from other staged transactions, which are rolled back at a
+//! restart. A pending ingest stays open until its metadata records that it was published or abandoned.
+//!
+//! Its keys are not locked before they are written, so its versions can be interleaved with those of other
+//! transactions in any order. `read_back` finds such conflicts before the ingest is published.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +21,7 @@ use super::{Fate, Piece, rows};
 use crate::core::Core;
 use ilmenite_store::{Error, KeyRange, PendingIngests, ReadBack, Result, Timestamp};
 
-/// From now on others wait for its end, and ingests may join it.
+/// Activates a pending ingest. From then on, conflicting writers wait for it to end, and ingests can join it.
 fn go_on(core: &Core, ts: Timestamp, open: Open) -> Result<()> {
     core.transactions.locks.try_lock(ts, &end_key(ts))?;
     core.keyspaces.staged.change(|pieces| {
@@ -29,7 +33,7 @@ fn go_on(core: &Core, ts: Timestamp, open: Open) -> Result<()> {
     Ok(())
 }
 
-/// In a store that is opened, of the pieces that were loaded.
+/// Reactivates the pending ingests whose pieces were loaded when the store was opened.
 pub(crate) fn resume(core: &Core) -> Result<()> {
     let known = core.keyspaces.staged.current().1.unwrap_or_default();
     for ts in &known.open {
@@ -42,14 +46,15 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// Its piece, if it goes on.
+/// Returns the piece of the pending ingest at `ts`, or `Aborted` if the ingest is no longer open.
 fn open_piece(core: &Core, ts: Timestamp) -> Result<Piece> {
     let piece = core.keyspaces.staged.piece(ts);
     let piece = piece.filter(|piece| piece.txn == ts && piece.fate == Fate::Open);
     piece.ok_or_else(|| ended(ts))
 }
 
-/// An error unless the partition is one of those that the ingests at `ts` were opened for: only these are looked after.
+/// Returns an error unless the pending ingest at `ts` was opened for this partition. Only the declared
+/// partitions are tracked and cleaned up.
 pub(crate) fn check_partition(core: &Core, ts: Timestamp, partition: &[u8]) -> Result<()> {
     let partitions = open_piece(core, ts)?.partitions;
     match partitions.binary_search_by(|known| known[..].cmp(partition)) {
@@ -116,9 +121,11 @@ impl PendingIngests for Core {
             return Err(Error::Unavailable(said));
         }
         self.transactions.end(ts);
-        // Once, and before it may be swept: a replica sweeps the partitions that the row names, whatever is left here.
+        // Rewrite the piece's row only once, before a sweep can shrink its partition list. A replica sweeps
+        // the partitions named in the row, regardless of which are already swept here.
         if let Some(piece) = piece.filter(|piece| piece.txn == ts && piece.fate == Fate::RolledBack) {
-            // At which no transaction begins, see `Oracle::piece_timestamp`: so none commits it.
+            // Assign the piece to a timestamp at which no transaction begins (see `Oracle::piece_timestamp`),
+            // so that it can never be committed.
             let nobody = ts.next();
             rows::write(self, ts, nobody, &piece.partitions).await?;
             self.keyspaces.staged.change(|pieces| {

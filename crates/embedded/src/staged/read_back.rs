@@ -1,7 +1,9 @@
-//! Reading back what is pending, with what else there is under its keys.
+//! Reads back the pairs of a pending ingest and detects conflicts with other writes to the same keys.
 //!
-//! **No writer slips through.** All ingests have ended, so who locks a key from now on finds the version, and waits. Who had locked it
-//! before still has the lock, and is waited for here; or has ended, and is in the view that is taken afterwards.
+//! **No conflicting writer is missed.** All ingests have finished before the read-back starts, so a
+//! transaction that locks a key from then on finds the pending version and waits. A transaction that locked
+//! the key earlier either still holds the lock, in which case the read-back waits for it, or has ended, in
+//! which case its writes are in the snapshot that is taken afterwards.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,9 +24,9 @@ use crate::segment::{Segment, segments};
 use crate::tables::Reach;
 use ilmenite_store::{Clash, Error, KeyRange, KvBatch, ReadBack, Result, Timestamp};
 
-/// For transactions that had locked keys before these were ingested, in all.
+/// The maximum total time to wait for transactions that locked keys before those keys were ingested.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
-/// Of one batch: bytes that are given, and entries that are passed, about.
+/// The approximate limits on the bytes returned and the entries scanned in one batch.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_ENTRIES: usize = 16 << 10;
 
@@ -32,31 +34,32 @@ pub(super) struct EmbeddedReadBack {
     keyspaces: Arc<Keyspaces>,
     ts: Timestamp,
     view: View,
-    /// The first is being read.
+    /// The remaining segments. The first segment is being read.
     segments: VecDeque<Segment>,
-    /// At an entry that is still to be looked at.
+    /// The iterator over the first segment, positioned at an entry that has not been processed yet.
     entries: Option<Entries>,
-    /// Keys that others have not let go of.
+    /// The ingested keys that other transactions still had locked when the wait ended.
     held: BTreeSet<Bytes>,
     _compactions_wait: IngestFirst,
 }
 
-/// Of the versions of one key, newest first, what is known so far.
+/// The state accumulated while scanning the versions of one key, newest first.
 #[derive(Default)]
 struct Versions {
-    /// Stored; empty before the first that matters.
+    /// The stored key. It is empty until a version at or after the pending timestamp is found.
     key: Vec<u8>,
-    /// The last pair of the batch is that of this key.
+    /// Whether the pending ingest wrote this key. If so, the key's pair is the last pair in the batch.
     is_ingested: bool,
-    /// It was written since the pending timestamp, or is another transaction's.
+    /// Whether the key was written after the pending timestamp, or has a staged write from another active
+    /// transaction.
     is_contested: bool,
-    /// The newest that is committed has been met; its value, unless it is a delete marker.
+    /// Whether the newest committed version has been found, and its value unless it is a delete marker.
     is_decided: bool,
     committed: Option<Bytes>,
 }
 
 impl Versions {
-    /// There are no more of the key.
+    /// Finishes the current key: reports a conflict if the ingested key is not free, and resets the state.
     #[inline]
     fn end(&mut self, batch: &KvBatch, held: &BTreeSet<Bytes>, clashes: &mut Vec<Clash>) {
         let committed = self.committed.take();
@@ -91,7 +94,7 @@ impl EmbeddedReadBack {
         })
     }
 
-    /// All versions of some keys of the first segment. Whether it has more.
+    /// Reads all versions of the next keys in the first segment. Returns whether the segment has more keys.
     fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
         let (keyspaces, segment, times) = (&self.keyspaces, &self.segments[0], &self.view.times);
         let map_error = |e| keyspaces.map_error(e);
@@ -129,7 +132,8 @@ impl EmbeddedReadBack {
                 if batch.bytes() >= BATCH_BYTES || passed > BATCH_ENTRIES {
                     return Ok(true);
                 }
-                // Most keys that were there have nothing as new, and are of no interest. A bound need not be a key: see `Cursor`.
+                // Skip keys with no version at or after the pending timestamp, which is true of most existing
+                // keys. Also check the start bound, because it need not be a real key (see `Cursor`).
                 if place >= self.ts && *key >= *segment.start {
                     of_key.key.extend_from_slice(key);
                 }
@@ -152,7 +156,8 @@ impl EmbeddedReadBack {
     }
 }
 
-/// Waits for those who hold keys in `range` that were ingested at `ts`. Returns the keys that they still hold.
+/// Waits for the transactions that hold locks on keys in `range` that were ingested at `ts`. Returns the keys
+/// that are still locked afterwards.
 async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<BTreeSet<Bytes>> {
     let locks = &core.transactions.locks;
     let (deadline, mut held) = (Instant::now() + LOCK_WAIT, BTreeSet::new());
@@ -160,7 +165,8 @@ async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<
     let view = core.keyspaces.view();
     for (at, key) in locked.into_iter().enumerate() {
         background::at(at);
-        // It was not ingested, or a committed version lies above, which is found anyway.
+        // Either the key was not ingested, or it has a newer committed version, which the scan will report as
+        // a conflict anyway.
         if read::staged_by(&core.keyspaces, &view, &key)?.is_none() {
             continue;
         }

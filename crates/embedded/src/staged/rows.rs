@@ -1,4 +1,5 @@
-//! Pieces over restarts: a row for each, written before any version of it, and one for each commit.
+//! Persists staged pieces across restarts. Each piece has a metadata row that is written before its versions,
+//! and each committed transaction has a commit row.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,10 +16,12 @@ use crate::meta;
 use ilmenite_store::format::Format;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// The directory's format while there are pieces, which a program that knows none would take for committed versions.
+/// The format version of a directory that has had staged pieces. Older releases must not open such a
+/// directory, because they would treat staged versions as committed.
 pub(crate) const FORMAT_WITH_PIECES: u32 = 2;
 
-/// `txn`, then each partition's prefix behind its length.
+/// Encodes a piece's metadata row: the start timestamp `txn`, followed by each partition prefix with a
+/// one-byte length before it.
 fn piece_row(txn: Timestamp, partitions: &[Bytes]) -> Vec<u8> {
     let mut row = txn.0.to_be_bytes().to_vec();
     for prefix in partitions {
@@ -48,13 +51,14 @@ fn commit_key(txn: Timestamp) -> Vec<u8> {
     [meta::STAGED_COMMIT, &txn.0.to_be_bytes()].concat()
 }
 
-/// The timestamp that such a key ends with.
+/// Decodes the timestamp that follows `prefix` in the key of a piece row or commit row.
 fn timestamp_of(key: &[u8], prefix: &[u8]) -> Option<Timestamp> {
     let bytes: [u8; 8] = key.strip_prefix(prefix)?.try_into().ok()?;
     Some(Timestamp(u64::from_be_bytes(bytes)))
 }
 
-/// Makes the piece known, here and over restarts: from now on versions may lie at its timestamp.
+/// Registers a piece in memory and on disk. Versions may be written at the piece's timestamp only after this
+/// returns.
 pub(super) async fn add(
     core: &Core,
     ts: Timestamp,
@@ -69,12 +73,13 @@ pub(super) async fn add(
         writing: Arc::downgrade(writing),
     };
     core.keyspaces.staged.change(|pieces| pieces.insert(ts, piece));
-    // A replica takes a transaction from before the safe point for one that has ended, and so does `forget`.
+    // Reject a transaction that began before the safe point, because replicas and `forget` assume that such a
+    // transaction has ended.
     core.gc.check_held(txn)?;
     write(core, ts, txn, partitions).await
 }
 
-/// The piece's row.
+/// Durably writes the piece's metadata row and upgrades the directory's format version.
 pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions: &[Bytes]) -> Result<()> {
     let row = piece_row(txn, partitions);
     let format = Format::of_this_program(FORMAT_WITH_PIECES).encode().to_vec();
@@ -84,23 +89,24 @@ pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions
         key,
         value: Some(value),
     });
-    // The tables that hold its versions are durable by themselves, so this has to be first.
+    // Sync the row first, because the SSTs with the piece's versions become durable independently of the
+    // journal.
     let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_, _| ()));
     commit::submit(core, request).await?;
     Ok(())
 }
 
-/// The commit of a transaction that has pieces, on its way through the committer.
+/// A guard for the in-progress commit of a transaction with staged pieces.
 pub(crate) struct StagedCommit {
     keyspaces: Arc<Keyspaces>,
     txn: Timestamp,
-    /// What becomes of it where the commit is refused.
+    /// The status that the pieces get if the commit is rejected.
     refused: Fate,
     applied: bool,
 }
 
 impl StagedCommit {
-    /// `None`: it has no pieces.
+    /// Marks the transaction's pieces as committing. Returns `None` if the transaction has no open pieces.
     pub(crate) fn begin(keyspaces: &Arc<Keyspaces>, txn: Timestamp) -> Option<StagedCommit> {
         let has_pieces = keyspaces.staged.decide(txn, Fate::Open, Fate::Committing, |_| ());
         has_pieces.then(|| StagedCommit {
@@ -111,18 +117,21 @@ impl StagedCommit {
         })
     }
 
-    /// Of what was ingested at a pending timestamp.
+    /// Starts the commit that publishes the pending ingest at `ts`. The ingest stays open if the commit is
+    /// rejected.
     pub(crate) fn of_pending(keyspaces: &Arc<Keyspaces>, ts: Timestamp) -> Result<StagedCommit> {
         let mut commit = StagedCommit::begin(keyspaces, ts).ok_or_else(|| ended(ts))?;
         commit.refused = Fate::Open;
         Ok(commit)
     }
 
-    /// What is written with the rest of the transaction, and commits its pieces.
+    /// Returns the metadata rows that commit the pieces. They are written atomically with the transaction's
+    /// remaining writes.
     pub(crate) fn rows(&self, commit_ts: Timestamp) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut rows = vec![(commit_key(self.txn), commit_ts.0.to_be_bytes().to_vec())];
         let known = self.keyspaces.staged.current().1.unwrap_or_default();
-        // Those of a statement that failed have no part in it.
+        // Detach the pieces of failed statements from the transaction, so that the commit row does not apply
+        // to them.
         let undone = known
             .pieces
             .iter()
@@ -133,15 +142,16 @@ impl StagedCommit {
         rows
     }
 
-    /// The row is written, and nobody reads at `commit_ts` yet.
+    /// Marks the pieces as committed. It must be called after the commit row is written and before
+    /// `commit_ts` becomes visible to readers.
     pub(crate) fn applied(mut self, commit_ts: Timestamp) {
         self.end(Fate::Committed(commit_ts));
     }
 
     fn end(&mut self, fate: Fate) {
         self.applied = true;
-        // As one with the decision: who finds a key free to be locked must not find its old row in a copy. And rows copied from
-        // now on are read with the pieces as they are then.
+        // Clear the range caches atomically with the status change. A transaction that finds a key free to
+        // lock must not read a stale cached row, and later cache fills will see the new status.
         let drop_copies = |partitions: &[Bytes]| {
             let written = partitions
                 .iter()
@@ -155,7 +165,8 @@ impl StagedCommit {
 }
 
 impl Drop for StagedCommit {
-    /// It was refused, or nobody knows: then the row tells.
+    /// Resolves a commit that was rejected or whose outcome is unknown, by checking whether its commit row
+    /// exists.
     fn drop(&mut self) {
         if self.applied {
             return;
@@ -163,14 +174,17 @@ impl Drop for StagedCommit {
         match self.keyspaces.meta_u64(&commit_key(self.txn)) {
             Ok(None) => self.end(self.refused),
             Ok(Some(commit_ts)) => self.end(Fate::Committed(Timestamp(commit_ts))),
-            // Seen by nobody until the store is opened again.
+            // The pieces stay invisible until the store is reopened.
             Err(e) => tracing::error!(error = %e, txn = %self.txn, "what became of a commit is not known"),
         }
     }
 }
 
-/// The pieces that are stored. Those without a commit are rolled back, unless their transaction began at `open_from` or later: in a
-/// store that is opened none goes on but pending ingests, in one that is followed some do.
+/// Loads the stored pieces. An uncommitted piece is treated as rolled back, unless it is a pending ingest or
+/// its transaction began at or after `open_from`.
+///
+/// When a store is opened, only pending ingests remain active. On a replica, recent transactions may still be
+/// active on the primary.
 pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     let damaged = |what: &str| Error::Damaged {
         path: keyspaces.meta.path().display().to_string(),
@@ -204,8 +218,8 @@ pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Forgets pieces that no reader asks for any more: those committed at the safe point or before, and those of
-/// transactions from before it of which no version is left.
+/// Unregisters pieces that no reader needs: pieces committed at or before the safe point, and rolled-back
+/// pieces that have no versions left and whose transaction began before the safe point.
 pub(crate) fn forget(core: &Core) -> Result<()> {
     let keyspaces = &core.keyspaces;
     let Some(known) = keyspaces.staged.current().1 else {
@@ -217,7 +231,8 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
         Fate::Committed(commit_ts) => commit_ts <= safe_point,
         Fate::RolledBack => {
             let is_there = |prefix: &Bytes| keyspaces.lookup(prefix).is_some();
-            // Not while its transaction may commit, which must tell a replica that the piece has no part in that.
+            // Keep the piece while its transaction can still commit, because the commit must tell replicas to
+            // exclude the piece.
             piece.txn < safe_point
                 && piece.writing.strong_count() == 0
                 && !piece.partitions.iter().any(is_there)
@@ -231,7 +246,9 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
     let mut batch = keyspaces.db.batch();
     for (ts, piece) in &done {
         batch.remove(&keyspaces.meta, piece_key(**ts));
-        // All that it commits is done at once. With a piece that was undone it does not go: the transaction may just be committing.
+        // All committed pieces of a transaction are removed together, so the commit row can go too. A
+        // rolled-back piece must not remove the commit row, because its transaction may be committing right
+        // now.
         if let Fate::Committed(_) = piece.fate {
             batch.remove(&keyspaces.meta, commit_key(piece.txn));
         }

@@ -1,4 +1,4 @@
-//! Pending ingests that go on: see `pending`.
+//! The in-memory state of open pending ingests. See `pending`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,24 +9,26 @@ use parking_lot::Mutex;
 use super::{Fate, Staged};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-/// What this process knows of them, beside their pieces.
+/// The process's state for open pending ingests, in addition to their entries in the piece registry.
 #[derive(Default)]
 pub(crate) struct Pending {
-    /// Held while the row of one is written.
+    /// A mutex that is held while the metadata row of a pending ingest is written.
     pub(super) turn: tokio::sync::Mutex<()>,
-    /// Of those whose rows are durable.
+    /// The open pending ingests whose metadata rows are durable, by timestamp.
     pub(super) open: Mutex<BTreeMap<Timestamp, Open>>,
 }
 
 pub(super) struct Open {
-    /// See `Piece::writing`.
+    /// The token that shows that versions may still be added. See `Piece::writing`.
     pub writing: Arc<()>,
-    /// By partition, where something was ingested. `None`: it is older than this process.
+    /// The key range ingested so far in each partition. `None` means that the ranges are unknown, because the
+    /// ingest was opened before this process started.
     pub spans: Option<BTreeMap<Vec<u8>, KeyRange>>,
 }
 
 impl Pending {
-    /// For an ingest at `ts`: what it keeps as long as it writes. `None`: the timestamp is not pending.
+    /// Returns the token that an ingest at `ts` must hold while it writes, or `None` if `ts` is not a pending
+    /// timestamp. Returns `Aborted` if the pending ingest has ended.
     pub(crate) fn join(&self, staged: &Staged, ts: Timestamp) -> Result<Option<Arc<()>>> {
         let open = self.open.lock().get(&ts).map(|open| open.writing.clone());
         match staged.piece(ts).map(|piece| piece.fate) {
@@ -36,7 +38,7 @@ impl Pending {
         }
     }
 
-    /// An ingest at `ts` is about to add keys of one partition, from `first` to `last`.
+    /// Records that an ingest at `ts` is about to add keys from `first` to `last` to a partition.
     pub(crate) fn note_span(&self, ts: Timestamp, partition: &[u8], first: &[u8], last: &[u8]) {
         let mut open = self.open.lock();
         let Some(spans) = open.get_mut(&ts).and_then(|open| open.spans.as_mut()) else {

@@ -1,4 +1,5 @@
-//! Waiting for a large transaction: what it has written is its own until it ends, without a lock on each key.
+//! Waits for large transactions. A staged write acts as an implicit lock on its key until the transaction
+//! ends, so the lock table needs no entry for the key.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +11,14 @@ use crate::locks::Taken;
 use crate::read;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// Whoever waits for the end of the transaction locks this key, which is no user's: the transaction holds it from its first
-/// piece on.
+/// Returns the internal key that a large transaction locks from its first piece until it ends. Other
+/// transactions wait for its end by locking this key, which cannot collide with a user key.
 pub(super) fn end_key(txn: Timestamp) -> Bytes {
     [b"\0transaction/", &txn.0.to_be_bytes()[..]].concat().into()
 }
 
-/// Locks the keys for the transaction, all or none, once no other one has staged writes of them; and a view taken then.
+/// Locks all the keys or none, waiting until no other active transaction has staged writes to them. Returns
+/// the locks and a snapshot taken after they were acquired.
 pub(crate) async fn lock<'c>(
     core: &'c Core,
     start_ts: Timestamp,
@@ -29,7 +31,8 @@ pub(crate) async fn lock<'c>(
     let mut left = wait;
     loop {
         let taken = locks.lock(start_ts, keys, left, shared).await?;
-        // Commits that were under way on these keys held their locks until they were applied.
+        // This snapshot includes all earlier commits on these keys, because a commit holds its locks until it
+        // is applied.
         let view = core.keyspaces.view_of(start_ts);
         let Some((key, holder)) = find_holder(core, &view, keys)? else {
             return Ok((taken, view));
@@ -47,13 +50,14 @@ pub(crate) async fn lock<'c>(
             .await;
         drop(ended.map_err(of_key)?);
         if !wait.is_zero() {
-            // Never none, which would be NOWAIT.
+            // Keep the remaining wait above zero, because zero means NOWAIT.
             left = wait.saturating_sub(began.elapsed()).max(Duration::from_millis(1));
         }
     }
 }
 
-/// The first of the keys that another transaction has staged a write of, and that transaction.
+/// Returns the first key that has a staged write from another active transaction, and that transaction's
+/// start timestamp.
 fn find_holder(core: &Core, view: &View, keys: &[Bytes]) -> Result<Option<(Vec<u8>, Timestamp)>> {
     if !view.times.others_go_on() {
         return Ok(None);

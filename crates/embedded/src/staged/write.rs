@@ -1,4 +1,5 @@
-//! Writing a piece: it is checked as a commit is, made known, and then ingested below everything that comes later.
+//! Writes the staged pieces of a large transaction. Each piece is checked for conflicts like a commit,
+//! registered, and then ingested at a timestamp below all later writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,17 +22,17 @@ use ilmenite_store::{
     Check, Ingest, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, Stage, Timestamp,
 };
 
-/// Handed to the engine at once, about.
+/// The approximate size of each batch passed to the ingest.
 const BATCH_BYTES: usize = 1 << 20;
-/// With so many small tables in a keyspace the next piece waits for them to be merged, but not for ever: with 20 the engine
-/// would hold up everybody's writes.
+/// The number of level 0 SSTs in a keyspace at which the next piece waits for compaction, for a limited time.
+/// fjall stalls all writers at 20.
 const MAX_SMALL_TABLES: usize = 10;
 
-/// `Store::stage`.
+/// The writer of a large transaction's staged pieces, as returned by `Store::stage`.
 pub(crate) struct EmbeddedStage {
     core: Arc<Core>,
     start_ts: Timestamp,
-    /// The timestamp of each piece; `None` of one without versions.
+    /// The timestamp of each piece, or `None` for a `write` call that staged no versions.
     pieces: Vec<Option<Timestamp>>,
     kept_locks: ahash::AHashSet<Bytes>,
 }
@@ -46,7 +47,7 @@ impl EmbeddedStage {
         }
     }
 
-    /// The timestamp of a new piece, whose keys are the transaction's own.
+    /// Registers a new piece and returns its timestamp. The transaction must already own the piece's keys.
     async fn begin_piece(&mut self, partitions: &[Bytes], writing: &Arc<()>) -> Result<Timestamp> {
         let end = [end_key(self.start_ts)];
         let locks = &self.core.transactions.locks;
@@ -60,7 +61,7 @@ impl EmbeddedStage {
         Ok(ts)
     }
 
-    /// Writes what lies in one partition.
+    /// Ingests a piece's mutations for one partition.
     async fn ingest(
         &self,
         ts: Timestamp,
@@ -115,13 +116,15 @@ impl Stage for EmbeddedStage {
         core.check_space(purpose)?;
         let keyspaces = &core.keyspaces;
         let is_small = |m: &Mutation| keyspaces.partition_of(&m.key).is_empty();
-        // Few: what belongs to no table.
+        // Keys outside any partition are few. They are not staged, but returned to the caller to stay in
+        // memory.
         let (small, mutations): (Vec<_>, Vec<_>) = mutations.into_iter().partition(is_small);
         if mutations.is_empty() {
             self.pieces.push(None);
             return Ok(small);
         }
-        // The others are locked, or of rows that are.
+        // Mutations without a check need no commit lock, because the transaction has already locked their
+        // keys or the rows that they belong to.
         let checked = mutations.iter().filter(|m| m.check != Check::None);
         let locks = &core.transactions.locks;
         let held = locks
@@ -136,7 +139,8 @@ impl Stage for EmbeddedStage {
 
         let of_one =
             |a: &Mutation, b: &Mutation| keyspaces.partition_of(&a.key) == keyspaces.partition_of(&b.key);
-        // Copies: a piece is known long after its commit, and a key is a part of all that was encoded with it.
+        // Copy the prefixes. A piece stays registered long after its commit, and a slice of a key would keep
+        // the key's whole shared buffer alive.
         let partitions: Vec<Bytes> = mutations
             .chunk_by(of_one)
             .map(|of| Bytes::copy_from_slice(keyspaces.partition_of(&of[0].key)))
@@ -146,7 +150,7 @@ impl Stage for EmbeddedStage {
         for (prefix, of) in partitions.iter().zip(mutations.chunk_by(of_one)) {
             self.ingest(ts, prefix, of, purpose, &writing).await?;
         }
-        // Whoever wants these keys finds the versions.
+        // The locks can be released, because competing writers now find the staged versions.
         drop(held);
         let keys = mutations.into_iter().map(|m| m.key);
         let keys: Vec<Bytes> = keys.filter(|key| !self.kept_locks.contains(key)).collect();
@@ -183,7 +187,7 @@ impl Stage for EmbeddedStage {
         let view = self.core.keyspaces.view_of(self.start_ts);
         self.core.gc.check_readable(ts)?;
         let options = ScanOptions {
-            // It has what everybody sees.
+            // The range cache contains only committed rows, not this transaction's staged writes.
             bypass_cache: true,
             ..options
         };

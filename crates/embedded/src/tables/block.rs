@@ -1,5 +1,10 @@
-//! The blocks of the engine's tables, read in place. Its own decoder goes through `std::io` for each byte, which was half of the time
-//! that it takes to find a key. The format is that of `lsm-tree` 3; blocks come with their checksums verified.
+//! Decodes the blocks of fjall's SSTs in place. fjall's own decoder calls `std::io` for each byte, which
+//! accounts for half the time of a key lookup. The format is that of `lsm-tree` 3, and block checksums are
+//! verified before blocks reach this module.
+//!
+//! Keys are prefix-compressed. A restart point is the offset of an entry that stores its full key, and the
+//! entries up to the next restart point share a prefix with that key. The trailer holds the restart interval,
+//! and the width, count and offset of the restart points.
 //!
 //! ```text
 //! block       := entry*  0xff  restart*  (a hash index)  trailer
@@ -16,19 +21,20 @@ use lsm_tree::{SeqNo, Slice};
 
 const TRAILER_BYTES: usize = 31;
 const END_OF_ENTRIES: u8 = 0xff;
-/// The types of entries without a value.
+/// The entry types that are tombstones and have no value.
 const TOMBSTONES: [u8; 2] = [1, 2];
-/// What the processor fetches from memory at once.
+/// The size of a CPU cache line.
 const LINE_BYTES: usize = 64;
-/// So many places of a block are fetched ahead, at most.
+/// The maximum number of locations in a block to prefetch for a search.
 const MAX_FETCHED: usize = 48;
-/// So much of a block that is read whole: a longer one is so by one long value, which may not be wanted.
+/// The maximum number of cache lines to prefetch for a sequential read of a block. A larger block is large
+/// because of one long value, which may not be needed.
 const MAX_FETCHED_LINES: usize = 192;
 
-/// Start and end within some bytes.
+/// The start and end offsets of a byte range within a buffer.
 pub(super) type Span = (usize, usize);
 
-/// An entry, whose key is in two parts.
+/// A decoded block entry. Its key is prefix-compressed, and consists of `prefix` followed by `rest`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Item {
     pub prefix: Span,
@@ -50,7 +56,7 @@ impl Item {
     }
 }
 
-/// `cmp`, without a call: keys are short.
+/// Compares two byte slices like `cmp`, but without calling `memcmp`, which is slower for short keys.
 #[inline]
 fn order(mut a: &[u8], mut b: &[u8]) -> Ordering {
     while let (Some((x, of_a)), Some((y, of_b))) = (a.split_first_chunk::<8>(), b.split_first_chunk::<8>()) {
@@ -81,7 +87,7 @@ fn number(data: &[u8], at: &mut usize) -> u64 {
     }
 }
 
-/// Bytes behind their length.
+/// Decodes a length-prefixed byte string at `at`, and advances `at` past it.
 #[inline(always)]
 fn span(data: &[u8], at: &mut usize) -> Span {
     let len = number(data, at) as usize;
@@ -89,7 +95,8 @@ fn span(data: &[u8], at: &mut usize) -> Span {
     (*at - len, *at)
 }
 
-/// Has these places fetched from memory side by side. A search would wait for one after the other: each says where the next is.
+/// Prefetches the given offsets into the CPU cache in parallel. A search would incur the cache misses one
+/// after another, because each step determines the next offset.
 #[inline]
 fn fetch(data: &[u8], places: impl Iterator<Item = usize>) {
     std::hint::black_box(places.take(MAX_FETCHED).fold(0u8, |bits, at| bits | data[at]));
@@ -124,10 +131,11 @@ impl Restarts {
         }
     }
 
-    /// The first from `low` on whose key is not before `to`; `count` if there is none. `numbers`: those before an entry's key.
+    /// Returns the index of the first restart point from `low` onwards whose key is at or after `to`, or
+    /// `count` if there is none. `numbers` is the number of varints to skip before an entry's key length.
     #[inline]
     fn search(&self, data: &[u8], mut low: usize, numbers: usize, to: &[u8]) -> usize {
-        // What is looked for next is often near: the steps from there begin short.
+        // Use a galloping search from `low`, because the next target is often close to the previous one.
         let (mut high, mut middle) = (self.count, low);
         let mut step = if low == 0 { self.count } else { 1 };
         while low < high {
@@ -147,10 +155,10 @@ impl Restarts {
     }
 }
 
-/// The entries of a data block, forward.
+/// A forward iterator over the entries of a data block.
 pub(super) struct Entries {
     pub data: Slice,
-    /// What is to be added to their sequence numbers.
+    /// The offset to add to each entry's sequence number, which is the SST's global sequence number.
     base: SeqNo,
     restarts: Restarts,
     place: Place,
@@ -159,16 +167,17 @@ pub(super) struct Entries {
 #[derive(Clone, Copy, Default)]
 struct Place {
     at: usize,
-    /// The next restart, and the entries until it. All fields are words: to copy the padding behind a byte that was just written
-    /// waits for all writes before it.
+    /// The index of the next restart point, and the number of entries before it. All fields are word-sized,
+    /// because copying the padding next to a recently written byte causes a store-forwarding stall.
     restart: usize,
     left: usize,
-    /// Where the key of the last one begins.
+    /// The offset of the last restart point's key, from which later entries take their shared prefix.
     shared: usize,
 }
 
 impl Place {
-    /// The entry here, behind which it then is. `base`: see `Entries`.
+    /// Decodes the entry at this position and advances past it. `base` is added to the entry's sequence
+    /// number.
     #[inline(always)]
     fn next(&mut self, data: &[u8], base: SeqNo, restart_interval: usize) -> Option<Item> {
         let kind = data[self.at];
@@ -214,14 +223,18 @@ impl Entries {
         self.place.next(&self.data, self.base, self.restarts.interval)
     }
 
-    /// For one who will read all of them: each entry says where the next is, so that each would be waited for.
+    /// Prefetches the block for a sequential read. Otherwise the cache misses would occur one after another,
+    /// because each entry determines where the next begins.
     pub(super) fn fetch_all(&self) {
         let lines = self.data.chunks(LINE_BYTES).take(MAX_FETCHED_LINES);
         std::hint::black_box(lines.fold(0u8, |bits, line| bits | line[0]));
     }
 
-    /// Goes on behind the entries that `take` takes, which is given the block with each. Where the last of them begins: to keep
-    /// all of each, in case it is the last, would be much of the loop's work.
+    /// Advances past entries while `take` returns `true` for them. `take` receives the block's data and the
+    /// entry.
+    ///
+    /// Returns the offset of the last accepted entry. Returning the decoded entry would require saving it in
+    /// every iteration, which would be a large part of the loop's cost.
     #[inline(always)]
     pub(super) fn pass_while(&mut self, mut take: impl FnMut(&[u8], &Item) -> bool) -> Option<usize> {
         let (data, base, interval) = (&self.data[..], self.base, self.restarts.interval);
@@ -237,19 +250,19 @@ impl Entries {
         (last < place.at).then_some(last)
     }
 
-    /// The entry that was passed last, which begins `at`.
+    /// Decodes the entry that the iterator passed last, which begins at offset `at`.
     pub(super) fn passed(&self, at: usize) -> Option<Item> {
         let interval = self.restarts.interval;
         let mut place = Place {
             at,
-            // None, if it is a restart.
+            // This is zero if the entry is a restart point.
             left: (self.place.left + 1) % interval,
             ..self.place
         };
         place.next(&self.data, self.base, interval)
     }
 
-    /// Goes on so that the next is the first at or behind `to`, unless it is beyond that.
+    /// Advances so that the next entry is the first at or after `to`. The iterator never moves backwards.
     pub(super) fn seek(&mut self, to: &[u8]) {
         let (data, restarts) = (&self.data[..], self.restarts);
         if self.place.at == 0 {
@@ -273,12 +286,12 @@ impl Entries {
     }
 }
 
-/// The blocks that a block of an index names, forward.
+/// A forward iterator over the block handles in an index block.
 pub(super) struct Handles {
     data: Slice,
     restarts: Restarts,
     next: usize,
-    /// The last key of the one that was given last.
+    /// The last key of the most recently returned block.
     last_key: Span,
 }
 
@@ -294,7 +307,7 @@ impl Handles {
         }
     }
 
-    /// The next one that does not end before `from`.
+    /// Returns the handle of the next block whose last key is at or after `from`.
     pub(super) fn next(&mut self, from: &[u8]) -> Option<BlockHandle> {
         let data = &self.data[..];
         self.next = self.restarts.search(data, self.next, 3, from);
@@ -308,7 +321,7 @@ impl Handles {
         Some(BlockHandle::new(BlockOffset(offset), size as u32))
     }
 
-    /// Of the one that was given last.
+    /// Returns whether the most recently returned block ends before `to`.
     pub(super) fn ends_before(&self, to: &[u8]) -> bool {
         order(&self.data[self.last_key.0..self.last_key.1], to).is_lt()
     }

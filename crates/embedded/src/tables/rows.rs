@@ -1,27 +1,30 @@
-//! Rows of one version each, as most are, go from their block to a batch in a loop that knows of nothing else.
+//! The fast path of forward scans: a tight loop that copies rows from an SST block to a result batch. It
+//! handles the common case in which each row has one version.
 
 use super::TableIter;
 use super::source::is_joined;
 use crate::format;
 use ilmenite_store::{KvBatch, Timestamp};
 
-/// What a reader wants of a partition.
+/// The parameters of a bulk copy of rows from one partition.
 pub(crate) struct RowsWanted<'r> {
-    /// The partition's, which goes before each key.
+    /// The partition prefix, which is prepended to each key.
     pub prefix: &'r [u8],
-    /// Stored keys before this one.
+    /// The exclusive end bound, as a stored key.
     pub end: Option<&'r [u8]>,
     pub key_only: bool,
-    /// So many more at most, and until the batch has so many bytes.
+    /// The maximum number of rows to add, and the batch size in bytes at which copying stops.
     pub rows: usize,
     pub batch_bytes: usize,
 }
 
 impl TableIter {
-    /// The entry that `advance` went to is the last row of the batch. Adds the rows that follow it in its block, up to the first
-    /// entry that is anything but the newest version of a row that is there, at a time that the reader `sees`. It is then at the
-    /// last of them; how many they are.
-    // By itself, so that the loop has the registers.
+    /// Copies the rows that follow the current entry in its block to the batch, and returns their number. The
+    /// current entry must be the batch's last row.
+    ///
+    /// Copying stops at the first entry that is not the newest version of a live row, or whose timestamp
+    /// `sees` rejects. The iterator is left at the last copied row.
+    // Not inlined, so that the loop does not compete with its caller for registers.
     #[inline(never)]
     pub(crate) fn copy_rows(
         &mut self,
@@ -41,17 +44,20 @@ impl TableIter {
             }
             None => wanted.prefix,
         };
-        // The key of an entry before the end is before it, too.
+        // Comparing whole entries is safe, because an entry before the end bound has a key before that bound
+        // too.
         let limit = self.bound.as_deref().into_iter().chain(wanted.end).min();
         let (most_rows, most_bytes) = (before.saturating_add(wanted.rows), wanted.batch_bytes);
         let key_only = wanted.key_only;
-        // Kept here: to read from the batch what was just written waits for all that was written before.
+        // Keep the last key's final byte in a local variable, because reading it back from the batch would
+        // cause a store-forwarding stall.
         let mut last_byte = batch.key(before - 1).last().copied();
-        // Neighbours were often written at one time.
+        // Cache the last visible timestamp, because adjacent rows often have the same commit timestamp.
         let mut seen: Option<Timestamp> = None;
         lead.pass_while(limit, |data, item| {
             let shared = &data[item.prefix.0..item.prefix.1];
-            // One that shares all of its stored key with another is a version of that.
+            // An entry that shares its whole stored key with an earlier entry is an older version of that
+            // key.
             let rest = format::split(&data[item.rest.0..item.rest.1]).filter(|(rest, _)| !rest.is_empty());
             let value = format::decode_value(&data[item.value.0..item.value.1]).flatten();
             let (Some((rest, ts)), Some(value)) = (rest, value) else {

@@ -1,5 +1,5 @@
-//! The entries of tables one after another, read where they lie in their blocks: the engine's iterator makes values of
-//! their own of them, which costs more than all else about a scan.
+//! The sources of the direct SST iterator: sorted runs and memtables. SST entries are read in place from
+//! their blocks, because the per-entry copies that fjall's iterator makes would dominate the cost of a scan.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -16,11 +16,12 @@ use lsm_tree::{
 use super::block::{Entries, Handles, Item};
 use super::{Reach, Run, is_beyond};
 
-/// Entries in the order of their keys, of each key the newest below a sequence number.
+/// An iterator over one sorted run or memtable. It returns, in key order, the newest entry of each key below
+/// a sequence number.
 pub(crate) struct Source {
     seqno: SeqNo,
     rest: Rest,
-    /// The head, and its key.
+    /// The current entry and its full key.
     head: Item,
     key: Vec<u8>,
     ended: bool,
@@ -40,7 +41,7 @@ impl Rest {
         }
     }
 
-    /// What the last item lies in.
+    /// Returns the buffer that the offsets of the last returned item refer to.
     #[inline]
     fn data(&self) -> &[u8] {
         match self {
@@ -51,7 +52,8 @@ impl Rest {
 }
 
 impl Source {
-    /// What is wanted of a run of the tree. `None`: nothing.
+    /// Creates a source for the part of a sorted run that is within `reach`. Returns `None` if that part is
+    /// empty.
     pub(super) fn of_tables(
         run: Run,
         tree: &AnyTree,
@@ -82,7 +84,8 @@ impl Source {
         Source::new(Rest::Blocks(Box::new(blocks)), seqno)
     }
 
-    /// What is wanted of a memtable.
+    /// Creates a source for the part of a memtable that is within `reach`. Returns `None` if that part is
+    /// empty.
     pub(super) fn of_memtable(
         memtable: Arc<Memtable>,
         reach: Reach<'_>,
@@ -135,12 +138,12 @@ impl Source {
         self.head.tombstone
     }
 
-    /// Has `advance` found nothing? Then there is no head.
+    /// Returns whether the source is exhausted, in which case it has no current entry.
     pub(super) fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// Goes on to the next key. `false`: there is none.
+    /// Moves to the next key. Returns `false` at the end.
     pub(super) fn advance(&mut self) -> Result<bool> {
         while let Some(item) = self.rest.next()? {
             let data = self.rest.data();
@@ -159,8 +162,9 @@ impl Source {
         Ok(false)
     }
 
-    /// Goes on within the block for as long as entries lie before `limit` and `take` takes them, which is given the block with
-    /// each. It must take none with the key of the one before.
+    /// Advances within the current block while entries are before `limit` and `take` returns `true` for them.
+    /// `take` receives the block's data and the entry, and must reject an entry with the same key as the
+    /// previous entry.
     #[inline(always)]
     pub(super) fn pass_while(&mut self, limit: Option<&[u8]>, mut take: impl FnMut(&[u8], &Item) -> bool) {
         let Rest::Blocks(blocks) = &mut self.rest else {
@@ -187,7 +191,7 @@ impl Source {
         }
     }
 
-    /// Goes on to the first key at or behind `to`, if it is not there yet.
+    /// Advances to the first key at or after `to`, unless the source is already there.
     pub(super) fn seek(&mut self, to: &[u8]) -> Result<()> {
         if self.ended || *self.key >= *to {
             return Ok(());
@@ -200,34 +204,40 @@ impl Source {
     }
 }
 
-/// Is `key` the two parts one behind the other?
+/// Returns whether `key` equals the concatenation of `prefix` and `rest`.
 pub(super) fn is_joined(key: &[u8], prefix: &[u8], rest: &[u8]) -> bool {
-    // Neighbours mostly differ where the second begins: seen without a call.
+    // Adjacent keys usually differ in the first byte of `rest`, so checking that byte first avoids a `memcmp`
+    // call.
     key.len() == prefix.len() + rest.len()
         && key.get(prefix.len()) == rest.first()
         && key.ends_with(rest)
         && key.starts_with(prefix)
 }
 
-/// How many entries are copied at once, where one after another is read.
+/// The maximum number of memtable entries copied in one chunk during a sequential read.
 const MAX_AHEAD: usize = 64;
-/// Each piece is so many times as long as the one before: it begins with a search, which costs more than a dozen entries.
+/// The growth factor between consecutive chunks. Each chunk starts with a skip list search, which costs more
+/// than copying a dozen entries.
 const AHEAD_GROWTH: usize = 8;
 
-/// A memtable, copied piece by piece, as it changes all the time.
+/// An iterator over a memtable. It copies entries in chunks, because the memtable changes concurrently.
 struct Recent {
     memtable: Arc<Memtable>,
-    /// The entry copied last, or one before what is wanted.
+    /// The position after which the next chunk starts: the last copied entry, or a position just before the
+    /// seek target.
     behind: (Vec<u8>, SeqNo),
-    /// See `Reach`: behind it a load may have put millions that are too new.
+    /// The end hint of the read (see `Reach`). It avoids scanning the millions of invisible entries that a
+    /// concurrent bulk load may have added after the range.
     end: Option<UserKey>,
     ahead: usize,
-    /// The last piece came to the end. What has been written behind it since is too new.
+    /// Whether the last chunk reached the end. Entries that were added there since then are newer than the
+    /// snapshot.
     is_last: bool,
-    /// The keys of the last piece, and what is left of its entries. Values are not copied: they may be huge, and not wanted.
+    /// The keys of the current chunk, and its remaining entries. Values are shared and not copied, because
+    /// they may be large and unneeded.
     data: Vec<u8>,
     items: VecDeque<(Item, UserValue)>,
-    /// Of the entry that was given last.
+    /// The value of the last returned entry.
     value: UserValue,
 }
 
@@ -290,36 +300,36 @@ impl Recent {
     }
 }
 
-/// The blocks of tables.
+/// An iterator over the data blocks of the SSTs in a sorted run.
 struct Blocks {
     tree: TreeId,
     files: Files,
-    /// Of a long read.
+    /// The block cache admission state of a long scan. It is `None` for other reads.
     long: Option<Room>,
     run: Run,
-    /// Its tables that are still to come.
+    /// The indexes of the run's SSTs that remain to be read.
     left: Range<usize>,
-    /// Entries before this are passed over.
+    /// The seek target. Entries before it are skipped.
     from: Vec<u8>,
     table: Option<OpenTable>,
-    /// Of the block that its index gave last.
+    /// The iterator over the current data block.
     entries: Option<Entries>,
-    /// Blocks that were begun since the last was sought.
+    /// The number of consecutive blocks opened since the last seek to another block.
     in_a_row: u8,
 }
 
-/// The files that the engine keeps open.
+/// fjall's cache of open SST file descriptors.
 type Files = Option<Arc<DescriptorTable>>;
 
 struct OpenTable {
     file: TableFile,
     index: Handles,
-    /// Of a table with an index in two levels: the block of the second that the first gave last.
+    /// The current second-level index block, if the SST has a two-level index.
     second: Option<Handles>,
 }
 
 impl Blocks {
-    /// Of the one that the index gave last.
+    /// Returns whether the current data block ends before `to`.
     fn block_ends_before(&self, to: &[u8]) -> bool {
         let ends_before = |open: &OpenTable| open.second.as_ref().unwrap_or(&open.index).ends_before(to);
         self.table.as_ref().is_none_or(ends_before)
@@ -381,7 +391,8 @@ impl Blocks {
                 let mut entries = Entries::new(block, open.file.table.global_seqno());
                 match self.in_a_row {
                     0 => entries.seek(&self.from),
-                    // A short range may reach into the next.
+                    // Do not prefetch the second block, because a short range may extend only slightly into
+                    // it.
                     1 => {}
                     _ => entries.fetch_all(),
                 }
@@ -394,7 +405,7 @@ impl Blocks {
 }
 
 impl OpenTable {
-    /// The next block that does not end before `from`.
+    /// Returns the handle of the next data block whose last key is at or after `from`.
     fn next_handle(&mut self, from: &[u8]) -> Result<Option<BlockHandle>> {
         if self.file.table.regions.index.is_none() {
             return Ok(self.index.next(from));
@@ -413,10 +424,11 @@ impl OpenTable {
     }
 }
 
-/// Whether the cache has room for the blocks of a long read.
+/// The admission check that lets a long scan cache its blocks only while the block cache has free space.
 #[derive(Default)]
 struct Room {
-    /// For so many more it counts as full: to ask takes the lock of each of its shards.
+    /// The number of further blocks for which the cache is assumed to be full. This avoids querying the
+    /// cache's size, which locks every shard.
     full_for: u8,
 }
 
@@ -444,7 +456,8 @@ impl TableFile {
         self.block(at, BlockType::Index, None).map(Handles::new)
     }
 
-    /// From the engine's cache, or into it; for a long read only while there is room.
+    /// Returns a block from the block cache, or reads it from the file and caches it. A long scan caches the
+    /// block only if the cache has free space.
     fn block(&self, at: BlockHandle, of: BlockType, long: Option<&mut Room>) -> Result<Block> {
         let (cache, metadata) = (&self.table.cache, &self.table.metadata);
         if let Some(block) = cache.get_block(self.id, at.offset()) {

@@ -1,4 +1,4 @@
-//! Against the engine's own iterator, which has to tell the same.
+//! Tests that compare the direct SST iterator with fjall's own iterator.
 
 use std::ops::Bound;
 
@@ -10,13 +10,13 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 
-/// Few, so that some memtables are too long.
+/// A small limit, so that some test memtables exceed it.
 const MAX_MEMTABLE_ENTRIES: usize = 4;
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 fn key(i: u32) -> Vec<u8> {
-    // Some longer than what the engine keeps in place.
+    // Some keys are too long for fjall to store inline.
     format!("{i:0width$}", width = if i.is_multiple_of(3) { 4 } else { 30 }).into_bytes()
 }
 
@@ -27,7 +27,7 @@ fn in_engine(keyspace: &Keyspace, snapshot: &Snapshot, from: &[u8]) -> Pairs {
     pairs.collect::<fjall::Result<_>>().unwrap()
 }
 
-/// A keyspace as a snapshot has it.
+/// A keyspace together with a snapshot of it.
 struct Tables<'t> {
     db: &'t Database,
     keyspace: &'t Keyspace,
@@ -46,7 +46,7 @@ impl<'t> Tables<'t> {
         }
     }
 
-    /// Once the engine has nothing left to do.
+    /// Takes a snapshot once fjall has no pending flushes or compactions.
     fn at_rest(db: &'t Database, keyspace: &'t Keyspace, seen: &'t Seen) -> Self {
         let tries = (0..1000).map(|_| {
             let tables = Tables::now(db, keyspace, seen);
@@ -73,7 +73,7 @@ fn rest_of(mut iter: TableIter) -> Pairs {
     pairs
 }
 
-/// Some entries here and there, each time going on from the last, as the engine finds them by themselves.
+/// Seeks forward to random keys and checks the entries found against fjall's iterator.
 fn look_up(tables: &Tables<'_>, random: &mut StdRng) {
     let all = in_engine(tables.keyspace, &tables.snapshot, &[]);
     let mut places: Vec<_> = (0..10).map(|_| key(random.random_range(0..70))).collect();
@@ -94,7 +94,8 @@ fn look_up(tables: &Tables<'_>, random: &mut StdRng) {
     }
 }
 
-/// Blocks of one entry or some, keys cut short or not, compression or not, indexes in one level or two.
+/// Returns keyspace options that vary with the seed: block size, prefix compression, block compression, and
+/// one- or two-level indexes.
 fn options(seed: u64) -> KeyspaceCreateOptions {
     let compression = [CompressionType::None, CompressionType::Lz4][seed as usize % 2];
     KeyspaceCreateOptions::default()
@@ -104,8 +105,9 @@ fn options(seed: u64) -> KeyspaceCreateOptions {
         .index_block_partitioning_policy(PartitioningPolicy::all(seed as usize / 2 % 2 == 1))
 }
 
-/// Keys are written, removed and ingested again and again, memtables flushed and tables compacted, and every so often
-/// snapshots are read both ways: from the start, and on from where they were begun before all that.
+/// Runs random writes, removals, ingests, flushes and compactions, and periodically compares both iterators
+/// on several snapshots. It checks both new iterators and iterators opened before those operations. Returns
+/// the number of comparisons.
 fn run(seed: u64) -> usize {
     const KEYS: u32 = 60;
     let mut random = StdRng::seed_from_u64(seed);
@@ -165,7 +167,7 @@ fn tables_tell_what_the_engine_tells() {
     assert!(read > 200, "{read} read");
 }
 
-/// Enough blocks for several index blocks in the second level.
+/// The test writes enough data blocks to need several second-level index blocks.
 #[test]
 fn indexes_of_two_levels_are_read() {
     for seed in [0, 1, 2, 3] {
@@ -207,7 +209,7 @@ fn indexes_of_two_levels_are_read() {
     }
 }
 
-/// Restarts take four bytes where a block is longer than 64 KiB.
+/// Restart offsets are four bytes wide in blocks larger than 64 KiB.
 #[test]
 fn long_blocks_are_read() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Versions, scans, checks, ingest, delete range, regions, restart.
+//! Tests of range deletion, regions, restarts, the directory lock and batched reads.
 
 use super::*;
 
@@ -19,7 +19,7 @@ async fn delete_range_removes_all_versions() {
     .await;
     let dropped = s.core.keyspaces.lookup(b"pA").unwrap().inner.path().to_owned();
     for _ in 0..2 {
-        // Part of the default keyspace, all of A, part of B.
+        // The range covers part of the default keyspace, all of partition A and part of partition B.
         s.delete_range(KeyRange::new("b", "pB2")).await.unwrap();
         let now = s.timestamp().await.unwrap();
         assert_eq!(
@@ -29,7 +29,7 @@ async fn delete_range_removes_all_versions() {
     }
     assert!(s.core.keyspaces.lookup(b"pA").is_none());
     assert!(!dropped.exists(), "the keyspace's folder is gone");
-    // The same keyspace again, empty.
+    // Writing to the dropped partition creates a new, empty keyspace.
     let ts = write(&s, &[("pA9", Some("new"))]).await;
     assert_eq!(
         scan_all(&*s, KeyRange::prefix(b"pA"), ts, ScanOptions::default()).await,
@@ -126,7 +126,7 @@ async fn a_second_opening_is_refused() {
     let path = dir.path().join("db");
     let second = EmbeddedStore::open(&path, test_options());
     assert!(matches!(second, Err(Error::Locked { .. })), "{:?}", second.err());
-    // One that is about to go is waited for.
+    // Opening succeeds if the other store releases the directory lock shortly afterwards.
     let going = std::thread::spawn(move || {
         std::thread::sleep(std::time::Duration::from_millis(50));
         drop(first);
@@ -135,7 +135,8 @@ async fn a_second_opening_is_refused() {
     going.join().unwrap();
 }
 
-/// Many keys in one request find the gaps between those that are there; each by itself does not.
+/// Batched reads and commits skip lookups in empty key ranges. Their results must match those of single-key
+/// requests.
 #[tokio::test]
 async fn many_keys_are_what_each_of_them_is() {
     let dir = tempfile::tempdir().unwrap();
@@ -173,7 +174,7 @@ async fn many_keys_are_what_each_of_them_is() {
             assert_eq!(value, s.get(key, now).await.unwrap(), "{key:?}");
         }
     }
-    // One of many is there already.
+    // The commit fails if one of its many inserted keys already exists.
     let rows = |from: u32| {
         let keys = (from..from + 300).map(|n| key("A", n));
         keys.map(|key| mutation(key, Some("y"), Check::MustNotExist))

@@ -1,11 +1,11 @@
-//! Writers and readers at once.
+//! Tests with concurrent writers and readers.
 
 use std::time::Instant;
 
 use super::*;
 use crate::metrics::METRICS;
 
-/// Dropping a keyspace while others write to it: no error, no panic, and what is written afterwards is there.
+/// Dropping a keyspace during concurrent writes causes no error or panic, and later writes are preserved.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn drops_race_with_writes_and_creations() {
     let dir = tempfile::tempdir().unwrap();
@@ -42,8 +42,8 @@ async fn drops_race_with_writes_and_creations() {
     assert_eq!(rows[240], ("pA9999".to_owned(), "last".to_owned()));
 }
 
-/// Money moves between a few rows written all the time, which come and go: whoever reads sees one state, though most of
-/// it comes from the range cache, and a state once seen stays as it was.
+/// Writers transfer money between a few hot rows, which are also deleted and recreated. Every read must see a
+/// consistent and repeatable snapshot, even though most rows come from the range cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn readers_of_hot_rows_see_one_state() {
     move_money(test_options()).await;
@@ -88,7 +88,7 @@ async fn move_money(options: EmbeddedOptions) {
     assert!(s.core.keyspaces.range_cache.used_bytes() > 0, "nor from this one");
 }
 
-/// Moves part of a row's money to another, again and again. Returns how often.
+/// Transfers money between random rows until the deadline. Returns the number of committed transfers.
 async fn write_until(deadline: Instant, s: Arc<EmbeddedStore>, seed: u64) -> u64 {
     let key = |i: u64| Bytes::from(format!("pA{:04}", i % ROWS));
     let mut random = seed + 1;
@@ -133,7 +133,7 @@ async fn write_until(deadline: Instant, s: Arc<EmbeddedStore>, seed: u64) -> u64
     moved
 }
 
-/// Adds up all rows, again and again. Returns how often.
+/// Checks the total balance and repeatable reads until the deadline. Returns the number of scans.
 async fn read_until(deadline: Instant, s: Arc<EmbeddedStore>) -> u64 {
     let mut reads = 0;
     let mut before: Option<(Timestamp, Vec<(String, String)>)> = None;

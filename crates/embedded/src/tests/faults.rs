@@ -1,4 +1,4 @@
-//! Crashes, damage, and failing disks.
+//! Tests of crashes, file corruption and full disks.
 
 use std::io::{BufRead, BufReader, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -13,10 +13,11 @@ use crate::watermark;
 use ilmenite_base::ErrorClass;
 use ilmenite_store::conformance::mutation;
 
-/// Set in the child process: the directory to write to.
+/// The environment variable that passes the data directory to the child process.
 const CHILD: &str = "ILMENITE_STORE_TEST_CHILD";
 
-/// Not a test by itself: what the child process of the next one does, until it is killed.
+/// The body of the child process for the next test, which commits until it is killed. It does nothing in a
+/// normal test run.
 #[test]
 fn child_commits_until_killed() {
     let Ok(path) = std::env::var(CHILD) else {
@@ -38,7 +39,8 @@ fn child_commits_until_killed() {
                     let key = format!("{round}/{writer}/{i:06}");
                     let partition = format!("p{}{key}", ['A', 'B', 'C'][i as usize / 20 % 3]);
                     let ts = write(&s, &[(&key, Some("v")), (&partition, Some("v"))]).await;
-                    // One line is one write to the pipe: acknowledged to somebody outside of the process.
+                    // Each line is a single write to the pipe, and acknowledges one commit to the parent
+                    // process.
                     println!("ack {ts} {key} {partition}");
                 }
             }));
@@ -68,7 +70,8 @@ async fn every_acknowledged_commit_survives_kill_9() {
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        // More each round; the child is in the middle of further commits when it dies.
+        // Wait for more commits in each round. The child is in the middle of further commits when it is
+        // killed.
         for line in lines.by_ref().take(10 + round * 60) {
             acknowledged.push(line.unwrap());
         }
@@ -88,7 +91,7 @@ async fn every_acknowledged_commit_survives_kill_9() {
             let mut words = line.split(' ');
             let ts = Timestamp(words.next().unwrap().parse().unwrap());
             assert!(ts <= now);
-            // A torn last line has fewer words.
+            // Skip the last line if the kill truncated it.
             let keys: Vec<_> = words.collect();
             if keys.len() == 2 && keys[1].len() == keys[0].len() + 2 {
                 for key in keys {
@@ -99,14 +102,14 @@ async fn every_acknowledged_commit_survives_kill_9() {
             }
         }
         assert!(seen >= 10 + round * 60 - 10, "{seen} in round {round}");
-        // Whole transactions only: as many rows in the partitions as outside.
+        // Transactions are atomic, so there are as many rows inside the partitions as outside.
         let all = scan_all(&s, KeyRange::default(), now, ScanOptions::default()).await;
         let inside = all.iter().filter(|(k, _)| k.starts_with('p')).count();
         assert_eq!(inside * 2, all.len());
     }
 }
 
-/// A store with data in tables and in the journal, closed.
+/// Creates and closes a store with data in both SSTs and the journal, and returns its path.
 async fn filled(dir: &tempfile::TempDir) -> PathBuf {
     let s = open(dir);
     for i in 0..20 {
@@ -126,7 +129,8 @@ async fn filled(dir: &tempfile::TempDir) -> PathBuf {
     }
     s.close().await.unwrap();
     let path = dir.path().join("db");
-    // Journals are made 64 MiB long beforehand; the zeros would only be copied again and again.
+    // Journals are created 64 MiB long. Trim the trailing zeros, because the test copies the directory many
+    // times.
     for entry in std::fs::read_dir(&path).unwrap() {
         let file = entry.unwrap().path();
         if file.extension().is_some_and(|e| e == "jnl") {
@@ -161,8 +165,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Every file in turn is removed, emptied, cut in half, or overwritten: the store either says it is damaged (at the
-/// latest when the data are read), or has everything. It never starts with less.
+/// Each file in turn is removed, emptied, truncated or overwritten. The store must either report corruption,
+/// at the latest when the data is read, or return all the data. It must never lose data silently.
 #[tokio::test]
 async fn damage_never_passes_for_an_emptier_store() {
     let dir = tempfile::tempdir().unwrap();
@@ -201,7 +205,7 @@ async fn damage_never_passes_for_an_emptier_store() {
                         "{what}: {path}: {detail}"
                     );
                     refused += 1;
-                    // And so it stays.
+                    // A second attempt to open the store fails too.
                     assert!(
                         EmbeddedStore::open(&scratch, test_options()).is_err(),
                         "{what}, again"
@@ -245,7 +249,7 @@ async fn a_directory_of_something_else_is_left_alone() {
     assert!(EmbeddedStore::open(file, test_options()).is_err());
 }
 
-/// A creation that was interrupted at any moment is begun again.
+/// If the creation of a store is interrupted at any point, the next open restarts the creation.
 #[tokio::test]
 async fn an_interrupted_creation_is_begun_again() {
     let dir = tempfile::tempdir().unwrap();
@@ -261,7 +265,8 @@ async fn an_interrupted_creation_is_begun_again() {
     assert_eq!(s.get(b"a", ts).await.unwrap(), Some(b("1")));
 }
 
-/// Between the last renewal of the watermark and a crash, the batches themselves tell what was synced.
+/// For commits made after the last watermark update, the batch marks in the journal show which batches were
+/// synced.
 #[tokio::test]
 async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
     let dir = tempfile::tempdir().unwrap();
@@ -270,7 +275,7 @@ async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
     for i in 0..30 {
         write(&s, &[(&format!("a{i:02}"), Some(&value))]).await;
     }
-    // As a crash of the machine would leave it, before the watermark moved.
+    // Simulate a machine crash before the watermark was updated.
     let crashed = dir.path().join("crashed");
     copy(&dir.path().join("db"), &crashed);
     watermark::set_watermark(&crashed, 1);
@@ -288,7 +293,7 @@ async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
         )
     };
 
-    // A batch in the middle no longer adds up: refused, and the file left as it is.
+    // With a bad checksum in the middle of the journal, opening fails and the file is left unchanged.
     let mut hole = journal.clone();
     hole[used / 2..used / 2 + 8].fill(0);
     std::fs::write(&file, &hole).unwrap();
@@ -299,13 +304,13 @@ async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
     );
     assert_eq!(std::fs::read(&file).unwrap(), hole);
 
-    // The last batch is torn: it was never acknowledged, for all one can tell.
+    // A torn last batch is discarded, because nothing indicates that it was acknowledged.
     let mut torn = journal.clone();
     torn[used - 20..].fill(0);
     std::fs::write(&file, &torn).unwrap();
     assert_eq!(rows(crashed.clone()).await.unwrap(), 29);
 
-    // The same in a journal that another one follows.
+    // A torn last batch is corruption if a newer journal follows.
     std::fs::write(&file, &torn).unwrap();
     std::fs::write(crashed.join("1.jnl"), b"").unwrap();
     let refused = rows(crashed.clone()).await;
@@ -315,7 +320,8 @@ async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
     );
 }
 
-/// With too little free space nothing is begun, so nothing is half done, and it goes on when there is space again.
+/// With too little free space, writes are rejected before they start, so no write is partial. Writes succeed
+/// again once space is available.
 #[tokio::test]
 async fn a_full_disk_is_told_before_anything_is_written() {
     let dir = tempfile::tempdir().unwrap();
@@ -348,7 +354,8 @@ async fn a_full_disk_is_told_before_anything_is_written() {
     assert_eq!(s.get(b"a", now).await.unwrap(), Some(b("1")), "reads go on");
     drop(s);
 
-    // What removes may use half of the reserve, and the system's own rows more, or nobody could say what is wrong.
+    // Deletes may use half of the reserve. System rows may use more, because they are needed to report the
+    // problem.
     let fs = rustix::fs::statvfs(&path).unwrap();
     let nearly_full = EmbeddedOptions {
         reserve_disk_bytes: fs.f_bavail * fs.f_frsize / 3 * 4,
@@ -377,13 +384,14 @@ async fn a_full_disk_is_told_before_anything_is_written() {
     write(&open(&dir), &[("a", Some("2"))]).await;
 }
 
-/// A journal has something of the dropped keyspace, and of others that are not in tables yet.
+/// The journal has entries of both the dropped keyspace and unflushed live keyspaces, so the dropped files
+/// remain until `free_dropped` flushes the memtables.
 #[tokio::test]
 async fn what_was_dropped_gives_its_room_back() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write(&s, &[("a", Some("1")), ("pB1", Some("1"))]).await;
-    // As long as a journal gets, and nothing that compresses.
+    // Write enough incompressible data to fill a journal.
     let mut letters = StdRng::seed_from_u64(1).sample_iter(Alphanumeric).map(char::from);
     for i in 0..70 {
         let value: String = letters.by_ref().take(1 << 20).collect();
@@ -412,7 +420,7 @@ async fn what_was_dropped_gives_its_room_back() {
     assert_eq!(s.get(b"pB1", now).await.unwrap(), Some(b("1")));
 }
 
-/// And nothing in it is changed: the program that is named opens it afterwards.
+/// The failed open must not modify the directory, so that the release named in the error can still open it.
 #[tokio::test]
 async fn a_directory_of_a_newer_format_is_refused_with_the_program_to_use() {
     let dir = tempfile::tempdir().unwrap();

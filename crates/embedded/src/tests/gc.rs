@@ -1,4 +1,4 @@
-//! Garbage collection.
+//! Tests of MVCC garbage collection.
 
 use super::*;
 use crate::read;
@@ -7,7 +7,7 @@ use ilmenite_store::{StoreRef, Transaction, TxnMode};
 pub(super) fn open_gc(dir: &tempfile::TempDir) -> Arc<EmbeddedStore> {
     let options = EmbeddedOptions {
         gc_life_time: Duration::ZERO,
-        // Rounds are run by the tests.
+        // The tests run garbage collection explicitly.
         gc_interval: Duration::from_secs(3600),
         ..test_options()
     };
@@ -15,7 +15,7 @@ pub(super) fn open_gc(dir: &tempfile::TempDir) -> Arc<EmbeddedStore> {
 }
 
 async fn versions(s: &EmbeddedStore, key: &str) -> usize {
-    // Below the safe point, past the check of it.
+    // Read the versions directly, to bypass the safe point check.
     let view = s.core.keyspaces.view();
     read::versions(&s.core.keyspaces, &view, key.as_bytes(), Timestamp::ZERO)
         .unwrap()
@@ -23,7 +23,7 @@ async fn versions(s: &EmbeddedStore, key: &str) -> usize {
 }
 
 pub(super) async fn settle() {
-    // Life time zero still counts whole milliseconds.
+    // The safe point has millisecond granularity, so the clock must advance even with a GC life time of zero.
     tokio::time::sleep(Duration::from_millis(5)).await;
 }
 
@@ -85,7 +85,8 @@ async fn versions_nobody_can_read_go() {
     assert_eq!(s.gc_safe_point().await.unwrap(), safe);
 }
 
-/// Against F66 of docs/faults.md.
+/// Guards against garbage collection removing versions that a long-running job, transaction or ingest still
+/// needs at its old timestamp.
 #[tokio::test]
 async fn holds_transactions_and_ingests_keep_their_versions() {
     let dir = tempfile::tempdir().unwrap();
@@ -108,7 +109,7 @@ async fn holds_transactions_and_ingests_keep_their_versions() {
     settle().await;
     assert_eq!(s.run_gc().unwrap(), 0, "the hold");
     assert_eq!(s.get(b"a", held).await.unwrap(), Some(b("1")));
-    // A restart forgets transactions, but not holds.
+    // A restart discards active transactions but preserves GC holds.
     drop((txn, store, s));
     let s = open_gc(&dir);
     settle().await;
@@ -134,7 +135,8 @@ async fn holds_transactions_and_ingests_keep_their_versions() {
     assert!(s.gc_holds().await.unwrap().is_empty());
     txn.rollback().await.unwrap();
 
-    // An ingest at S under way: the delete marker above it must not go before what it hides arrives.
+    // While an ingest is running, a newer delete marker must be retained, because it hides a version that the
+    // ingest has not written yet.
     let at = s.timestamp().await.unwrap();
     let mut ingest = s.ingest(KeyRange::prefix(b"pA"), at).await.unwrap();
     write(&s, &[("pA1", None)]).await;
@@ -151,7 +153,7 @@ async fn holds_transactions_and_ingests_keep_their_versions() {
     assert_eq!(versions(&s, "pA1").await, 0);
 }
 
-/// Several chunks of the sweep, and keys whose versions span them.
+/// The sweep takes several chunks, and the versions of some keys span chunk boundaries.
 #[tokio::test]
 async fn a_large_sweep_keeps_exactly_the_newest() {
     let dir = tempfile::tempdir().unwrap();
@@ -168,7 +170,7 @@ async fn a_large_sweep_keeps_exactly_the_newest() {
         let rows: Vec<_> = keys
             .iter()
             .enumerate()
-            // Every third is deleted in the end.
+            // Every third key is deleted in the last round.
             .map(|(i, k)| (k.as_str(), (round < 11 || i % 3 != 0).then_some(value.as_str())))
             .collect();
         write(&s, &rows).await;
@@ -196,7 +198,8 @@ async fn a_snapshot_that_sees_a_sweep_at_work_finds_no_row_that_was_deleted() {
     }
     write(&s, &[("pA1", None), ("pA2", Some("2"))]).await;
     let (keyspaces, now) = (&s.core.keyspaces, s.timestamp().await.unwrap());
-    // As a flush of any keyspace does that ends while the next batch is applied.
+    // Make the next batch visible early, as happens when a flush of any keyspace ends while a batch is being
+    // applied.
     let db = &keyspaces.db;
     db.supervisor.snapshot_tracker.set(db.seqno() + 1);
     let options = ScanOptions {

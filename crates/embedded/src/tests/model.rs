@@ -1,4 +1,4 @@
-//! The engine against a model: a map of versions.
+//! A property test that compares the store with an in-memory model of MVCC versions.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,7 +8,8 @@ use proptest::prelude::*;
 use super::*;
 use ilmenite_store::Stage;
 
-/// 12 keys over three partitions and the default keyspace; the awkward ones with zero bytes.
+/// Returns one of 12 keys in three partitions and the default keyspace. Some keys contain zero bytes, to
+/// exercise escaping.
 fn key(i: u8) -> Vec<u8> {
     match i % 12 {
         i @ 0..=3 => vec![b'p', b'A', i % 2 * 0xff, i],
@@ -20,7 +21,7 @@ fn key(i: u8) -> Vec<u8> {
     }
 }
 
-/// Reads at the timestamp of an earlier operation, between any two bounds.
+/// A read of a random key range at the timestamp of an earlier operation.
 #[derive(Debug, Clone)]
 struct Read {
     from: u8,
@@ -33,16 +34,17 @@ struct Read {
 
 #[derive(Debug, Clone)]
 enum Op {
-    /// (key, value; `None` deletes).
+    /// A commit of key-value pairs. A `None` value deletes the key.
     Commit(Vec<(u8, Option<u8>)>),
-    /// Ingest into one partition at the timestamp of an earlier operation.
+    /// An ingest into one partition at the timestamp of an earlier operation.
     Ingest {
         partition: u8,
         keys: Vec<u8>,
         back: usize,
     },
-    /// A transaction put down in pieces, each read past by others. The last one may be undone; in the end it `commits`, or is
-    /// rolled back.
+    /// A large transaction that is staged in pieces, with reads by other transactions after each piece. The
+    /// last piece is undone if `undone` is set. The transaction commits if `commits` is set, and otherwise
+    /// rolls back.
     Large {
         pieces: Vec<Vec<(u8, Option<u8>)>>,
         undone: bool,
@@ -77,9 +79,9 @@ fn op() -> impl Strategy<Value = Op> {
 #[derive(Default)]
 struct Model {
     versions: BTreeMap<Vec<u8>, BTreeMap<Timestamp, Option<Vec<u8>>>>,
-    /// Timestamps worth reading at, oldest first.
+    /// The timestamps at which reads are tested, oldest first.
     times: Vec<Timestamp>,
-    /// From the beginning to the commit of each large transaction.
+    /// The start and commit timestamps of each committed large transaction.
     large: Vec<(Timestamp, Timestamp)>,
     safe_point: Timestamp,
 }
@@ -133,7 +135,7 @@ async fn step(dir: &tempfile::TempDir, store: &mut Option<EmbeddedStore>, model:
                 ts,
             };
             s.set_gc_hold(hold).await.unwrap();
-            // Past the hold's own millisecond, so that the hold and not the clock decides.
+            // Let the clock pass the hold's millisecond, so that the hold determines the safe point.
             tokio::time::sleep(Duration::from_millis(2)).await;
             s.run_gc().unwrap();
             model.safe_point = s.gc_safe_point().await.unwrap();
@@ -199,7 +201,7 @@ async fn write_large(
 ) {
     let start_ts = s.begin_timestamp().await.unwrap();
     let mut stage = s.stage(start_ts, false).unwrap();
-    // Of each piece: what lies in the store, and what has to wait for the commit.
+    // For each piece, the writes that were staged and the mutations that stay in memory until the commit.
     let mut written: Vec<(Writes, Vec<Mutation>)> = Vec::new();
     for pairs in pieces {
         let mut unique: Writes = pairs
@@ -246,7 +248,7 @@ async fn write_large(
     model.large.push((start_ts, commit_ts));
 }
 
-/// Others see nothing of a transaction that goes on.
+/// Checks that other readers see none of an active transaction's staged writes.
 async fn read_during(s: &EmbeddedStore, model: &Model) {
     for back in [0, 2] {
         let read = Read {
@@ -261,7 +263,8 @@ async fn read_during(s: &EmbeddedStore, model: &Model) {
     }
 }
 
-/// What the transaction itself sees: the snapshot of its beginning, and its own writes, later though they are.
+/// Checks that the transaction sees its start snapshot together with its own staged writes, although those
+/// have later timestamps.
 async fn check_own(
     stage: &dyn Stage,
     model: &Model,
@@ -294,15 +297,16 @@ async fn ingest_keys(s: &EmbeddedStore, model: &mut Model, partition: u8, keys: 
         .iter()
         .any(|(began, commit_ts)| (*began..*commit_ts).contains(&ts))
     {
-        // An index is not ingested while large transactions write to it: see `Transaction::keep_in_memory`.
+        // Skip this case, because an index is never ingested while large transactions write to it. See
+        // `Transaction::keep_in_memory`.
         return;
     }
     if ts < model.safe_point {
         assert!(s.ingest(KeyRange::prefix(&prefix), ts).await.is_err());
         return;
     }
-    // A transaction's commit timestamp and an ingest's never meet on one key: an index is ingested at a
-    // timestamp taken for it.
+    // Skip keys that already have a version at this timestamp. In production, an index ingest has its own
+    // timestamp, which never equals a commit timestamp.
     let fresh = |k: &Vec<u8>| model.versions.get(k).is_none_or(|v| !v.contains_key(&ts));
     let mut batch = KvBatch::new();
     for (k, v) in unique.iter().filter(|(k, _)| fresh(k)) {
@@ -320,7 +324,7 @@ async fn ingest_keys(s: &EmbeddedStore, model: &mut Model, partition: u8, keys: 
     }
 }
 
-/// The range cut into keys and what lies between them.
+/// Splits the range into single keys and the gaps between them, and checks `read_ranges` against the model.
 async fn read_pieces(s: &EmbeddedStore, model: &Model, range: &KeyRange, ts: Timestamp, batch_bytes: usize) {
     let behind = |i: u8| [key(i), vec![0]].concat();
     let mut cuts: Vec<Vec<u8>> = (0..12).flat_map(|i| [key(i), behind(i)]).collect();
@@ -354,9 +358,10 @@ async fn read_pieces(s: &EmbeddedStore, model: &Model, range: &KeyRange, ts: Tim
     assert_eq!(rows, expected, "{range:?} at {ts}, in pieces");
 }
 
-/// Either way, and forward with the range cache and without; and each key by itself.
+/// Checks forward scans with and without the range cache, reverse scans, batched range reads and point reads
+/// against the model.
 async fn read_all(s: &EmbeddedStore, model: &Model, read: &Read) {
-    // Behind the hold's own row.
+    // The default start bound `j` excludes the row that stores the GC hold.
     let bound = |i: u8, none: &[u8]| {
         let mut bound = if i == 12 { none.to_vec() } else { key(i) };
         if read.behind && i < 12 {

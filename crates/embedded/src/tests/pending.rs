@@ -1,4 +1,4 @@
-//! Ingests into ranges that are in use.
+//! Tests of pending ingests, which write into ranges that are in use.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,7 +24,7 @@ async fn add(s: &EmbeddedStore, ts: Timestamp, keys: &[&str]) {
     ingest(s, KeyRange::default(), ts, &rows).await;
 }
 
-/// How many pairs there are, and each clash with what is committed.
+/// Returns the number of ingested pairs, and each conflicting key with its committed value.
 async fn read_back(s: &EmbeddedStore, ranges: Vec<KeyRange>, ts: Timestamp) -> (usize, Vec<String>) {
     let (mut batch, mut clashes, mut all) = (KvBatch::new(), Vec::new(), (0, Vec::new()));
     for range in ranges {
@@ -45,7 +45,7 @@ async fn check(s: &EmbeddedStore, ts: Timestamp) -> (usize, Vec<String>) {
     read_back(s, pending(s).ranges(ts), ts).await
 }
 
-/// `needs`: a key that has to be absent.
+/// Publishes the pending ingest, with the precondition that the key `needs` does not exist.
 async fn publish(s: &EmbeddedStore, ts: Timestamp, needs: &str) -> Result<Timestamp> {
     let request = CommitRequest {
         start_ts: s.begin_timestamp().await.unwrap(),
@@ -92,7 +92,7 @@ async fn what_is_pending_outlasts_restarts_and_refused_commits_and_appears_at_on
     assert_eq!(pending(&s).ranges(ts), [KeyRange::new("pA1", "pA3\0")]);
     let s = reopen(s, &dir).await;
     add(&s, ts, &["pB1"]).await;
-    // Twice is once.
+    // Ingesting the same key twice is idempotent.
     add(&s, ts, &["pA3"]).await;
     write(&s, &[("pA4", Some("meanwhile"))]).await;
     assert_eq!(check(&s, ts).await, (3, vec![]));
@@ -144,7 +144,8 @@ async fn what_is_abandoned_stays_so_and_is_removed() {
     assert_eq!(s.run_gc().unwrap(), 2);
     assert!(keys_now(&s).await.is_empty());
 
-    // A replica sweeps by the row, and may not have begun to.
+    // Abandoning again after a sweep must not change the piece's row, because a replica that has not swept
+    // yet needs its partition list.
     let ts = begin(&s).await;
     add(&s, ts, &["pA1"]).await;
     pending(&s).abandon(ts).await.unwrap();
@@ -209,7 +210,8 @@ async fn every_key_that_is_not_free_is_a_clash() {
     }
 }
 
-/// It has not seen the ingest, and commits without looking again.
+/// A transaction that locked a key before the ingest has not seen the ingested version, and commits without
+/// checking again. The read-back must wait for it and report the conflict.
 #[tokio::test]
 async fn who_had_locked_a_key_before_is_waited_for() {
     let dir = tempfile::tempdir().unwrap();
@@ -232,7 +234,8 @@ async fn who_had_locked_a_key_before_is_waited_for() {
     assert_eq!(checked.1, ["pA1 locked", "pA2 -"]);
 }
 
-/// Inserts keys of the round until told to stop, locking them first or not. Returns those that it has.
+/// Inserts every second key of the round until `stop` is set, with pessimistic locks if `first` is 0 and
+/// optimistically otherwise. Returns the inserted keys with their values.
 async fn insert(s: Arc<EmbeddedStore>, round: usize, first: usize, stop: Arc<AtomicBool>) -> Vec<String> {
     let mut inserted = Vec::new();
     for at in (first..KEYS)
@@ -278,7 +281,8 @@ async fn no_writer_gets_a_key_unnoticed() {
             inserted.extend(writer.await.unwrap());
         }
         inserted.sort();
-        // On a slow machine one may have held its lock for too long.
+        // Compare only the keys, because on a slow machine a writer may hold its lock longer than the
+        // read-back waits.
         let keys = |all: &[String]| all.iter().map(|one| one[..8].to_owned()).collect::<Vec<_>>();
         let (clashes, inserted) = (keys(&clashes), keys(&inserted));
         assert!(inserted.iter().all(|key| clashes.binary_search(key).is_ok()));

@@ -1,4 +1,4 @@
-//! Transactions too large for memory. What they write and what others read is checked in `model`.
+//! Tests of transactions that are too large for memory. The visibility of their writes is tested in `model`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -47,7 +47,8 @@ pub(super) async fn lock(
     s.lock(request).await
 }
 
-/// A sweep leaves a piece until the thread that wrote it has let go, which may be a moment after the write returned.
+/// Waits until a rolled-back piece can be swept. Its writer thread must have exited, which can happen shortly
+/// after the write returns.
 pub(super) async fn until_garbage(s: &EmbeddedStore) {
     let began = std::time::Instant::now();
     while s.core.keyspaces.staged.garbage(b"pA").is_empty() {
@@ -98,7 +99,7 @@ async fn whoever_wants_a_staged_key_waits_for_the_end() {
         s.commit(request).await,
         Err(Error::WriteConflict { .. })
     ));
-    // The transaction itself goes on.
+    // The large transaction is not blocked by its own staged write.
     let own = lock(&s, large, "pA1", Duration::ZERO).await.unwrap();
     assert_eq!(own, [Some(b("new"))]);
 
@@ -106,14 +107,14 @@ async fn whoever_wants_a_staged_key_waits_for_the_end() {
         let s = s.clone();
         async move { lock(&s, other, "pA1", Duration::from_secs(60)).await }
     });
-    // It wants what the waiting one has: one of them must give way.
+    // The large transaction requests a key that the waiting transaction holds, which is a deadlock.
     lock(&s, other, "pA2", Duration::ZERO).await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
     let circle = lock(&s, large, "pA2", Duration::from_secs(60)).await;
     assert!(matches!(circle, Err(Error::Deadlock { .. })), "{circle:?}");
     commit(&s, large).await;
-    // What it found is newer than what it was to read at.
+    // The waiter gets a write conflict, because the committed version is newer than its `for_update_ts`.
     assert!(matches!(waiting.await.unwrap(), Err(Error::WriteConflict { .. })));
     assert_eq!(
         lock(&s, other, "pA1", Duration::ZERO).await.unwrap(),
@@ -157,7 +158,7 @@ async fn the_sweep_of_a_dropped_keyspace_says_nothing_of_the_next() {
     let s = super::gc::open_gc(&dir);
     let (keyspaces, shutdown) = (&s.core.keyspaces, &s.core.shutdown);
     write(&s, &[("pA1", Some("old"))]).await;
-    // As by a round that takes long to come to it.
+    // Keep a stale reference to the keyspace, as a slow garbage collection round would.
     let dropped = keyspaces.lookup(b"pA").unwrap();
     s.delete_range(KeyRange::prefix(b"pA")).await.unwrap();
     let large = s.begin_timestamp().await.unwrap();
@@ -171,7 +172,8 @@ async fn the_sweep_of_a_dropped_keyspace_says_nothing_of_the_next() {
     assert_eq!(s.get(b"pA1", s.timestamp().await.unwrap()).await.unwrap(), None);
 }
 
-/// A replica has its versions still, and knows no more than the rows say.
+/// The commit must detach an undone piece even if it was already swept, because a replica may still have the
+/// piece's versions and relies on the metadata rows.
 #[tokio::test]
 async fn a_commit_disowns_an_undone_piece_that_was_swept_before() {
     let dir = tempfile::tempdir().unwrap();
@@ -238,11 +240,12 @@ async fn a_key_that_changed_since_the_beginning_is_a_conflict() {
     s.unlock(large, None).await.unwrap();
 }
 
-/// Set in the child process: the directory to write to.
+/// The environment variable that passes the data directory to the child process.
 const CHILD: &str = "ILMENITE_STORE_TEST_STAGED";
 const PIECES: usize = 4;
 
-/// Not a test by itself: what the child process of the next one does, until it is killed.
+/// The body of the child process for the next test, which stages and commits transactions until it is killed.
+/// It does nothing in a normal test run.
 #[tokio::test]
 async fn child_stages_until_killed() {
     let Ok(path) = std::env::var(CHILD) else {
@@ -284,7 +287,7 @@ async fn all_or_nothing_survives_kill_9() {
             .map_while(|line| line.ok())
             .filter(|line| line.contains("ack "));
         acknowledged.extend(acks.take(1 + round));
-        // Somewhere in the next one.
+        // Kill the child at a varying point in its next transaction.
         std::thread::sleep(Duration::from_millis(7 * round as u64));
         child.kill().unwrap();
         child.wait().unwrap();

@@ -1,4 +1,4 @@
-//! Why requests of transactions are refused.
+//! The errors of two-phase commit requests.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -7,7 +7,7 @@ use super::record::LockInfo;
 use crate::locks::LockWait;
 use ilmenite_store::{Error, Timestamp};
 
-/// Why a request of a transaction was refused.
+/// The reason why a request of a two-phase transaction was rejected.
 #[derive(Debug, Clone, Error)]
 pub enum TxnError {
     #[error("the key is locked by transaction {}", .0.lock.start_ts)]
@@ -24,7 +24,7 @@ pub enum TxnError {
     AlreadyExists { key: Bytes },
     #[error("deadlock")]
     Deadlock {
-        /// Whose lock was asked for.
+        /// The start timestamp of the transaction that holds the requested lock.
         lock_ts: Timestamp,
         key: Bytes,
         circle: Vec<LockWait>,
@@ -65,7 +65,7 @@ pub enum ConflictReason {
 
 pub type TxnResult<T> = Result<T, TxnError>;
 
-/// What a mutation claims of its key.
+/// A mutation's assertion about whether its key exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assertion {
     None,

@@ -1,4 +1,4 @@
-//! Ending transactions: commit, rollback, and the resolving of locks that others meet.
+//! Finishes two-phase transactions: commit, rollback and lock resolution.
 
 use std::sync::Arc;
 
@@ -15,15 +15,16 @@ use crate::locks::HeldKeys;
 use crate::transactions::Transactions;
 use ilmenite_store::{KeyRange, Timestamp};
 
-/// Locks resolved in one step.
+/// The maximum number of locks resolved in one batch.
 const RESOLVE_KEYS: usize = 4096;
 
-/// The timestamp a transaction is committed at.
+/// The commit timestamp of a committed transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Committed(pub Timestamp);
 
 impl TwoPhase {
-    /// Turns the transaction's locks on the keys into versions. The first commit decides the transaction.
+    /// Converts the transaction's prewrite locks on the keys into versions. The first successful call decides
+    /// the transaction's outcome.
     pub async fn commit(
         &self,
         start_ts: Timestamp,
@@ -69,7 +70,8 @@ impl TwoPhase {
         Ok(Committed(commit_ts))
     }
 
-    /// Ends the transaction without effect, on these keys, and marks it as rolled back: a late prewrite will fail.
+    /// Rolls back the transaction's locks on the keys and marks the transaction as rolled back, so that a
+    /// delayed prewrite fails.
     pub async fn rollback(&self, start_ts: Timestamp, keys: &[Bytes]) -> TxnResult<()> {
         self.core.check_open()?;
         let latch = self.latch(start_ts).await;
@@ -92,8 +94,8 @@ impl TwoPhase {
             .await
     }
 
-    /// Removes the transaction's locks on the keys, with or without effect, and stores its status.
-    /// `before`: the status that is stored already.
+    /// Commits or rolls back the transaction's locks on the keys according to `status`, and stores that
+    /// status. `before` is the status that is already stored, if any.
     pub(crate) async fn finish(
         &self,
         start_ts: Timestamp,
@@ -112,7 +114,8 @@ impl TwoPhase {
             };
             gone.push(key.clone());
             if !lock.is_prewrite() {
-                // Left behind by a statement that gave up: it comes to nothing either way.
+                // A pessimistic lock left by an aborted statement writes nothing, on either commit or
+                // rollback.
                 continue;
             }
             if matches!(status, FinalStatus::Committed(_)) {
@@ -124,7 +127,8 @@ impl TwoPhase {
                 value: None,
             });
         }
-        // A transaction is committed by the commit of something.
+        // A rollback always decides the transaction. A commit decides it only if at least one prewrite lock
+        // is committed.
         let decides = before.is_none() && (status == FinalStatus::RolledBack || !rows.is_empty());
         if decides {
             rows.push(status_row(&self.core.keyspaces, start_ts, status)?);
@@ -146,7 +150,8 @@ impl TwoPhase {
             transactions.locks.unlock(start_ts, Some(&gone));
             drop(guard);
         });
-        // What was decided before can be done again after a crash.
+        // Sync only the write that decides the transaction. Later lock resolution can be repeated after a
+        // crash.
         let mut request = WriteRequest::of_rows(rows, decides, applied);
         request.urgent = true;
         if let FinalStatus::Committed(ts) = status {
@@ -157,7 +162,8 @@ impl TwoPhase {
         Ok(())
     }
 
-    /// Ends a transaction whose status is known, on all its locks in the range, or only on `keys`.
+    /// Resolves the locks of a transaction whose final status is known: the locks on `keys` if given, and
+    /// otherwise all its locks in the range.
     pub async fn resolve(
         &self,
         start_ts: Timestamp,
@@ -206,7 +212,8 @@ impl TwoPhase {
         }
     }
 
-    /// Rolls back the transaction's lock on the key, when it has outlived its time (`None`: in any case).
+    /// Rolls back the transaction's lock on the key if the lock has expired at `now`, or unconditionally if
+    /// `now` is `None`. Returns the commit timestamp instead if the transaction has committed.
     pub async fn clean_up(
         &self,
         key: &Bytes,
@@ -231,7 +238,8 @@ impl TwoPhase {
         Ok(None)
     }
 
-    /// The transaction is alive: its primary lock lives at least as long. Returns for how long.
+    /// Extends the TTL of the transaction's primary lock to at least `ttl_ms`. Returns the resulting TTL in
+    /// milliseconds.
     pub async fn heart_beat(&self, primary: &Bytes, start_ts: Timestamp, ttl_ms: u64) -> TxnResult<u64> {
         self.core.check_open()?;
         let latch = self.latch(start_ts).await;
@@ -263,20 +271,21 @@ impl TwoPhase {
             transactions.index.put(primary, lock);
             drop(latch);
         });
-        // Lost in a crash of the machine, the lock has its first time to live.
+        // The write is not synced. If a machine crash loses it, the lock reverts to its earlier TTL.
         let mut request = WriteRequest::of_rows(vec![row], false, applied);
         request.urgent = true;
         commit::submit(&self.core, request).await?;
         Ok(ttl_ms)
     }
 
-    /// Locks of transactions that began at or before `max_ts`, in key order.
+    /// Returns up to `limit` locks in the range from transactions that began at or before `max_ts`, in key
+    /// order.
     pub fn locks(&self, range: &KeyRange, max_ts: Timestamp, limit: usize) -> TxnResult<Vec<LockInfo>> {
         self.core.check_open()?;
         Ok(self.index().scan(range, limit, |_, lock| lock.start_ts <= max_ts))
     }
 
-    /// Removes the locks on keys of a range that is about to be deleted; nobody uses it any more.
+    /// Removes all locks in a range that is no longer used and is about to be deleted.
     pub async fn drop_locks(&self, range: &KeyRange) -> TxnResult<()> {
         loop {
             let locks = self.index().scan(range, RESOLVE_KEYS, |_, _| true);

@@ -1,4 +1,4 @@
-//! All locks, by key, in memory: what readers look through.
+//! The in-memory index of two-phase commit locks by key, which readers check for blocking locks.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -21,7 +21,8 @@ fn info(key: &Bytes, lock: &LockRecord) -> LockInfo {
 #[derive(Default)]
 pub(crate) struct LockIndex {
     locks: RwLock<BTreeMap<Bytes, Arc<LockRecord>>>,
-    /// Locks that can stand in a reader's way. Mostly there are none, and readers need not look.
+    /// The number of prewrite locks, which are the only locks that can block readers. It is usually zero, so
+    /// readers can skip the index.
     prewrites: AtomicUsize,
 }
 
@@ -30,14 +31,15 @@ impl LockIndex {
         self.locks.read().get(key).cloned()
     }
 
-    /// The lock of the transaction on the key.
+    /// Returns the lock on the key if it belongs to the transaction `start_ts`.
     pub(crate) fn own(&self, key: &[u8], start_ts: Timestamp) -> Option<Arc<LockRecord>> {
         self.get(key).filter(|lock| lock.start_ts == start_ts)
     }
 
     pub(crate) fn put(&self, key: Bytes, lock: LockRecord) {
         let mut locks = self.locks.write();
-        // Counted while nobody can look, so that the count is never behind.
+        // Update the count under the write lock, so that it is never lower than the number of visible
+        // prewrite locks.
         if lock.is_prewrite() {
             self.prewrites.fetch_add(1, Ordering::SeqCst);
         }
@@ -63,12 +65,13 @@ impl LockIndex {
         Some(lock)
     }
 
-    /// Whether no reader can meet a lock.
+    /// Returns whether there are no prewrite locks, so that no reader can be blocked.
     pub(crate) fn is_clear(&self) -> bool {
         self.prewrites.load(Ordering::SeqCst) == 0
     }
 
-    /// Shows the locks on keys of the range, in key order (backward when `reverse`), until `look` has seen enough.
+    /// Calls `look` for each lock in the range until it returns `Break`. Keys are visited in ascending order,
+    /// or in descending order if `reverse` is set.
     fn walk(
         &self,
         range: &KeyRange,
@@ -84,7 +87,7 @@ impl LockIndex {
             end => Bound::Excluded(end),
         };
         let mut within = locks.range::<[u8], _>((Bound::Included(&range.start[..]), end));
-        // `look` knows which it was.
+        // The result is ignored, because `look` already knows whether it stopped the iteration.
         let _stopped_or_ended = if reverse {
             within.rev().try_for_each(|(key, lock)| look(key, lock))
         } else {
@@ -92,7 +95,7 @@ impl LockIndex {
         };
     }
 
-    /// Locks on keys of the range for which `filter` is true, in key order, at most `limit`.
+    /// Returns up to `limit` locks in the range that match `filter`, in key order.
     pub(crate) fn scan(
         &self,
         range: &KeyRange,
@@ -112,7 +115,8 @@ impl LockIndex {
         found
     }
 
-    /// The same of the first `most` locks of the range, or the last when `reverse`, and the key of the one after them.
+    /// Examines the first `most` locks in the range, or the last `most` if `reverse` is set. Returns the
+    /// locks that match `filter`, and the key of the next unexamined lock.
     pub(crate) fn scan_part(
         &self,
         range: &KeyRange,
@@ -135,7 +139,7 @@ impl LockIndex {
         (found, next)
     }
 
-    /// The start timestamp of the oldest prewritten transaction.
+    /// Returns the start timestamp of the oldest transaction that has a prewrite lock.
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
         if self.is_clear() {
             return None;

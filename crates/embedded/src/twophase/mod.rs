@@ -1,22 +1,25 @@
-//! Transactions in two phases, for clients over the network: the model of Percolator, as TiKV has it.
+//! Two-phase commit for network clients, following the Percolator model as TiKV implements it.
 //!
-//! A transaction *prewrites* its keys: each gets a lock that carries the new value, durably. Then its client takes a
-//! timestamp and *commits*: the lock on the primary key gives way to a version at that timestamp, and with it the
-//! transaction is decided; the other keys follow. Whoever meets a lock asks, through the primary, what became of its
-//! transaction, and may end it when it has outlived its time. A transaction may also lock keys *pessimistically* before.
+//! A transaction first *prewrites* its keys, which durably stores a lock with the new value on each key. The
+//! client then obtains a timestamp and *commits*. Replacing the primary key's lock with a version at that
+//! timestamp decides the transaction, and the secondary keys are committed afterwards. A client that
+//! encounters a lock checks the transaction's status through its primary key, and may roll the transaction
+//! back if the lock's TTL has expired. A transaction can also take *pessimistic* locks before it prewrites.
 //!
-//! What is different from TiKV, since one process has all keys: what became of a transaction is one row, not a record
-//! for each key; it is written with the change that decides it.
+//! Unlike in TiKV, one process owns all keys. A transaction's final status is therefore one row, not a record
+//! on each key, and it is written atomically with the change that decides it.
 //!
-//! **No reader misses a commit.** A reader at R looks at the locks first and takes its snapshot of the engine then. Let
-//! a transaction be committed at C <= R. Its client took C after prewriting, so the lock was in the index before C was
-//! given out, hence before R was, hence before the reader looked. A lock leaves the index only after its version is
-//! applied. So either the reader finds the lock, or the version was there before its snapshot. What is committed in one
-//! phase needs no lock: its timestamp is never at or below one somebody reads at (see `oracle`).
+//! **No reader misses a commit.** A reader at timestamp R checks for locks first and takes its fjall snapshot
+//! afterwards. Consider a transaction that commits at C <= R. Its client obtained C after prewriting, so the
+//! lock was in the lock index before C was allocated, and thus before R was allocated and before the reader
+//! checked. A lock leaves the index only after its version is applied. So either the reader finds the lock,
+//! or its snapshot contains the version. A one-phase commit needs no lock, because its timestamp is always
+//! above all read timestamps in use (see `oracle`).
 //!
-//! **Order of what happens to one key**: whoever changes its lock or versions holds it in the lock table. **Of one
-//! transaction**: whoever changes its locks or its status holds its latch, until the change is applied. Held keys
-//! without a lock in the index are those of requests under way; nobody waits for anything but the disk with one.
+//! **Ordering.** A request that changes a key's lock or versions holds that key in the lock table. A request
+//! that changes a transaction's locks or status holds the transaction's latch until the change is applied. A
+//! key that is held in the lock table but has no lock in the index belongs to a request in progress, and that
+//! request waits for nothing but the disk while it holds the key.
 
 mod error;
 mod finish;
@@ -53,24 +56,27 @@ pub(crate) use recover::{forget, load};
 pub use status::{CheckStatus, TxnStatus};
 pub use stored::FinalStatus;
 
-/// How long a request waits for others under way on its keys, which last as long as a write to the disk.
+/// The maximum time that a request waits for other in-progress requests on its keys. Such requests normally
+/// take only as long as one disk write.
 const BUSY_LIMIT: Duration = Duration::from_secs(5);
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
-/// The store's transactions in two phases. Only of a store opened for them.
+/// The two-phase commit API of a store. It is available only if the store was opened with
+/// `EmbeddedOptions::two_phase`.
 #[derive(Clone)]
 pub struct TwoPhase {
     core: Arc<Core>,
 }
 
-/// What a request holds of the store, until it is answered or, if it was queued, applied.
+/// The key locks and transaction latch that a request holds until it returns or, if it queued a write, until
+/// that write is applied.
 struct Guard {
     holds: HeldKeys,
     _latch: OwnedMutexGuard<()>,
 }
 
 impl TwoPhase {
-    /// `None`, unless the store was opened for it.
+    /// Returns the two-phase commit API, or `None` if the store was opened without that option.
     pub(crate) fn of(core: &Arc<Core>) -> Option<TwoPhase> {
         core.options.two_phase.then(|| TwoPhase { core: core.clone() })
     }
@@ -87,18 +93,20 @@ impl TwoPhase {
         stored::two_phase(&self.core.keyspaces)
     }
 
-    /// `count` timestamps, all of one millisecond, as good to read at and to commit at as any; the last of them.
+    /// Allocates `count` consecutive timestamps within one millisecond and returns the last of them. Each can
+    /// be used for reading or committing.
     pub async fn timestamps(&self, count: u64) -> Result<Timestamp> {
         self.core.check_open()?;
         self.core.oracle.begin_many(count).await
     }
 
-    /// The latch of the transaction.
+    /// Acquires the latch that serializes the transaction's requests.
     async fn latch(&self, start_ts: Timestamp) -> OwnedMutexGuard<()> {
         self.core.transactions.latch(start_ts).await
     }
 
-    /// Below the safe point nobody knows any more what became of a transaction.
+    /// Rejects a transaction that began before the GC safe point, because its final status may have been
+    /// removed.
     fn check_age(&self, start_ts: Timestamp) -> TxnResult<()> {
         let safe_point = self.core.gc.safe_point();
         if start_ts < safe_point {
@@ -109,13 +117,14 @@ impl TwoPhase {
         Ok(())
     }
 
-    /// The status of the transaction, if it has ended.
+    /// Returns the transaction's final status, or `None` if it has not been committed or rolled back.
     fn final_status(&self, start_ts: Timestamp) -> Result<Option<FinalStatus>> {
         stored::final_status(&self.core.keyspaces, start_ts)
     }
 
-    /// Waits until keys can be held: all of them for the transaction, into `holds`, or the lock that is in the way of
-    /// each that cannot be had. The caller has the transaction's latch.
+    /// Acquires the keys in the lock table and adds them to `holds`, waiting for in-progress requests to
+    /// finish. Returns the locks of other transactions that block any of the keys. The caller must hold the
+    /// transaction's latch.
     async fn hold_all(
         &self,
         start_ts: Timestamp,
@@ -129,7 +138,8 @@ impl TwoPhase {
             for key in keys {
                 match self.lock_table().try_lock(start_ts, key)? {
                     TryLock::New => holds.add(key.clone()),
-                    // Without a lock in the index it is about to be given back.
+                    // The key is usable only if it has a lock in the index. Otherwise another request of this
+                    // transaction is about to release it.
                     TryLock::Own if self.index().own(key, start_ts).is_some() => {}
                     TryLock::Busy(other) => match self.index().own(key, other) {
                         Some(lock) => locked.push(LockInfo {
@@ -154,7 +164,7 @@ impl TwoPhase {
             let Some(ended) = busy else {
                 return Ok(locked);
             };
-            // Nobody waits while he holds what others wait for.
+            // Release the acquired keys before waiting, so that requests cannot deadlock.
             holds.release();
             if began.elapsed() > BUSY_LIMIT {
                 return Err(
@@ -163,7 +173,7 @@ impl TwoPhase {
             }
             match ended {
                 Some(rx) => {
-                    // An error means that it is gone: the same news.
+                    // A closed channel also means that the lock was released.
                     let _ = tokio::time::timeout(BUSY_LIMIT, rx).await;
                 }
                 None => tokio::time::sleep(BUSY_PAUSE).await,
@@ -171,7 +181,7 @@ impl TwoPhase {
         }
     }
 
-    /// All waits for locks there are now.
+    /// Returns all current lock waits.
     pub fn waits(&self) -> Vec<LockWait> {
         self.lock_table().waits()
     }

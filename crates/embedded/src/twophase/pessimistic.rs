@@ -1,4 +1,4 @@
-//! Pessimistic locks.
+//! Acquires and releases the pessimistic locks of two-phase transactions.
 
 use std::time::{Duration, Instant};
 
@@ -17,32 +17,33 @@ pub struct PessimisticLock {
     pub start_ts: Timestamp,
     pub primary: Bytes,
     pub keys: Vec<Bytes>,
-    /// Of the key at the same place: it must not exist.
+    /// For each key at the same index in `keys`, whether the request fails if that key exists.
     pub must_not_exist: Vec<bool>,
     pub ttl_ms: u64,
-    /// A version newer than this is a conflict.
+    /// The statement's read timestamp. A newer version of a key is a write conflict.
     pub for_update_ts: Timestamp,
-    /// How long to wait for other transactions' locks; zero: not at all.
+    /// The maximum time to wait for other transactions' locks. Zero means no waiting.
     pub wait: Duration,
     pub min_commit_ts: Timestamp,
-    /// Keys that do not exist are not locked.
+    /// Whether to lock only the keys that exist.
     pub only_if_exists: bool,
-    /// Lock in spite of newer versions, and say so.
+    /// Whether to lock a key despite a newer version, and report the conflict in `LockedKey::conflict_ts`.
     pub force: bool,
 }
 
-/// A key and what it held when it was locked.
+/// The state of a key at the time it was locked.
 #[derive(Debug, Clone)]
 pub struct LockedKey {
     pub value: Option<Bytes>,
-    /// When the newest Put or Delete was committed; zero if there is none.
+    /// The commit timestamp of the key's newest put or delete, or zero if there is none.
     pub changed_ts: Timestamp,
-    /// With `force`: the newest version, newer than `for_update_ts`.
+    /// The commit timestamp of the key's newest version, if it is newer than `for_update_ts`. It is set only
+    /// for requests with `force`.
     pub conflict_ts: Option<Timestamp>,
 }
 
 impl TwoPhase {
-    /// Locks all keys, or none.
+    /// Takes pessimistic locks on all the requested keys, or on none of them.
     pub async fn lock(&self, request: &PessimisticLock) -> TxnResult<Vec<LockedKey>> {
         self.core.check_open()?;
         for key in &request.keys {
@@ -83,7 +84,8 @@ impl TwoPhase {
                     reason: ConflictReason::PessimisticRetry,
                 }
             };
-            // Under a lock of its own nothing newer than that lock can be there.
+            // If the transaction already holds a lock on the key, no version can be newer than that lock's
+            // `for_update_ts`.
             let since = own.as_ref().map_or(request.for_update_ts, |own| {
                 own.for_update_ts.max(request.for_update_ts)
             });
@@ -131,7 +133,8 @@ impl TwoPhase {
         Ok(results)
     }
 
-    /// Holds all keys. While it waits for one, it holds none that it has no lock on yet.
+    /// Acquires all the keys in the lock table. While it waits for one key, it releases the keys that have no
+    /// lock in the index yet.
     async fn wait_for_all(&self, request: &PessimisticLock, holds: &HeldKeys) -> TxnResult<()> {
         let start_ts = request.start_ts;
         let began = Instant::now();
@@ -151,7 +154,7 @@ impl TwoPhase {
                     TryLock::Busy(other) => other,
                     TryLock::Committing(ended) => {
                         holds.release();
-                        // An error means that it is gone: the same news.
+                        // A closed channel also means that the lock was released.
                         let _ = tokio::time::timeout(BUSY_LIMIT, ended).await;
                         self.check_busy(began, request.wait)?;
                         continue 'again;
@@ -168,7 +171,8 @@ impl TwoPhase {
                     return Err(TxnError::Locked(lock.into()));
                 }
                 if holder == start_ts || request.wait.is_zero() {
-                    // Its lock is about to appear, or to be given back.
+                    // Another request holds the key briefly. It will soon either add a lock to the index or
+                    // release the key, so retry.
                     tokio::time::sleep(BUSY_PAUSE).await;
                     self.check_busy(began, request.wait)?;
                     continue 'again;
@@ -189,7 +193,8 @@ impl TwoPhase {
                     }
                     Err(Error::LockTimeout { holder, .. }) => {
                         let Some(lock) = self.index().get(key) else {
-                            // It was given back this moment, or is somebody's who has just got it.
+                            // The lock was just released, or its new holder has not yet added it to the
+                            // index, so retry.
                             tokio::time::sleep(BUSY_PAUSE).await;
                             self.check_busy(began, request.wait)?;
                             continue 'again;
@@ -203,7 +208,7 @@ impl TwoPhase {
                     }
                     Err(e) => return Err(e.into()),
                 }
-                // It is held, and waited for no longer; but the others may be gone meanwhile.
+                // This key is now held, but the other keys were released during the wait, so start again.
                 continue 'again;
             }
             return Ok(());
@@ -217,7 +222,8 @@ impl TwoPhase {
         Ok(())
     }
 
-    /// Gives back pessimistic locks taken at `for_update_ts` or before; with no keys, all of the transaction.
+    /// Releases the transaction's pessimistic locks that were taken at or before `for_update_ts`. If `keys`
+    /// is empty, it applies to all keys of the transaction.
     pub async fn unlock(
         &self,
         start_ts: Timestamp,
@@ -242,7 +248,8 @@ impl TwoPhase {
         Ok(())
     }
 
-    /// The caller has the transaction's latch, and has seen the pessimistic lock.
+    /// Removes a pessimistic lock from the index and the lock table. The caller must hold the transaction's
+    /// latch and have verified that the lock is pessimistic.
     pub(crate) fn drop_pessimistic(&self, key: &Bytes, start_ts: Timestamp) {
         self.index().remove(key, start_ts);
         self.lock_table()

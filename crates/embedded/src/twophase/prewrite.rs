@@ -1,4 +1,4 @@
-//! Prewriting, and commit in one phase.
+//! The prewrite phase of two-phase commit, and one-phase commit.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,22 +22,22 @@ use ilmenite_store::{Error, Timestamp};
 pub enum Op {
     Put,
     Delete,
-    /// Writes no value; a lock record, with which later writers conflict.
+    /// An operation that writes no value. It commits a lock record, which concurrent writers conflict with.
     Lock,
-    /// A put of a key that must not exist.
+    /// A put that fails if the key already exists.
     Insert,
-    /// Writes nothing, checks only.
+    /// A check that the key does not exist. It writes nothing.
     CheckNotExists,
 }
 
-/// Of a pessimistic transaction's mutation.
+/// The way in which prewrite validates a mutation of a pessimistic transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PessimisticAction {
-    /// Neither locked before nor checked.
+    /// The key was not locked beforehand and is not checked for conflicts.
     Skip,
-    /// Locked before.
+    /// The key was locked pessimistically beforehand.
     Locked,
-    /// Not locked before; checked as in an optimistic transaction.
+    /// The key was not locked beforehand, and is checked for conflicts as in an optimistic transaction.
     Check,
 }
 
@@ -48,7 +48,7 @@ pub struct PrewriteMutation {
     pub value: Bytes,
     pub assertion: Assertion,
     pub action: PessimisticAction,
-    /// The `for_update_ts` that its pessimistic lock must have.
+    /// The `for_update_ts` that the key's pessimistic lock must have.
     pub expected_for_update_ts: Option<Timestamp>,
 }
 
@@ -58,24 +58,26 @@ pub struct Prewrite {
     pub primary: Bytes,
     pub mutations: Vec<PrewriteMutation>,
     pub ttl_ms: u64,
-    /// Above zero: a pessimistic transaction.
+    /// The `for_update_ts` of a pessimistic transaction. It is zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
     pub txn_size: u64,
     pub min_commit_ts: Timestamp,
-    /// This is the whole transaction: commit it at once, if that can be before `max_commit_ts`.
+    /// Whether the request contains the whole transaction and should be committed in one phase. It falls back
+    /// to two phases if the commit timestamp would exceed `max_commit_ts`.
     pub one_phase: bool,
     pub max_commit_ts: Option<Timestamp>,
-    /// Of an optimistic transaction: no checks for newer versions.
+    /// Whether an optimistic transaction skips the write conflict checks.
     pub skip_checks: bool,
     pub check_assertions: bool,
-    /// The request may have been carried out before.
+    /// Whether the request is a retry, which may already have been executed.
     pub is_retry: bool,
-    /// Above zero: a flush, which may write over what the transaction has prewritten with a lesser one.
+    /// The generation of a pipelined flush, or zero for a normal prewrite. A flush may overwrite the
+    /// transaction's locks from lower generations.
     pub generation: u64,
 }
 
 impl Prewrite {
-    /// The lock that a mutation leaves, before anything is known of its key.
+    /// Builds the initial lock for a mutation, before the state of its key has been checked.
     fn lock(&self, op: Op) -> LockRecord {
         LockRecord {
             kind: match op {
@@ -98,11 +100,11 @@ impl Prewrite {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prewritten {
     Locked,
-    /// In one phase, now or by an earlier attempt.
+    /// The transaction is committed, either by this request in one phase or by an earlier attempt.
     Committed(Timestamp),
 }
 
-/// What is to be written of a mutation that passed its checks.
+/// A mutation that passed its checks, with the lock to write for it.
 struct Accepted<'m> {
     key: &'m Bytes,
     value: &'m [u8],
@@ -121,7 +123,8 @@ impl Accepted<'_> {
 }
 
 impl TwoPhase {
-    /// Locks the request's keys, each with its new value, or none of them; durably.
+    /// Durably locks all the request's keys with their new values, or none of them. Conflicts and failed
+    /// checks are returned in the inner `Err`.
     pub async fn prewrite(&self, request: &Prewrite) -> TxnResult<Result<Prewritten, Vec<TxnError>>> {
         self.core.check_open()?;
         check_sizes(self.core.options.max_transaction_bytes, request)?;
@@ -129,7 +132,9 @@ impl TwoPhase {
         let latch = self.latch(start_ts).await;
         self.check_age(start_ts)?;
         match self.final_status(start_ts)? {
-            // An ingest past a store that is away writes its pieces as so many transactions of one timestamp: each has keys of its own.
+            // When a TiKV node is unreachable, the client's ingest falls back to writing separate
+            // transactions that share one start timestamp and have disjoint keys. An earlier commit at this
+            // timestamp must therefore not end the request.
             Some(FinalStatus::Committed(_)) if request.skip_checks => {}
             Some(FinalStatus::Committed(ts)) => return Ok(Ok(Prewritten::Committed(ts))),
             Some(FinalStatus::RolledBack) => {
@@ -151,7 +156,8 @@ impl TwoPhase {
         });
         let locked = self.hold_all(start_ts, &keys, &guard.holds).await?;
         if !locked.is_empty() {
-            // What is wrong without waiting is said first, as the client would wait in vain.
+            // Report the blocking locks before running any other checks. The client must wait for these locks
+            // or resolve them.
             return Ok(Err(locked
                 .into_iter()
                 .map(|lock| TxnError::Locked(lock.into()))
@@ -170,7 +176,7 @@ impl TwoPhase {
                     lock,
                 }),
                 Ok(Outcome::Nothing) => {}
-                // An earlier attempt fell back to two phases.
+                // An earlier attempt already fell back to two-phase commit.
                 Ok(Outcome::Done) => one_phase = false,
                 Err(e @ TxnError::AssertionFailed { .. }) => {
                     failed_assertion.get_or_insert(e);
@@ -211,7 +217,7 @@ impl TwoPhase {
             sync: true,
             urgent: false,
             applied: Box::new(move |transactions, _| {
-                // Its pessimistic locks go with it.
+                // A one-phase commit also releases the transaction's pessimistic locks.
                 for key in transactions.locks.keys_of(start_ts) {
                     transactions.index.remove(&key, start_ts);
                 }
@@ -249,7 +255,7 @@ impl TwoPhase {
         Ok(())
     }
 
-    /// The lock that the mutation writes, its key being held.
+    /// Validates a mutation and returns the lock to write, if any. The key must be held in the lock table.
     fn check(&self, request: &Prewrite, m: &PrewriteMutation, snapshot: &View) -> TxnResult<Outcome> {
         let start_ts = request.start_ts;
         let pessimistic = request.for_update_ts > Timestamp::ZERO;
@@ -273,7 +279,8 @@ impl TwoPhase {
                     return Err(TxnError::AlreadyExists { key: m.key.clone() });
                 }
                 lock.outlast(&own);
-                // That was about the key as the transaction found it.
+                // Skip the assertion, because it refers to the key's state before the transaction's first
+                // write to it.
                 asserts = false;
             }
             Some(_) if !pessimistic => {
@@ -303,7 +310,8 @@ impl TwoPhase {
         let (newest, written) = read::newest_write(&self.core.keyspaces, snapshot, &m.key, Timestamp::MAX)?;
         if let Some(ts) = written {
             if amend && ts >= start_ts {
-                // The lock was lost, in a restart, and somebody used that.
+                // The pessimistic lock was lost in a restart, and another transaction has written the key
+                // since.
                 return Err(not_found("the lock is lost, and the key was written since"));
             }
             if must_be_unchanged && ts > start_ts {
@@ -347,9 +355,9 @@ impl TwoPhase {
 
 enum Outcome {
     Write(LockRecord),
-    /// The mutation was a check only.
+    /// The mutation was only a check and needs no lock.
     Nothing,
-    /// Locked by an earlier attempt.
+    /// An earlier attempt already prewrote the key.
     Done,
 }
 

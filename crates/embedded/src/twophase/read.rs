@@ -1,4 +1,4 @@
-//! Reads that see locks.
+//! Snapshot reads that take the locks of two-phase transactions into account.
 
 use bytes::Bytes;
 
@@ -11,27 +11,29 @@ use crate::scan::EmbeddedScan;
 use crate::staged::View;
 use ilmenite_store::{Error, KeyRange, KvBatch, Result, ScanOptions, Timestamp};
 
-/// About what a scan reads from the engine at a time: it is still in the processor's cache when it is given on.
+/// The approximate number of bytes that a scan reads at a time. It is small enough for the batch to stay in
+/// the CPU cache until it is consumed.
 const BATCH_BYTES: usize = 32 << 10;
-/// Locks looked at together, even where fewer pairs are wanted.
+/// The minimum number of locks examined per scan step, even if fewer pairs are requested.
 const LEAST_LOCKS: usize = 1024;
-/// What one answer may hold.
+/// The maximum number of bytes that one scan request may read.
 const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
     pub ts: Timestamp,
-    /// Start timestamps of transactions whose locks are passed by.
+    /// The start timestamps of transactions whose locks the reader ignores.
     pub bypass: Vec<u64>,
-    /// Start timestamps of committed transactions: what their locks say is read.
+    /// The start timestamps of transactions that are known to be committed. The reader takes the values from
+    /// their unresolved locks.
     pub read_through: Vec<u64>,
-    /// Locks are not looked at.
+    /// Whether to ignore all locks.
     pub ignore_locks: bool,
-    /// See `ScanOptions`.
+    /// Whether to bypass the caches, as in `ScanOptions`.
     pub bypass_cache: bool,
 }
 
-/// What a reader does with a lock.
+/// The action that a reader takes when it encounters a lock.
 enum Meets {
     Nothing,
     Block,
@@ -44,7 +46,8 @@ impl ReadOptions {
             || matches!(lock.kind, LockKind::Lock | LockKind::Pessimistic)
             || lock.min_commit_ts > self.ts
             || self.bypass.contains(&lock.start_ts.0)
-            // The newest committed value is asked for, and this is not committed.
+            // A read at `Timestamp::MAX` wants the latest committed value, and a lock on the primary key
+            // proves that its transaction has not committed.
             || (self.ts == Timestamp::MAX && lock.primary == key);
         if passes {
             Meets::Nothing
@@ -56,10 +59,10 @@ impl ReadOptions {
     }
 }
 
-/// A key and its value, or the lock that is in the way.
+/// A key with either its value or the error for a lock that blocks the read.
 pub type Pair = (Bytes, TxnResult<Bytes>);
 
-/// A pair of a scan.
+/// One result of a scan: a key-value pair, or a lock that blocks the read.
 #[derive(Debug)]
 pub enum ScannedPair<'a> {
     Value(&'a [u8], &'a [u8]),
@@ -82,7 +85,7 @@ impl TwoPhase {
         self.read(&snapshot, key, lock.as_ref(), options.ts)
     }
 
-    /// Only of keys that have a value, or whose lock is in the way.
+    /// Reads several keys. The result contains only the keys that have a value or are blocked by a lock.
     pub fn batch_get(&self, keys: &[Bytes], options: &ReadOptions) -> TxnResult<Vec<Pair>> {
         self.core.check_open()?;
         let locks: Vec<_> = keys.iter().map(|key| self.meet(key, options)).collect();
@@ -102,7 +105,8 @@ impl TwoPhase {
         Ok(out)
     }
 
-    /// What the transaction itself has prewritten of the keys; `None` of one that it deletes.
+    /// Returns the transaction's own prewritten values for the keys, with `None` for a delete. Keys that the
+    /// transaction has not prewritten are omitted.
     pub fn buffered(&self, keys: &[Bytes], start_ts: Timestamp) -> TxnResult<Vec<(Bytes, Option<Bytes>)>> {
         self.core.check_open()?;
         let mut out = Vec::new();
@@ -122,7 +126,8 @@ impl TwoPhase {
         Ok(out)
     }
 
-    /// The lock to be read through, or the error that a lock is.
+    /// Checks the key's lock. Returns the lock if the reader must take its value, `None` if no lock affects
+    /// the read, or a `Locked` error if the lock blocks the read.
     fn meet(&self, key: &Bytes, options: &ReadOptions) -> TxnResult<Option<LockInfo>> {
         if options.ignore_locks || self.index().is_clear() {
             return Ok(None);
@@ -151,7 +156,8 @@ impl TwoPhase {
         if let Some(through) = through {
             return match self.locked_value(snapshot, through)? {
                 Some(value) => Ok(value),
-                // See `locked_value`.
+                // The lock has been resolved, but the range cache may still be stale, so read from the
+                // snapshot. See `locked_value`.
                 None => Ok(read::get(&self.core.keyspaces, snapshot, key, ts)?),
             };
         }
@@ -161,8 +167,11 @@ impl TwoPhase {
         }
     }
 
-    /// What the lock writes; `None`: in the snapshot it is gone, committed or not. Then the snapshot has what became of it, but the
-    /// range cache may not have it yet: until it has, others meet the lock.
+    /// Returns the value that the lock writes, or `None` if the lock is already committed or rolled back in
+    /// the snapshot.
+    ///
+    /// In the `None` case, the caller must read from the snapshot, because the range cache may not have the
+    /// outcome yet. Other readers are safe, because the lock stays in the index until the cache is updated.
     fn locked_value(&self, snapshot: &View, info: &LockInfo) -> Result<Option<Option<Bytes>>> {
         use fjall::Readable;
         let locks = &self.keyspaces()?.locks;
@@ -178,7 +187,8 @@ impl TwoPhase {
         Ok(Some((lock.kind == LockKind::Put).then_some(value)))
     }
 
-    /// Gives `found` the first `limit` pairs of the range. A lock that is in the way takes the place of its key's pair.
+    /// Calls `found` with the first `limit` pairs in the range. A blocking lock is reported in place of its
+    /// key's pair.
     pub fn scan(
         &self,
         range: &KeyRange,
@@ -198,7 +208,8 @@ impl TwoPhase {
             pairs: 0,
             bytes: 0,
         };
-        // There may be many more locks than pairs are wanted, and the reader may have nothing to do with any of them.
+        // Scan in parts, because the range may contain far more locks than the requested number of pairs, and
+        // none of them may affect this reader.
         while !answer.is_full()
             && let Some(next) = self.scan_part(&range, options, &mut answer)?
         {
@@ -210,7 +221,8 @@ impl TwoPhase {
         Ok(())
     }
 
-    /// `scan` of a part of the range; returns the key of the lock where it ended early.
+    /// Scans a part of the range that contains a bounded number of locks. Returns the key of the first
+    /// unexamined lock, or `None` if the part covered the whole range.
     fn scan_part(
         &self,
         range: &KeyRange,
@@ -232,7 +244,8 @@ impl TwoPhase {
         };
         let snapshot = self.core.keyspaces.view();
         self.core.gc.check_readable(options.ts)?;
-        // Read through a lock that is gone, the version of the key is right.
+        // Overlay the locks on the scan results. If a read-through lock is already resolved, the snapshot has
+        // the correct version, but the range cache may not.
         let mut overlay = Vec::with_capacity(locks.len());
         let mut bypass_cache = options.bypass_cache;
         for info in locks {
@@ -248,7 +261,7 @@ impl TwoPhase {
         let scan_options = ScanOptions {
             reverse,
             key_only: answer.key_only,
-            // A pair under a lock is read in vain.
+            // Read extra pairs, because a lock in the overlay can hide the stored pair of its key.
             limit: (limit - answer.pairs).saturating_add(overlay.len()),
             batch_bytes: BATCH_BYTES,
             bypass_cache,
@@ -259,7 +272,7 @@ impl TwoPhase {
         Ok(next)
     }
 
-    /// All that was committed of a key, newest first, and the lock on it.
+    /// Returns the key's current lock, and all its committed versions and lock records, newest first.
     #[allow(clippy::type_complexity)]
     pub fn versions(
         &self,
@@ -283,7 +296,7 @@ impl TwoPhase {
         Ok((lock, writes.into_iter().map(version).collect()))
     }
 
-    /// The value a prewritten lock carries.
+    /// Returns the value stored in the key's prewrite lock.
     pub fn lock_value(&self, key: &Bytes) -> TxnResult<Bytes> {
         Ok(stored::lock_value(&self.core.keyspaces, key)?)
     }
@@ -291,19 +304,19 @@ impl TwoPhase {
 
 type Overlay = Vec<(Bytes, Result<Option<Bytes>, LockInfo>)>;
 
-/// The first key behind this one.
+/// Returns the smallest key that is greater than `key`.
 fn behind(key: &Bytes) -> Bytes {
     [key, &b"\0"[..]].concat().into()
 }
 
-/// What a scan has found so far.
+/// The output state of a scan, which passes results to a callback and counts them.
 struct Answer<'f> {
     limit: usize,
     reverse: bool,
     key_only: bool,
     found: &'f mut dyn FnMut(ScannedPair<'_>),
     pairs: usize,
-    /// Read for it.
+    /// The number of bytes that the scan has read.
     bytes: usize,
 }
 
@@ -317,7 +330,8 @@ impl Answer<'_> {
         self.pairs >= self.limit
     }
 
-    /// Lays what locks say over what the engine has.
+    /// Merges the scanned rows with the lock overlay and emits the results. An overlay entry replaces the
+    /// stored row with the same key.
     fn take(&mut self, mut scan: EmbeddedScan, overlay: Overlay) -> TxnResult<()> {
         let mut overlay = overlay.into_iter().peekable();
         let mut batch = KvBatch::new();

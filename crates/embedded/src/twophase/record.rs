@@ -1,4 +1,4 @@
-//! Locks of transactions in two phases, and their stored form.
+//! The locks of two-phase transactions, and their stored encoding.
 
 use bytes::Bytes;
 
@@ -8,9 +8,10 @@ use ilmenite_store::{Error, Result, Timestamp};
 pub enum LockKind {
     Put,
     Delete,
-    /// Writes nothing but a lock record.
+    /// A lock that writes no value. Committing it writes a lock record.
     Lock,
-    /// Taken before the transaction knows what it will write; readers pass it by. Lives in memory only.
+    /// A lock taken before the transaction knows which value it will write. Readers ignore it, and it exists
+    /// only in memory.
     Pessimistic,
 }
 
@@ -19,37 +20,42 @@ pub struct LockRecord {
     pub kind: LockKind,
     pub start_ts: Timestamp,
     pub primary: Bytes,
-    /// From the physical part of `start_ts`.
+    /// The lock's time to live in milliseconds, measured from the physical time of `start_ts`.
     pub ttl_ms: u64,
     pub for_update_ts: Timestamp,
     pub txn_size: u64,
-    /// It will not be committed before it. Zero: the client did not ask for this to be kept.
+    /// The lowest timestamp at which the transaction may commit. Zero means that the client did not ask for
+    /// this to be tracked.
     pub min_commit_ts: Timestamp,
-    /// There may be an older version.
+    /// Whether the key may have an older version, which the commit turns into garbage.
     pub hides: bool,
-    /// Of the flush that wrote it, which a later one writes over. Zero: of a prewrite, and final.
+    /// The generation of the pipelined flush that wrote the lock, which a later generation can overwrite.
+    /// Zero means a normal prewrite, which is final.
     pub generation: u64,
 }
 
-/// A lock and the key it is on.
+/// A lock together with its key.
 #[derive(Debug, Clone)]
 pub struct LockInfo {
     pub key: Bytes,
     pub lock: LockRecord,
 }
 
-/// Format, kind, hides, five numbers, the primary behind its length, the value.
+/// The format byte of a stored lock. It is followed by the lock kind, the `hides` flag, five big-endian `u64`
+/// fields, the length-prefixed primary key and the value.
 const FORMAT: u8 = 1;
-/// The generation is a sixth number.
+/// The format byte of a lock written by a pipelined flush. This format adds the generation as a sixth `u64`
+/// field.
 const FORMAT_FLUSHED: u8 = 2;
 
 impl LockRecord {
-    /// Has the lock outlived its time?
+    /// Returns whether the lock's TTL has expired at `now`.
     pub fn expired(&self, now: Timestamp) -> bool {
         self.start_ts.millis().saturating_add(self.ttl_ms) < now.millis()
     }
 
-    /// It takes the place of the transaction's lock `own`, whose time and timestamps may have been pushed.
+    /// Prepares this lock to replace the transaction's existing lock `own`. It keeps the higher TTL and
+    /// timestamps, because those of `own` may have been extended.
     pub(super) fn outlast(&mut self, own: &LockRecord) {
         self.ttl_ms = self.ttl_ms.max(own.ttl_ms);
         self.min_commit_ts = self.min_commit_ts.max(own.min_commit_ts);
@@ -60,7 +66,7 @@ impl LockRecord {
         self.kind != LockKind::Pessimistic
     }
 
-    /// With the value it writes.
+    /// Encodes the lock together with the value that it will write.
     pub(crate) fn encode(&self, value: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + self.primary.len() + value.len());
         let kind = match self.kind {
@@ -93,7 +99,8 @@ impl LockRecord {
         out
     }
 
-    /// The lock, and where in `row` its value begins. `None`: not a lock.
+    /// Decodes a stored lock. Returns the lock and the offset of its value in `row`, or `None` if the row is
+    /// not a valid lock.
     pub(crate) fn decode(row: &[u8]) -> Option<(LockRecord, usize)> {
         let (&[format, kind, hides], mut rest) = row.split_first_chunk::<3>()?;
         let numbers = match format {

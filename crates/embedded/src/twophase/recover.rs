@@ -1,4 +1,4 @@
-//! Locks and statuses over restarts and time.
+//! Recovers two-phase commit locks after a restart, and cleans up abandoned transactions and old status rows.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::core::Core;
 use crate::locks::TryLock;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-/// What is changed in one batch.
+/// The maximum number of rows processed in one batch.
 const BATCH_ROWS: usize = 4096;
-/// Locks of old transactions looked at in one round.
+/// The maximum number of locks of old transactions that one cleanup round examines.
 const OLD_LOCKS: usize = 10_000;
 
-/// Reads the locks that are stored: into the index, or (when the store is not opened for transactions in two phases,
-/// so that nobody would end them) away with them, as their transactions were decided.
+/// Loads the stored locks into the lock index. If the store is opened without two-phase commit, no client can
+/// resolve the locks, so they are resolved immediately according to their transactions' statuses.
 pub(crate) fn load(core: &Core) -> Result<()> {
     let Some(keyspaces) = &core.keyspaces.two_phase else {
         return Ok(());
@@ -29,7 +29,8 @@ pub(crate) fn load(core: &Core) -> Result<()> {
     if !core.options.two_phase {
         return settle(core);
     }
-    // Whatever was given out before, a reader may read at: his having pushed a lock was known in memory only.
+    // Readers may have pushed a lock's `min_commit_ts` before the restart, and such pushes are not persisted.
+    // Push it above every timestamp that was allocated before the restart.
     let first_ts = core.oracle.last().next();
     let mut count = 0;
     for row in keyspaces.locks.iter() {
@@ -51,7 +52,7 @@ pub(crate) fn load(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// Ends all transactions that have locks.
+/// Resolves all stored locks: commits the locks of committed transactions and rolls back all others.
 fn settle(core: &Core) -> Result<()> {
     let Some(keyspaces) = &core.keyspaces.two_phase else {
         return Ok(());
@@ -86,7 +87,8 @@ fn settle(core: &Core) -> Result<()> {
         if batch.is_empty() {
             break;
         }
-        // No log has this.
+        // These changes are not in the replication log, so invalidate the log position and the replica
+        // marker.
         batch.remove(&core.keyspaces.meta, crate::meta::LOG_POSITION);
         batch.remove(&core.keyspaces.meta, crate::meta::REPLICA);
         batch
@@ -104,7 +106,8 @@ fn settle(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// Removes what is known of transactions that began before the safe point. They have no locks any more.
+/// Removes the status rows of transactions that began before `safe_point`, which must have no locks left.
+/// Returns the number of rows removed.
 pub(crate) fn forget(core: &Core, safe_point: Timestamp) -> Result<u64> {
     let Some(keyspaces) = &core.keyspaces.two_phase else {
         return Ok(0);
@@ -129,8 +132,9 @@ pub(crate) fn forget(core: &Core, safe_point: Timestamp) -> Result<u64> {
 }
 
 impl TwoPhase {
-    /// Ends transactions whose clients are gone: those that have locks, began more than `age` ago, and whose primary
-    /// lock has outlived its time. Without this they would hold back garbage collection for ever.
+    /// Resolves transactions that their clients have abandoned, which would otherwise block garbage
+    /// collection forever. It applies to transactions that began more than `age` ago and still have locks. An
+    /// undecided transaction is rolled back only if its primary lock has expired.
     pub async fn end_abandoned(&self, age: Duration) -> Result<(), TxnError> {
         let now_ms = self.core.oracle.now_millis();
         let now = Timestamp::from_millis(now_ms);

@@ -1,4 +1,4 @@
-//! What has become of a transaction, asked through its primary key, and of its secondary keys.
+//! Checks the status of a two-phase transaction through its primary key or its secondary keys.
 
 use std::sync::Arc;
 
@@ -14,12 +14,13 @@ use ilmenite_store::Timestamp;
 pub struct CheckStatus {
     pub primary: Bytes,
     pub start_ts: Timestamp,
-    /// The reader's timestamp: the transaction shall be committed after it, if that can still be had.
+    /// The reader's timestamp. If possible, the transaction is pushed to commit after it.
     pub caller_start_ts: Timestamp,
-    /// Decides whether the primary's lock has outlived its time.
+    /// The current time, which determines whether the primary lock has expired.
     pub now: Timestamp,
     pub rollback_if_not_exist: bool,
-    /// The lock that led here is a pessimistic one: then the transaction's status is not decided by this.
+    /// Whether the caller is resolving a pessimistic lock. If so, a missing primary lock or an expired
+    /// pessimistic primary lock does not roll back the transaction.
     pub resolving_pessimistic: bool,
     pub verify_is_primary: bool,
 }
@@ -28,17 +29,17 @@ pub struct CheckStatus {
 pub enum TxnStatus {
     Locked {
         lock: LockInfo,
-        /// It will not be committed at or before the caller's timestamp.
+        /// Whether the transaction is guaranteed not to commit at or before the caller's timestamp.
         pushed: bool,
     },
     Committed(Timestamp),
-    /// Before this.
+    /// The transaction had already been rolled back before this request.
     RolledBack,
-    /// Now, as its time is over.
+    /// This request rolled back the transaction, because its primary lock had expired.
     Expired,
-    /// Its pessimistic primary lock was removed; nothing else is decided.
+    /// The expired pessimistic primary lock was removed, and the transaction's outcome remains undecided.
     PessimisticExpired,
-    /// There was no trace of it, and now there is: it is rolled back.
+    /// The transaction had no primary lock and no status, and this request marked it as rolled back.
     NotFoundRolledBack,
     NotFoundDoNothing,
 }
@@ -67,7 +68,8 @@ impl TwoPhase {
                 if request.resolving_pessimistic || lock.is_prewrite() {
                     return Err(TxnError::PrimaryMismatch(info(primary, lock).into()));
                 }
-                // The primary of a prewritten lock is final, so this pessimistic one is left from an earlier choice.
+                // The primary key in a prewrite lock is final, so this pessimistic lock is a stale leftover
+                // that names an earlier primary.
                 self.drop_pessimistic(primary, start_ts);
             }
             (None, Some(lock)) if lock.expired(now) => {
@@ -96,8 +98,9 @@ impl TwoPhase {
         Ok(TxnStatus::NotFoundRolledBack)
     }
 
-    /// The transaction lives: moves the least timestamp it can be committed at behind the caller's, if it takes part
-    /// in that. In memory only: after a restart no lock is committed before what was given out before it.
+    /// Pushes an active transaction's `min_commit_ts` above the caller's timestamp, if the transaction tracks
+    /// `min_commit_ts`. The push is not persisted, because recovery pushes primary locks above all timestamps
+    /// allocated before the restart.
     fn push(&self, request: &CheckStatus, lock: &Arc<LockRecord>) -> TxnStatus {
         let caller = request.caller_start_ts;
         let mut lock = LockRecord::clone(lock);
@@ -119,8 +122,8 @@ impl TwoPhase {
         }
     }
 
-    /// The transaction's locks on the keys, or, when one is missing, what became of it: rolled back, if it was not
-    /// committed before.
+    /// Returns the transaction's prewrite locks on the keys, or its final status if it has one. If a lock is
+    /// missing and the transaction is undecided, the transaction is rolled back.
     pub async fn check_secondaries(
         &self,
         start_ts: Timestamp,

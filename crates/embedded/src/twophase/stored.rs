@@ -1,4 +1,5 @@
-//! What is stored of transactions in two phases: their locks, by key, and what became of them.
+//! Reads and encodes the persistent state of two-phase transactions: locks by key, and final statuses by
+//! start timestamp.
 
 use bytes::Bytes;
 
@@ -16,7 +17,7 @@ pub enum FinalStatus {
 }
 
 impl FinalStatus {
-    /// The commit timestamp, and zero of one that was rolled back.
+    /// Encodes the status as the big-endian commit timestamp, or as zero for a rollback.
     pub(super) fn encode(self) -> [u8; 8] {
         let ts = match self {
             FinalStatus::Committed(ts) => ts,
@@ -31,7 +32,7 @@ pub(super) fn two_phase(keyspaces: &Keyspaces) -> Result<&TwoPhaseKeyspaces> {
     two_phase.ok_or_else(|| Error::Bug("not opened for transactions in two phases".into()))
 }
 
-/// The status of the transaction, if it has ended.
+/// Returns the transaction's final status, or `None` if it has not been committed or rolled back.
 pub(super) fn final_status(keyspaces: &Keyspaces, start_ts: Timestamp) -> Result<Option<FinalStatus>> {
     let Some(two_phase) = &keyspaces.two_phase else {
         return Ok(None);
@@ -63,7 +64,7 @@ pub(super) fn status_row(
     })
 }
 
-/// The value a prewritten lock carries; none, when there is no lock.
+/// Returns the value stored in the key's prewrite lock, or an empty value if the key has no lock.
 pub(super) fn lock_value(keyspaces: &Keyspaces, key: &[u8]) -> Result<Bytes> {
     let locks = &two_phase(keyspaces)?.locks;
     let row = locks.get(key).map_err(|e| keyspaces.map_error(e))?;
@@ -74,7 +75,7 @@ pub(super) fn lock_value(keyspaces: &Keyspaces, key: &[u8]) -> Result<Bytes> {
     Ok(Bytes::copy_from_slice(&row[value_at..]))
 }
 
-/// The version that a prewritten lock becomes when it is committed.
+/// Returns the version that the key's prewrite lock becomes when it is committed.
 pub(super) fn version_of(keyspaces: &Keyspaces, key: &Bytes) -> Result<VersionWrite> {
     let locks = &two_phase(keyspaces)?.locks;
     let row = locks.get(key).map_err(|e| keyspaces.map_error(e))?;
