@@ -1,4 +1,5 @@
-//! How one table is read: by its rows' keys, or by an index.
+//! Access path selection: chooses whether a table is read by its clustered key or by a secondary index, and
+//! with which key ranges.
 
 mod intersect;
 mod key;
@@ -27,27 +28,28 @@ use ilmenite_table::Partitioner;
 use key::{Key, KeyColumn, order_given};
 pub(crate) use merge::Paths;
 
-/// An order asked of a table: (position of the column, descending).
+/// A requested sort order of a table's rows, as (column position, descending) pairs.
 pub(crate) type WantedOrder = [(usize, bool)];
 
-/// What is asked of a table.
+/// The input to access path selection for one table: its predicates, the requested order and the row limit.
 #[derive(Clone, Copy)]
 pub(crate) struct Request<'r> {
     pub level: usize,
     pub source: usize,
-    /// Conditions that read this table, and others only in `available`.
+    /// The predicates on this table. They may also reference the tables in `available`, but no other tables.
     pub conditions: &'r [Expr],
-    /// Sources whose columns have values when this table is read: those on the left of an index join.
+    /// A bit set of the sources whose column values are known when this table is read, which are the outer
+    /// tables of an index join.
     pub available: u64,
     pub order: &'r WantedOrder,
-    /// So many rows are enough when they come in that order …
+    /// The number of rows that the query needs, provided that they arrive in the requested order.
     pub limit: Option<u64>,
-    /// … about: not all of them may be of use further on.
+    /// Whether `limit` is only approximate, because later joins may discard some of the rows.
     pub about: bool,
 }
 
 impl<'r> Request<'r> {
-    /// The source by itself, in any order.
+    /// Creates a request for a standalone scan of the source, with no outer tables, order or limit.
     pub(crate) fn alone(level: usize, source: usize, conditions: &'r [Expr]) -> Self {
         Request {
             level,
@@ -64,22 +66,24 @@ impl<'r> Request<'r> {
 pub(crate) struct Choice {
     pub path: Path,
     pub partitions: Option<Box<PartitionedScan>>,
-    /// Conditions bound this path's key, or that of another.
+    /// Whether the predicates restrict the range of any usable key of the table, even one that this path does
+    /// not use.
     pub by_key: bool,
     pub filter: Vec<Expr>,
     pub index_filter: Vec<Expr>,
-    /// See `TableScan::intersected`; each with the entries that it reads.
+    /// The additional index paths of an index intersection, each with the estimated number of entries it
+    /// reads. See `TableScan::intersected`.
     pub intersected: Vec<(Path, f64)>,
-    /// See `Readers::branches`.
+    /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See `Readers::branches`.
     pub branches: Vec<Vec<ColumnBound>>,
     pub scan_rows: f64,
-    /// After all filters.
+    /// The estimated number of rows after all filters.
     pub rows: f64,
     pub reverse: bool,
-    /// The rows come in the order asked for.
+    /// Whether the path returns rows in the requested order.
     pub ordered: bool,
     pub cost: f64,
-    /// This path and the others, where the plan is to tell.
+    /// The access paths that were compared, including this path. Empty unless `PlanMode::weighs` is set.
     pub candidates: Vec<Candidate>,
 }
 
@@ -108,9 +112,10 @@ impl Choice {
 }
 
 impl Binder<'_> {
-    /// The cheapest path for the request.
+    /// Returns the cheapest access path for the request.
     pub(crate) fn choose_path(&self, request: &Request<'_>) -> Result<Choice> {
-        // Joins of many tables choose thousands of times, each among all conditions.
+        // Check for cancellation here, because planning a join of many tables calls this function thousands
+        // of times, and each call examines all predicates.
         self.env.eval.check_cancelled()?;
         let block = &self.blocks[request.level];
         let source = &block.sources[request.source];
@@ -160,7 +165,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The node that reads a source's table by the path chosen.
+    /// Builds the scan operator that reads a source's table by the chosen access path.
     pub(crate) fn table_scan(&self, level: usize, source_at: usize, choice: Choice) -> Result<TableScan> {
         let block = &self.blocks[level];
         let source = &block.sources[source_at];
@@ -172,7 +177,8 @@ impl Binder<'_> {
         let filter = &choice.filter;
         let mut readers = Readers::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
         readers.branches = choice.branches;
-        // An index over all partitions has one range of keys for all of them.
+        // A global index has a single key range for all partitions, so it is not scanned partition by
+        // partition.
         let in_one = readers.entries.as_ref().is_some_and(EntryReader::selects);
         let is_asked_for = source.hints.only.is_some() || block.hints.by_index >> source_at & 1 == 1;
         let other = |(path, rows)| intersect::scan_of_entries(table, &source.alias, path, rows);
@@ -201,7 +207,7 @@ impl Binder<'_> {
     }
 }
 
-/// One table, and what is asked of it.
+/// The state of access path selection for one table and one request.
 struct Access<'a> {
     binder: &'a Binder<'a>,
     request: &'a Request<'a>,
@@ -213,18 +219,21 @@ struct Access<'a> {
     partitions: Option<Box<PartitionedScan>>,
 }
 
-/// What conditions say of a key.
+/// The result of matching predicates against the columns of a key.
 struct Bounded {
-    /// On its first columns.
+    /// The bounds on the leading columns of the key.
     bounds: Vec<ColumnBound>,
-    /// What the bounds do not say, or not for sure; whether they count it.
+    /// The predicates that the bounds do not fully enforce. Each has a flag that is true if the row estimate
+    /// for the bounds already includes the predicate's selectivity.
     residual: Vec<(Expr, bool)>,
-    /// All columns are points: each key has one row at most, if it is unique.
+    /// Whether every key column is restricted to single values. If the key is unique, each combination of
+    /// values then matches at most one row.
     points: bool,
 }
 
 impl<'a> Access<'a> {
-    /// What the conditions say of the table's partitions, if it has any.
+    /// Derives the partition pruning bounds from the predicates. Returns `None` if the table is not
+    /// partitioned.
     fn partitioned(&self) -> Result<Option<Box<PartitionedScan>>> {
         let info = &self.table.info;
         let Some(partitioner) = Partitioner::of(info)? else {
@@ -244,7 +253,8 @@ impl<'a> Access<'a> {
         Ok(Some(Box::new(scan)))
     }
 
-    /// The keys that hints, visibility and the reader's snapshot allow; the table itself first.
+    /// Returns the keys that may be used, given index hints, index visibility and the statement's snapshot.
+    /// The table's clustered key comes first.
     fn keys(&self) -> Vec<Key<'a>> {
         let info: &TableInfo = &self.table.info;
         let hints = &self.source.hints;
@@ -279,14 +289,15 @@ impl<'a> Access<'a> {
                 .filter(usable)
                 .map(|index| Key::of_index(info, index, self.binder.env.may(Optimization::IndexExtensions))),
         );
-        // An index that was named but cannot be read yet (or any more): the table answers instead.
+        // If the hinted indexes are not readable yet, or no longer readable, fall back to a table scan.
         if keys.is_empty() {
             keys.push(Key::of_rows(info));
         }
         keys
     }
 
-    /// Reading by one key; `None` when that would gain nothing.
+    /// Builds and costs the access path that uses `key`. Returns `None` for an unhinted index that restricts
+    /// no range, is not covering and does not provide the requested order.
     fn by_key(&self, key: &Key<'_>) -> Option<Choice> {
         let Bounded {
             mut bounds,
@@ -314,7 +325,7 @@ impl<'a> Access<'a> {
         let handles = point && key.index.is_none() && bounds.iter().all(ColumnBound::is_surely_numbers);
         let order = self.request.order;
         let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(order, handles, reverse));
-        // Points go through their entries straight to the rows.
+        // A point lookup fetches the row directly from its index entry, so it has no separate index filter.
         let (index_filter, filter) = if key.index.is_some() && !covering && !point {
             residual
                 .into_iter()
@@ -336,7 +347,8 @@ impl<'a> Access<'a> {
         };
         let wanted_satisfied = self.request.order.is_empty() || ordered;
         let by_index = self.left_of(&index_filter);
-        // What decides the partitions is among the filters, too.
+        // The predicates that prune partitions are also among the filters. Divide by the fraction of the
+        // table that is read, so that their selectivity is not applied twice.
         let mut left = (by_index * self.left_of(&filter) / part_read).min(1.0);
         let mut left_by_index = by_index.max(left);
         if !point && let Some(rows) = self.rows_left() {
@@ -363,13 +375,16 @@ impl<'a> Access<'a> {
         })
     }
 
-    /// Bounds on the key's first columns, from the conditions that are ranges of them.
-    /// `by_subqueries`: also from those that are run before the table is read: once, or for each row that it is joined to.
+    /// Derives bounds on the leading columns of the key from the range predicates on those columns.
+    ///
+    /// If `by_subqueries` is set, a bound may also use a subquery that runs before the table is read, either
+    /// once or for each outer row of the join.
     fn bounded(&self, key: &Key<'_>, conditions: &[Expr], by_subqueries: bool) -> Bounded {
         let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
         let mut used = vec![false; conditions.len()];
         let mut counted = vec![false; conditions.len()];
-        // As long as every column so far is tied to one value, and surely so, the next one's bounds all take effect.
+        // While every preceding column is exactly restricted to one value, all bounds on the next column are
+        // guaranteed to be enforced by the key range.
         let mut certain = true;
         let mut bounds: Vec<ColumnBound> = Vec::new();
         for &KeyColumn {
@@ -398,7 +413,8 @@ impl<'a> Access<'a> {
                 else {
                     continue;
                 };
-                // A TIMESTAMP's local time may stand for two moments: the condition is looked at again.
+                // A local time can map to two TIMESTAMP values when daylight saving time ends, so a TIMESTAMP
+                // predicate is rechecked as a filter.
                 let exact = exact && whole && ty.tp != TypeCode::Timestamp;
                 used[at] |= exact && certain;
                 counted[at] = true;
@@ -420,8 +436,8 @@ impl<'a> Access<'a> {
             && !bounds.is_empty()
             && key.is_whole()
             && bounds.iter().all(|bound| bound.points().is_some());
-        // A column given several conditions may leave some out of the key once one of them is a point: they were all
-        // intersected, so what `used` says stands.
+        // When a column has several predicates and one is an equality, the others may not appear in the final
+        // key range. They have still been intersected with the equality, so the flags in `used` remain valid.
         let left = conditions
             .iter()
             .zip(&counted)
@@ -436,7 +452,8 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// What a bound is computed from must not be this table, nor one not read yet.
+    /// Returns whether `expr` can be evaluated before this table is read, so that it can serve as a range
+    /// bound. It must not reference this table or a table that is joined later.
     fn is_known(&self, expr: &Expr, by_subqueries: bool) -> bool {
         let mut known = true;
         walk(expr, &mut |node| {
@@ -462,7 +479,7 @@ impl<'a> Access<'a> {
         known && !is_volatile(expr)
     }
 
-    /// Slots of the columns that stand in every entry of the key.
+    /// Returns the slots of the columns whose full values are stored in every entry of the key.
     fn slots_held(&self, key: &Key<'_>) -> Vec<Slot> {
         let own = key.index.map_or(key.columns.len(), |index| index.columns.len());
         let whole = key.columns[..own].iter().filter(|column| column.whole);
@@ -472,13 +489,15 @@ impl<'a> Access<'a> {
             .collect()
     }
 
-    /// Is all that the statement uses of the table among these?
+    /// Returns whether `held` contains every column of the table that the statement uses, which makes the
+    /// index covering.
     fn covered_by(&self, held: &[Slot]) -> bool {
         let used = self.block.used_columns(self.request.source);
         self.source.raw_slot.is_none() && used.iter().all(|(_, slot)| held.contains(slot))
     }
 
-    /// Does the condition read no other column of the table than these?
+    /// Returns whether the predicate can be evaluated on an index entry that provides only the columns in
+    /// `held`.
     fn decided_by(&self, condition: &Expr, held: &[Slot]) -> bool {
         let mut decided = true;
         walk(condition, &mut |node| match &node.op {
@@ -511,7 +530,8 @@ impl<'a> Access<'a> {
         cost::rows_in(stats, bounds, int_handle, values, &self.binder.env.eval)
     }
 
-    /// How much of the rows within the key's bounds other conditions leave, given whether the bounds count them.
+    /// Returns the selectivity of the residual predicates. Predicates flagged as already counted in the
+    /// estimate for the key bounds are skipped.
     fn left_of(&self, filter: &[(Expr, bool)]) -> f64 {
         let uncounted = filter.iter().filter(|(_, counted)| !counted);
         let uncounted = uncounted.map(|(condition, _)| condition);
@@ -521,11 +541,12 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// Rows that all conditions leave, by whatever key they are found; `None`: nothing is known of the values.
+    /// Returns the estimated number of rows that satisfy all predicates, which is independent of the access
+    /// path. Returns `None` if the table has no usable statistics.
     fn rows_left(&self) -> Option<f64> {
         let estimate = self.estimate.as_ref()?;
         let rows = || self.table.rows * estimate.left(self.request.conditions);
-        // For a row of another table it may well be less than one.
+        // In an index join, the estimate is per outer row and may be well below 1.
         let least = if self.request.available == 0 { 1.0 } else { 0.001 };
         Some(self.rows_left.get_or_init(rows).max(least))
     }
@@ -536,7 +557,9 @@ impl<'a> Access<'a> {
         known.find(|(of, _)| *of == slot).map(|(_, values)| *values)
     }
 
-    /// `left_by_index` and `left`: how much of the rows in the ranges the index's filter, and all filters, leave.
+    /// Returns the cost of a path, including a sort if the path does not provide the requested order.
+    /// `left_by_index` is the selectivity of the index filter, and `left` is the selectivity of all filters
+    /// together.
     fn cost(&self, path: &Path, scan_rows: f64, left_by_index: f64, left: f64, ordered: bool) -> f64 {
         let needed = match self.request.limit {
             Some(limit) if ordered => (limit as f64 / left.max(1e-6)).min(scan_rows),
@@ -546,17 +569,18 @@ impl<'a> Access<'a> {
         if !ordered {
             cost += cost::sorted(scan_rows * left);
         }
-        // Of equals, the one that ties down more of its columns.
+        // Break ties in favour of the path that has bounds on more key columns.
         cost - 0.001 * path.bounds().len() as f64
     }
 }
 
-/// Slots of the columns that every index entry carries as its row's handle.
+/// Returns the slots of the primary key columns that every index entry stores as part of the row handle.
 fn handle_slots(info: &TableInfo, source: &Source) -> Vec<Slot> {
     match (info.handle_column(), info.primary_index()) {
         (Some(column), _) => source.slot_of(column.offset).into_iter().collect(),
         (None, Some(index)) if info.is_common_handle => {
-            // Of strings the handle may hold sort keys only; those come from the row.
+            // For a non-binary string column, the handle may contain only the collation sort key, so the
+            // value must be read from the row.
             let columns = index.columns.iter().filter(|part| part.length < 0);
             columns
                 .filter(|part| !needs_restoring(&info.columns[part.offset].field_type))

@@ -1,8 +1,9 @@
-//! To which query an aggregate belongs: not always the one it is written in.
+//! Determines which query an aggregate belongs to, which is not always the query in which it is written.
 //!
-//! It is computed over the rows of the innermost query whose columns its arguments read: in `HAVING EXISTS (SELECT … WHERE
-//! SUM(o.a) = …)` those of `o`. Where that query does not group in the clause the inner one stands in, one in between does,
-//! or the one it is written in.
+//! An aggregate is computed over the rows of the innermost query whose columns its arguments reference. In
+//! `HAVING EXISTS (SELECT … WHERE SUM(o.a) = …)`, that is the query that reads `o`. If the subquery appears
+//! in a clause of that query that does not allow aggregates, the aggregate belongs to the query in which it
+//! is written or to an intermediate query.
 
 use super::binder::Binder;
 use super::condition::{same_call, walk};
@@ -10,8 +11,9 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op};
 
 impl Binder<'_> {
-    /// What stands in block `level` for an aggregate written there. `read_before`: how many outer expressions each block
-    /// read before the arguments were bound.
+    /// Registers an aggregate written in block `level` with the block that computes it, and returns the
+    /// expression that refers to its result. `read_before` holds each block's number of outer references
+    /// before the arguments were bound.
     pub(crate) fn aggregate(
         &mut self,
         level: usize,
@@ -21,7 +23,8 @@ impl Binder<'_> {
         if args(&call).any(|arg| contains(arg, |op| matches!(op, Op::Aggregate { .. }))) {
             return Err(Error::invalid_group_func());
         }
-        // As each of the queries from here outwards would compute it, up to the one whose columns it reads.
+        // Collect the form of the call in each enclosing query, from this block outwards to the block whose
+        // columns the call references.
         let mut places = vec![(level, call)];
         while let Some((at, call)) = places.last()
             && let Some(next) = self.seen_from_around(*at, call)
@@ -38,12 +41,14 @@ impl Binder<'_> {
         };
         let place = places.into_iter().find(|(at, _)| may(*at));
         let (owner, call) = place.ok_or_else(Error::invalid_group_func)?;
-        // Inside another aggregate, only one over the outer query's columns belongs to the outer query.
+        // An aggregate nested in another aggregate is valid only if it references an outer query's columns
+        // and therefore belongs to that query.
         if self.blocks[level].in_aggregate && !args(&call).any(|arg| contains(arg, is_column)) {
             return Err(Error::invalid_group_func());
         }
         let mut expr = self.result_of(owner, call);
-        // What only the arguments read outwards is not read there any more.
+        // Remove the outer references that only the aggregate's arguments needed from the intermediate
+        // blocks.
         let between = read_before.iter().enumerate().take(level).skip(owner + 1);
         for (at, before) in between {
             self.blocks[at].outer.truncate(*before);
@@ -54,7 +59,9 @@ impl Binder<'_> {
         Ok(expr)
     }
 
-    /// The call as the query around that of block `level` has it; `None` if there is none, or it reads the block's own rows.
+    /// Rewrites the call in terms of the query that encloses block `level`, and returns that query's level
+    /// with the call. Returns `None` if there is no enclosing query or the call references the block's own
+    /// rows.
     fn seen_from_around(&self, level: usize, call: &AggregateCall) -> Option<(usize, AggregateCall)> {
         let own = |op: &Op| is_column(op) || matches!(op, Op::Subquery { .. });
         if args(call).any(|arg| contains(arg, own)) {
@@ -94,7 +101,7 @@ fn contains(expr: &Expr, wanted: impl Fn(&Op) -> bool) -> bool {
     found
 }
 
-/// The expression with what it reads outwards in its place.
+/// Returns `expr` with each outer reference replaced by the corresponding expression in `outer`.
 fn moved_out(expr: &Expr, outer: &[Expr]) -> Expr {
     if let Op::Outer { slot, .. } = &expr.op {
         return outer[*slot].clone();

@@ -1,4 +1,4 @@
-//! Indexes over the elements of JSON arrays, for conditions that ask for some of them.
+//! Matches predicates on the elements of JSON arrays to multi-valued indexes.
 
 use ilmenite_catalog::IndexInfo;
 use ilmenite_error::Result;
@@ -9,17 +9,17 @@ use super::binder::{Binder, Block};
 use super::indexed::{is_indexed, is_same};
 use super::ranges::Interval;
 
-/// A document whose elements an index has.
+/// A JSON array expression whose elements are stored in a multi-valued index.
 pub(crate) struct IndexedArray {
     pub source: usize,
-    /// The hidden column.
+    /// The position of the hidden generated column on which the index is defined.
     pub column: usize,
-    /// Over the table's columns by position.
+    /// The indexed JSON expression. It refers to the table's columns by position.
     document: Expr,
 }
 
 impl Binder<'_> {
-    /// Notes those of the block's tables.
+    /// Records the indexed JSON arrays of the block's tables in `Block::arrays`.
     pub(super) fn find_arrays(&mut self, level: usize) -> Result<()> {
         let block = &mut self.blocks[level];
         block.arrays.clear();
@@ -47,8 +47,9 @@ impl Block {
         parts.any(|part| self.asked(source, part.offset, conditions).next().is_some())
     }
 
-    /// What one of the conditions says of the array, by what `fixed` lets through: of several conditions the first will do, since
-    /// all are looked at again. One element that a row must have will do, too.
+    /// Returns the index interval for the first predicate on the array whose operand satisfies `fixed`. One
+    /// predicate is enough, because all predicates are rechecked as filters. For the same reason, if a row
+    /// must contain several elements, looking up one of them is enough.
     pub(super) fn elements_bound(
         &self,
         source: usize,
@@ -78,7 +79,8 @@ impl Block {
         })
     }
 
-    /// A text is the document that it says.
+    /// Returns whether `expr` is the indexed JSON expression. A string also matches its own cast to JSON,
+    /// because JSON functions parse string arguments.
     fn is_document(&self, array: &IndexedArray, expr: &Expr) -> bool {
         let same = |indexed: &Expr| is_same(self, array.source, indexed, expr);
         same(&array.document) || matches!(array.document.op, Op::Cast { .. }) && same(&array.document.args[0])

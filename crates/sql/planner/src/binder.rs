@@ -1,4 +1,5 @@
-//! The state of binding one statement: its blocks (one for each SELECT being read), subqueries and CTEs.
+//! The binder's state for one statement: its query blocks (one for each SELECT being bound), subqueries and
+//! CTEs.
 
 mod slots;
 
@@ -18,109 +19,120 @@ use crate::hints::JoinHints;
 use crate::tree::FromTree;
 use crate::{Extent, KeyOfRows, Privilege, QueryPlan, ResultColumn, Slot, SubqueryPlan};
 
-/// A CTE in reach: bound at its first use, and only once.
+/// A CTE that is in scope. Its query is not bound until the CTE is first referenced.
 #[derive(Clone)]
 pub(crate) struct CteDef {
     pub name: String,
     pub columns: Vec<String>,
     pub query: Arc<sqlparser::ast::Query>,
-    /// How many CTEs were in reach where it was defined.
+    /// The number of CTEs that were in scope where this CTE was defined.
     pub visible: usize,
-    /// The block around the query that defines it.
+    /// The block that encloses the query that defines the CTE.
     pub parent: Option<usize>,
-    /// It is named more than once: a plan of its own, whose rows are made once for all.
+    /// Whether the CTE is referenced more than once. Such a CTE may get a separate plan that is materialized
+    /// once for all references.
     pub shared: bool,
-    /// It reads itself.
+    /// Whether the CTE references itself.
     pub recursive: bool,
-    /// What it is while that is being bound: the rows of the step before.
+    /// The ID and columns of the working table, which holds the previous iteration's rows. Set only while a
+    /// recursive CTE is being bound.
     pub working: Option<(SubqueryId, Arc<[ResultColumn]>)>,
-    /// That plan, among `Binder::subqueries`, once it is bound.
+    /// The ID of the CTE's materialized plan in `Binder::subqueries`, after it has been bound.
     pub plan: Option<SubqueryId>,
 }
 
-/// What a column of a view stands for in the block it is read in.
+/// The definition of a merged view's column, in terms of the block that reads the view.
 #[derive(Debug, Clone)]
 pub(crate) enum ViewColumn {
-    /// Source and column.
+    /// A plain column, given as source index and column index.
     Column(usize, usize),
     Computed(Expr),
 }
 
-/// A view being bound.
+/// A view whose query is being bound.
 #[derive(Clone)]
 pub(crate) struct OpenView {
     pub info: TableRef,
     pub database: Arc<str>,
     pub name: String,
-    /// CASCADED, of it or of one around it.
+    /// Whether this view or an enclosing view has WITH CASCADED CHECK OPTION.
     pub checks_all: bool,
 }
 
-/// A subquery that is being bound for all rows around it at once.
+/// The state of a correlated subquery that is being bound in decorrelated form, so that it runs once for all
+/// outer rows.
 pub(crate) struct Keying {
-    /// The block that stands between it and the rows around it.
+    /// The carrier block between the subquery and its outer query. See `Block::carrier`.
     pub carrier: usize,
     pub found: Option<FoundByKey>,
 }
 
 pub(crate) struct FoundByKey {
-    /// Columns of the subquery itself.
+    /// The number of columns in the subquery's own select list, excluding the appended key columns.
     pub width: usize,
     pub keys: Vec<KeyOfRows>,
     pub conditions: Vec<Expr>,
     pub groups_all: bool,
 }
 
-/// A subquery that is tables and conditions and nothing more, over slots of its own: the query around it may join them.
+/// A subquery that consists only of tables and predicates, so that the outer query can flatten it into a
+/// join. Its expressions use the subquery's own slot numbers.
 pub(crate) struct Joinable {
     pub tree: FromTree,
     pub conditions: Vec<Expr>,
-    /// Its columns.
+    /// The subquery's select list.
     pub selected: Vec<Expr>,
-    /// It has DISTINCT, too, or the tables of its subqueries repeat its rows: both are nothing to EXISTS and IN.
+    /// Whether the subquery has DISTINCT, or its own flattened subqueries may duplicate its rows. Neither
+    /// affects the result of EXISTS or IN.
     pub is_distinct: bool,
-    /// By alias and database.
+    /// The subquery's tables, each with its alias, database and index hints.
     pub tables: Vec<(String, Option<String>, TableUse, IndexHints)>,
-    /// Source and column of each slot.
+    /// The source index and column index of each slot.
     pub owners: Vec<(usize, usize)>,
 }
 
 pub(crate) struct Binder<'a> {
     pub env: &'a PlanEnv<'a>,
     pub blocks: Vec<Block>,
-    /// Filled as subqueries are bound; `None` while one is being bound.
+    /// The plans of the statement's subqueries, indexed by subquery ID. An entry is `None` while that
+    /// subquery is being bound.
     pub subqueries: Vec<Option<SubqueryPlan>>,
     pub ctes: Vec<CteDef>,
-    /// How deep queries nest.
+    /// The current query nesting depth.
     pub depth: usize,
-    /// The block of an UPDATE's or DELETE's own tables: who only writes them need not be allowed to read them.
+    /// The block that holds the target tables of a DML statement. Writing to these tables without reading
+    /// them does not require the SELECT privilege.
     pub changing: Option<usize>,
-    /// Expressions met that give another value at every call.
+    /// The number of volatile expressions bound so far. A volatile expression may return a different value on
+    /// every call.
     pub volatile_calls: usize,
-    /// Those of them that are within a query in FROM that runs once.
+    /// The number of `volatile_calls` that are inside a derived table that is evaluated only once.
     pub sampled_calls: usize,
-    /// Expressions met that have an effect.
+    /// The number of expressions with side effects bound so far.
     pub effects: usize,
-    /// By their numbers: see [`Binder::levels`].
+    /// The nesting depth of each subquery's plan, by subquery ID. See [`Binder::levels`].
     pub levels_of_subqueries: std::collections::BTreeMap<usize, usize>,
-    /// A subquery that is being bound for all rows around it at once.
+    /// The correlated subquery that is currently being bound in decorrelated form, if any.
     pub keying: Option<Keying>,
-    /// The views whose queries are being bound, each within the one before.
+    /// The stack of views whose queries are being bound, outermost first.
     pub views: Vec<OpenView>,
-    /// Subqueries that may be joins, by number; and the one that was bound last.
+    /// The subqueries that can be flattened into joins, by subquery ID. `last_joinable` holds the same
+    /// information for the most recently bound query.
     pub joinable: BTreeMap<usize, Joinable>,
     pub last_joinable: Option<Joinable>,
-    /// Subqueries that a hint keeps as they are written, by number.
+    /// The IDs of the subqueries that a `NO_SEMIJOIN` hint excludes from semi-join conversion.
     pub as_written: BTreeSet<usize>,
-    /// Of subqueries that read much and nothing of the rows around, by number: see `join::by_row`.
+    /// The information needed to replan expensive uncorrelated subqueries, by subquery ID. See
+    /// `join::by_row`.
     pub origins: BTreeMap<usize, Origin>,
-    /// Queries that were planned again.
+    /// The number of times that a query has been replanned in this statement.
     pub planned_again: usize,
-    /// The first block that has read something of its parent, since somebody began to look.
+    /// The level of the outermost block that has made an outer reference since this field was last reset to
+    /// `usize::MAX`.
     pub outermost_read: usize,
 }
 
-/// Queries nested deeper are refused: binding and running them recurses.
+/// The maximum query nesting depth. Deeper queries are rejected, because binding and execution are recursive.
 pub(crate) const MAX_QUERY_DEPTH: usize = 63;
 
 impl<'a> Binder<'a> {
@@ -147,7 +159,8 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Opens a block; `parent` is the block whose columns it may also name.
+    /// Opens a new query block and returns its level. `parent` is the enclosing block, whose columns the new
+    /// block may also reference.
     pub(crate) fn open_block(&mut self, parent: Option<usize>) -> usize {
         self.blocks.push(Block {
             parent,
@@ -157,7 +170,7 @@ impl<'a> Binder<'a> {
         self.blocks.len() - 1
     }
 
-    /// Takes the innermost block away again.
+    /// Removes and returns the innermost query block.
     pub(crate) fn close_block(&mut self) -> Result<Block> {
         self.blocks.pop().ok_or_else(|| Error::bug("no block to close"))
     }
@@ -169,7 +182,8 @@ impl<'a> Binder<'a> {
             .collect()
     }
 
-    /// Once all is bound that names columns of the block: 1143 for one that is read and may not be.
+    /// Returns error 1143 if the block reads a column on which the user lacks the SELECT privilege. Call this
+    /// after all column references to the block have been bound.
     pub(crate) fn check_columns_read(&self, level: usize) -> Result<()> {
         for source in &self.blocks[level].sources {
             if let (Extent::Columns, Some(table)) = (source.readable, source.named_table()) {
@@ -194,7 +208,7 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// The clause an expression stands in, as messages name it.
+/// The clause in which an expression appears. Error messages include its name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Clause {
     #[default]
@@ -204,12 +218,12 @@ pub(crate) enum Clause {
     GroupBy,
     Having,
     OrderBy,
-    /// PARTITION BY and ORDER BY of a window.
+    /// The PARTITION BY or ORDER BY of a window definition.
     Window,
 }
 
 impl Clause {
-    /// Rows are grouped before what stands there is computed.
+    /// Returns whether the clause is evaluated after grouping, and may therefore contain aggregates.
     pub(crate) fn may_aggregate(self) -> bool {
         matches!(
             self,
@@ -230,66 +244,75 @@ impl Clause {
     }
 }
 
-/// An entry of the select list, as other clauses may name it.
+/// A select list item, which other clauses can reference by name.
 pub(crate) struct Selected {
     pub name: String,
     pub expr: Expr,
-    /// It is written as a column's name, not as something that computes the same as a view's column.
+    /// Whether the item is written as a plain column name, rather than as an expression that happens to equal
+    /// a view column's definition.
     pub is_column: bool,
 }
 
-/// One SELECT (or the tables of one UPDATE or DELETE) while it is read.
+/// A query block: the binding state of one SELECT, or of the tables of one UPDATE or DELETE.
 #[derive(Default)]
 pub(crate) struct Block {
     pub parent: Option<usize>,
     pub sources: Vec<Source>,
     pub width: usize,
-    /// Which source fills which slot; the row's own slots in order.
+    /// The index of the source that fills each slot, indexed by slot.
     pub owners: Vec<usize>,
-    /// Columns as `*` and unqualified names see them, when joins with USING or NATURAL merged some.
+    /// The columns visible to `*` and to unqualified names. Set only if they differ from the sources'
+    /// columns, for example because a USING or NATURAL join merged columns.
     pub visible: Option<Vec<VisibleColumn>>,
-    /// In ON: the first of the sources that are joined there. Names mean none before it.
+    /// While an ON clause is bound, the index of the first source in that join. Names cannot refer to earlier
+    /// sources.
     pub first_operand: usize,
-    /// It is a SELECT, whose rows aggregates may group.
+    /// Whether the block is a SELECT, and can therefore compute aggregates.
     pub groups: bool,
-    /// What is being bound: inner queries stand in it.
+    /// The clause that is being bound. Any open subquery of this block appears in this clause.
     pub clause: Clause,
-    /// The arguments of an aggregate are being bound.
+    /// Whether the arguments of an aggregate are being bound.
     pub in_aggregate: bool,
-    /// The select list, as far as it is bound.
+    /// The select list items that have been bound so far.
     pub selected: Vec<Selected>,
-    /// GROUP BY, once it is bound.
+    /// The GROUP BY expressions, after they have been bound.
     pub grouped: Vec<Expr>,
     pub aggregates: Vec<AggregateCall>,
-    /// GROUP BY … WITH ROLLUP.
+    /// Whether the query has GROUP BY … WITH ROLLUP.
     pub rollup: bool,
-    /// The WINDOW clause.
+    /// The named windows defined in the WINDOW clause.
     pub named_windows: Vec<NamedWindowDefinition>,
     pub windows: Vec<WindowCall>,
-    /// What the block's `Outer` slots stand for in its parent.
+    /// The block's outer references: for each `Outer` slot, the corresponding expression in the parent block.
     pub outer: Vec<Expr>,
-    /// It has no tables and only passes names on: around the SELECTs of a subquery, which share its outer row.
+    /// Whether this is a carrier block, which has no tables and only forwards name lookups to its parent. A
+    /// carrier wraps the SELECTs of a subquery so that they share one set of outer references.
     pub carrier: bool,
-    /// Rows may be left out once they are read (SKIP LOCKED), or more be wanted another time: no LIMIT says how many to read.
+    /// Whether scans must not stop at the LIMIT. That is the case if rows may be discarded after they are
+    /// read (SKIP LOCKED), or if a cached plan may run again with a larger LIMIT.
     pub may_lose_rows: bool,
-    /// How many values columns have, as joins tell where nothing else does.
+    /// Distinct value counts by slot, inferred from join predicates for columns that have no statistics.
     pub values: Vec<(Slot, f64)>,
-    /// FROM has outer joins.
+    /// Whether the FROM clause contains an outer join.
     pub outer_joins: bool,
-    /// The sources of which an outer join may find no row.
+    /// A bit set of the sources on the nullable side of an outer join.
     pub optional: u64,
-    /// What the WHERE of views asks of the rows of their tables, until a join or the block's own WHERE takes it.
+    /// The WHERE predicates of merged views, held here until they are added to a join condition or to the
+    /// block's own WHERE.
     pub view_conditions: Vec<Expr>,
-    /// The order of a view whose rows are changed, which counts where the statement has none.
+    /// The ORDER BY of a view that is being updated or deleted from. It applies if the statement has no ORDER
+    /// BY of its own.
     pub view_order: Vec<(Expr, bool)>,
-    /// Arrays of which indexes have the elements.
+    /// The JSON arrays of the block's tables that have multi-valued indexes.
     pub arrays: Vec<IndexedArray>,
-    /// What WITH CHECK OPTION asks of rows that are written, and the view that they are written to.
+    /// The WITH CHECK OPTION predicates that written rows must satisfy, each with the name of the view that
+    /// is written to.
     pub view_checks: Vec<(String, Expr)>,
     pub hints: JoinHints,
-    /// The source whose columns ORDER BY names, if they are all of one table.
+    /// The source that provides all ORDER BY columns, if they all come from one table.
     pub ordered_by: Option<usize>,
-    /// The session shows TIMESTAMP values in UTC, the zone in which indexes evaluate expressions and conditions.
+    /// Whether the session time zone is UTC. Index expressions and partial index predicates evaluate
+    /// TIMESTAMP values in UTC.
     pub in_utc: bool,
 }
 
@@ -309,23 +332,25 @@ pub(crate) enum SourceKind {
         origin: Option<Box<Origin>>,
         columns: Vec<DerivedColumn>,
     },
-    /// A derived table that reads the tables before it: a subquery for each of their rows.
+    /// A lateral derived table, which references preceding tables. It runs as a subquery for each of their
+    /// rows.
     Lateral {
         subquery: usize,
         columns: Vec<DerivedColumn>,
     },
-    /// A view whose tables are sources themselves.
+    /// A merged view. Its underlying tables are separate sources in the same block.
     View {
         columns: Vec<(ViewColumn, FieldType)>,
     },
-    /// The row an INSERT would have written, in ON DUPLICATE KEY UPDATE.
+    /// The row that an INSERT would have written, as seen by ON DUPLICATE KEY UPDATE.
     NewRow {
         table: TableRef,
         names: Option<Vec<String>>,
     },
 }
 
-/// A query in FROM with all that was in reach where it stands: it is planned again once it is known what is asked of its rows.
+/// The syntax tree of a derived table or subquery, together with the scope in which it appeared. It allows
+/// the query to be replanned when the outer query's predicates are known.
 pub(crate) struct Origin {
     pub query: sqlparser::ast::Query,
     pub around: Option<usize>,
@@ -333,16 +358,16 @@ pub(crate) struct Origin {
     pub views: Vec<OpenView>,
     pub acting: Vec<Option<Arc<dyn Rights + Send + Sync>>>,
     pub joinable: Option<Joinable>,
-    /// `query` is not what was planned any more.
+    /// Whether `query` has been modified since it was planned.
     pub is_changed: bool,
 }
 
-/// A column of a query in FROM.
+/// A column of a derived table.
 pub(crate) struct DerivedColumn {
     pub name: String,
     pub field_type: FieldType,
     pub coercibility: Coercibility,
-    /// See [`ResultColumn::never_null`].
+    /// Whether the column is reported to clients as NOT NULL. See [`ResultColumn::never_null`].
     pub never_null: bool,
 }
 
@@ -357,37 +382,40 @@ impl DerivedColumn {
     }
 }
 
-/// What index hints and PARTITION (…) allow.
+/// The restrictions that index hints and a PARTITION (…) clause place on access to a table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct IndexHints {
-    /// USE and FORCE: only these (lower case); an empty list with `only` means the table itself.
+    /// The lowercase names of the only indexes allowed, from USE INDEX and FORCE INDEX. An empty list allows
+    /// no secondary index.
     pub only: Option<Vec<String>>,
     pub ignore: Vec<String>,
-    /// It is read by several keys wherever it can be.
+    /// Whether a hint requests index merge wherever it is possible.
     pub merges: bool,
-    /// Which of the table's partitions are read, and where its rows may go.
+    /// The partitions named in PARTITION (…). Only these partitions may be read or written.
     pub partitions: Option<Vec<usize>>,
 }
 
-/// One entry of FROM.
+/// A row source in the FROM clause, such as a table, view or derived table.
 pub(crate) struct Source {
     pub alias: String,
     pub database: Option<String>,
     pub kind: SourceKind,
-    /// Of each column, its slot once it is used.
+    /// The slot of each column, or `None` if the column has not been referenced.
     pub slots: Vec<Option<Slot>>,
-    /// Columns that are shown to nobody, with their slots: those of indexes on expressions that are used.
+    /// The position and slot of each hidden column that the query uses. Hidden columns are the generated
+    /// columns behind expression indexes.
     pub hidden: Vec<(usize, Slot)>,
-    /// The row's key, as stored.
+    /// The slot for the row's encoded storage key, if the plan needs the key.
     pub key_slot: Option<Slot>,
-    /// The row, as stored.
+    /// The slot for the row's encoded stored value, if the plan needs the value.
     pub raw_slot: Option<Slot>,
     pub hints: IndexHints,
-    /// How much of it may be read.
+    /// Whether the user has the SELECT privilege on the whole table or only on some columns.
     pub readable: Extent,
-    /// It is a view.
+    /// The view definition, if this source is a view.
     pub view: Option<TableUse>,
-    /// It is there for a view, which is that source; the query's names do not reach it.
+    /// If this source is an underlying table of a merged view, the source index of that view. Names in the
+    /// query cannot refer to such a source.
     pub read_for: Option<usize>,
 }
 
@@ -396,7 +424,7 @@ impl Source {
         self.slots.len()
     }
 
-    /// Name and type of a column.
+    /// Returns the name and type of the column at position `at`.
     pub(crate) fn column(&self, at: usize) -> (&str, &FieldType) {
         match &self.kind {
             SourceKind::Table(TableUse { info, .. }) => {
@@ -427,7 +455,7 @@ impl Source {
         }
     }
 
-    /// The slot of a column, if it is used.
+    /// Returns the slot of a column, or `None` if the query does not use the column.
     pub(crate) fn slot_of(&self, column: usize) -> Option<Slot> {
         match self.slots.get(column) {
             Some(slot) => *slot,
@@ -439,7 +467,7 @@ impl Source {
         }
     }
 
-    /// The column that the slot was given to.
+    /// Returns the position of the column to which `slot` is assigned.
     pub(crate) fn column_at(&self, slot: Slot) -> Option<usize> {
         let mut hidden = self.hidden.iter();
         let shown = self.slots.iter().position(|given| *given == Some(slot));
@@ -451,7 +479,7 @@ impl Source {
         slots.filter_map(|(column, slot)| slot.map(|_| column))
     }
 
-    /// May a column so named be of this source?
+    /// Returns whether the table qualifier of `name`, if any, matches this source.
     pub(crate) fn is_called(&self, name: &ColumnName<'_>) -> bool {
         self.read_for.is_none() && name.table.is_none_or(|table| self.is_named(name.schema, table))
     }
@@ -460,7 +488,7 @@ impl Source {
         (0..self.column_count()).find(|at| same_name(self.column(*at).0, name))
     }
 
-    /// Is this what a name stands for outside of FROM?
+    /// Returns whether a table name used outside the FROM clause refers to this source.
     pub(crate) fn is_named(&self, database: Option<&str>, table: &str) -> bool {
         let same_database = |wanted| {
             self.database
@@ -470,7 +498,7 @@ impl Source {
         self.read_for.is_none() && same_name(&self.alias, table) && database.is_none_or(same_database)
     }
 
-    /// The table or view that it is by name.
+    /// Returns the table or view that the statement names for this source.
     pub(crate) fn named_table(&self) -> Option<&TableUse> {
         self.view.as_ref().or_else(|| self.table())
     }
@@ -483,9 +511,10 @@ impl Source {
     }
 }
 
-/// Identifiers compare without case.
+/// Returns whether two identifiers are equal, ignoring case.
 pub fn same_name(a: &str, b: &str) -> bool {
     let in_any_letters = || !(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase();
-    // What has no name is not found by any: so a view keeps its table's other columns from an INSERT.
+    // An empty name matches nothing. An INSERT through a view relies on this to hide the base table columns
+    // that the view does not expose.
     !a.is_empty() && (a.eq_ignore_ascii_case(b) || in_any_letters())
 }

@@ -1,4 +1,4 @@
-//! A bound as a value that the column can have.
+//! Converts the value of a range bound to the type of the key column.
 
 use std::cmp::Ordering;
 
@@ -7,7 +7,8 @@ use ilmenite_types::{Datum, Decimal, FieldType, Time, TimeKind, TypeCode};
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, value as convert};
 
-/// The value of the column's type nearest to `value`, and how it compares to it; `None` when that cannot be said.
+/// Returns the value of the column's type that is nearest to `value`, and its ordering relative to `value`.
+/// Returns `None` if there is no reliable conversion.
 pub(super) fn to_column(
     value: &Datum,
     ty: &FieldType,
@@ -34,10 +35,11 @@ pub(super) fn to_column(
         Comparer::Bytes(_) if ty.tp == TypeCode::Enum => {
             let name = convert::to_text(value);
             Some(match ty.member_number(&name) {
-                // So is what was no member: two values have that name.
+                // An invalid ENUM value also reads as the empty string, so this name would match two
+                // different stored values.
                 Some(_) if name.iter().all(|b| *b == b' ') => return Ok(None),
                 Some(number) => (Datum::Enum(number), Ordering::Equal),
-                // What was no member is stored as the empty string.
+                // An invalid ENUM value is stored as index 0, which reads as the empty string.
                 None if name.iter().all(|b| *b == b' ') => (Datum::Enum(0), Ordering::Equal),
                 None => (Datum::Enum(0), Ordering::Less),
             })
@@ -93,7 +95,7 @@ fn decimal_to_decimal(decimal: &Decimal, ty: &FieldType) -> (Datum, Ordering) {
 }
 
 fn real_to_int(real: f64, ty: &FieldType) -> Option<(Datum, Ordering)> {
-    // Beyond this, several integers are the same double.
+    // Beyond this magnitude (about 2^53), several integers convert to the same double.
     if real.is_nan() || real.abs() >= 9e15 {
         return None;
     }
@@ -121,7 +123,7 @@ fn time_to_column(time: Time, ty: &FieldType) -> (Datum, Ordering) {
         TypeCode::Timestamp => TimeKind::Timestamp,
         _ => TimeKind::DateTime,
     };
-    // Of a date the time of day is lost.
+    // Conversion to DATE drops the time of day, so the result may be less than the original value.
     let order = if kind == TimeKind::Date && time.time_of_day().micros() != 0 {
         Ordering::Less
     } else {
@@ -130,7 +132,8 @@ fn time_to_column(time: Time, ty: &FieldType) -> (Datum, Ordering) {
     (Datum::Time(time.with_kind(kind)), order)
 }
 
-/// Clamped to what a BIGINT of the column's sign holds.
+/// Clamps `n` to the range of a BIGINT with the column's signedness, or to the range of a BIT column. Also
+/// returns the ordering of the result relative to `n`.
 fn int_to_column(n: i128, ty: &FieldType) -> (Datum, Ordering) {
     let is_bits = ty.tp == TypeCode::Bit;
     let (min, max) = if is_bits {

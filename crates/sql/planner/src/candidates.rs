@@ -1,22 +1,26 @@
-//! What was weighed for an operator, kept on request (`PlanMode::weighs`) to be shown.
+//! The alternative plans that the optimizer compared for an operator. They are recorded for display if
+//! `PlanMode::weighs` is set.
 
-/// So many are kept of an operator's, the cheapest; and the one that was chosen.
+/// The number of cheapest candidates recorded for each operator. The chosen candidate is always recorded as
+/// well.
 const KEPT: usize = 8;
 
-/// One way to get an operator's rows.
+/// An access path or join method that the optimizer considered for an operator.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Candidate {
-    /// For people: `t by index k`, `IndexJoin of a, b with c`.
+    /// A human-readable description, such as `t by index k` or `IndexJoin of a, b with c`.
     pub way: String,
-    /// Of a key those that are read by it, of a join those that come out.
+    /// The estimated number of rows: rows scanned for an access path, or rows produced for a join.
     pub rows: f64,
-    /// In rows of a scan; of an inner join with all that is below it.
+    /// The estimated cost, where scanning one row costs 1. For an inner join, it includes the cost of the
+    /// inputs.
     pub cost: f64,
-    /// A hint may have it chosen though another is cheaper.
+    /// Whether the optimizer chose this candidate. A hint can force the choice of a candidate that is not the
+    /// cheapest.
     pub is_chosen: bool,
 }
 
-/// The cheapest first.
+/// Returns the `KEPT` cheapest candidates and the chosen candidate, sorted by ascending cost.
 pub(crate) fn best_of(mut all: Vec<Candidate>) -> Vec<Candidate> {
     all.sort_by(|a, b| a.cost.total_cmp(&b.cost));
     let places = all.into_iter().enumerate();

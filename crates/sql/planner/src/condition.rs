@@ -1,4 +1,5 @@
-//! Looking into conditions: splitting, what they read, and moving them between layouts.
+//! Predicate analysis: splits predicates into conjuncts, finds the columns and subqueries that they
+//! reference, and rewrites them for other row layouts.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse, comparison};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-/// Splits at AND, also what all branches of an OR ask for.
+/// Splits `expr` into conjuncts. Conjuncts common to all branches of an OR are factored out as well.
 pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
     match expr.op {
         Op::And => expr.args.into_iter().for_each(|arg| split_and(arg, into)),
@@ -17,8 +18,8 @@ pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
     }
 }
 
-/// The same of a WHERE. Among its conditions, and nowhere else, `IS NULL` of a date that is NOT NULL finds the date of zeros: as in
-/// MySQL, for the drivers that show that date as NULL.
+/// Splits a WHERE clause into conjuncts. A top-level `IS NULL` test on a NOT NULL date column is rewritten to
+/// match the zero date. MySQL does the same, only in WHERE, for drivers that display the zero date as NULL.
 pub(crate) fn split_where(block: &Block, expr: Expr, into: &mut Vec<Expr>) -> Result<()> {
     if matches!(expr.op, Op::And) {
         for arg in expr.args {
@@ -40,7 +41,8 @@ pub(crate) fn split_where(block: &Block, expr: Expr, into: &mut Vec<Expr>) -> Re
     Ok(())
 }
 
-/// Of `d IS NULL`, where that is a DATE or DATETIME of a table, and NOT NULL: the table. A view's column is none.
+/// Returns the source of `d` if the predicate is `d IS NULL` and `d` is a NOT NULL DATE or DATETIME column of
+/// a base table. View columns do not qualify.
 fn source_of_missing_date(block: &Block, condition: &Expr) -> Option<usize> {
     let (Op::IsNull { negated: false }, [date]) = (&condition.op, &condition.args[..]) else {
         return None;
@@ -57,10 +59,11 @@ fn source_of_missing_date(block: &Block, condition: &Expr) -> Option<usize> {
     (matches!(ty.tp, TypeCode::Date | TypeCode::DateTime) && ty.is_not_null()).then_some(at)
 }
 
-/// Conditions of a branch that are looked for in the others, at most: texts may be long.
+/// The maximum number of conjuncts in the first branch of an OR for which common factors are searched. This
+/// bounds planning time for very long statements.
 const FACTORS: usize = 64;
 
-/// `(a AND b) OR (a AND c)` is `a AND (b OR c)`.
+/// Factors common conjuncts out of an OR: `(a AND b) OR (a AND c)` becomes `a AND (b OR c)`.
 fn factor_out(or: Expr, into: &mut Vec<Expr>) {
     let branches: Vec<Vec<Expr>> = branches_of(&or);
     let Some((first, others)) = branches.split_first() else {
@@ -84,13 +87,13 @@ fn factor_out(or: Expr, into: &mut Vec<Expr>) {
     });
     let rest: Vec<Vec<Expr>> = rest.collect();
     into.extend(common);
-    // A branch that asks for nothing more asks for nothing more of any.
+    // If a branch has no conjuncts left, the remaining OR is always true and is dropped.
     if rest.iter().all(|branch| !branch.is_empty()) {
         into.push(either(&or, rest.into_iter().map(|branch| all_of(&or, branch))));
     }
 }
 
-/// The conditions of each branch of an OR.
+/// Returns the conjuncts of each branch of an OR.
 pub(crate) fn branches_of(or: &Expr) -> Vec<Vec<Expr>> {
     let mut open: Vec<&Expr> = or.args.iter().rev().collect();
     let mut branches = Vec::new();
@@ -117,7 +120,7 @@ pub(crate) fn all_of(or: &Expr, mut parts: Vec<Expr>) -> Expr {
     }
 }
 
-/// Calls `f` for each node, parents first.
+/// Calls `f` for each node of the expression, in pre-order.
 pub(crate) fn walk(expr: &Expr, f: &mut impl FnMut(&Expr)) {
     f(expr);
     for arg in &expr.args {
@@ -125,9 +128,11 @@ pub(crate) fn walk(expr: &Expr, f: &mut impl FnMut(&Expr)) {
     }
 }
 
-/// Are the two the same computation? (What differs from call to call, like RAND(), is not.)
+/// Returns whether two expressions always have the same value. Two volatile calls, such as RAND(), are never
+/// considered the same.
 pub(crate) fn same_expr(a: &Expr, b: &Expr) -> bool {
-    // A subquery is known by its number, which no other place in the text has.
+    // Subquery IDs are unique within the statement, so two nodes with the same ID are the same subquery, even
+    // if it is volatile.
     fn differs(node: &Expr) -> bool {
         match node.op {
             Op::Selected(_) => false,
@@ -138,7 +143,7 @@ pub(crate) fn same_expr(a: &Expr, b: &Expr) -> bool {
     a == b && !differs(a)
 }
 
-/// Does it give another value at every call, or have an effect?
+/// Returns whether the expression may return a different value on every call, or has a side effect.
 pub(crate) fn is_volatile(expr: &Expr) -> bool {
     let mut volatile = false;
     walk(expr, &mut |node| volatile |= node.op.is_volatile());
@@ -149,16 +154,17 @@ pub(crate) fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
     a == b && !a.args.iter().any(is_volatile)
 }
 
-/// What evaluating some expressions takes besides their row.
+/// The requirements for evaluating a set of expressions, other than the input row.
 #[derive(Debug, Default)]
 pub struct Needs {
-    /// Run before.
+    /// The subqueries that must run before the expressions are evaluated.
     pub subqueries: Vec<SubqueryId>,
-    /// But for these of them, which have an effect, and stand where the evaluation may not come.
+    /// The subset of `subqueries` that must run only if evaluation reaches them, because they have side
+    /// effects and appear in a conditional branch.
     pub if_reached: Vec<SubqueryId>,
-    /// A call in them may wait, or a subquery be waited for.
+    /// Whether evaluation may block, either in a function call or to wait for a subquery.
     pub waits: bool,
-    /// They may take long over one row.
+    /// Whether evaluation may take a long time for a single row.
     pub long: bool,
 }
 
@@ -182,7 +188,7 @@ impl Needs {
     }
 }
 
-/// The subqueries used in an expression, at any depth of it.
+/// Collects the IDs of the subqueries that appear anywhere in an expression.
 fn subqueries(expr: &Expr, into: &mut Vec<SubqueryId>) {
     walk(expr, &mut |node| {
         if let Op::Subquery { id, .. } = &node.op
@@ -193,7 +199,8 @@ fn subqueries(expr: &Expr, into: &mut Vec<SubqueryId>) {
     });
 }
 
-/// The subqueries with an effect that are evaluated only if what stands before them says so.
+/// Collects the subqueries that have side effects and are evaluated conditionally, after the first argument
+/// of CASE, COALESCE, AND or OR.
 fn effects_in_branches(expr: &Expr, is_branch: bool, into: &mut Vec<SubqueryId>) {
     if let Op::Subquery {
         id, has_effect: true, ..
@@ -209,7 +216,8 @@ fn effects_in_branches(expr: &Expr, is_branch: bool, into: &mut Vec<SubqueryId>)
     }
 }
 
-/// Does it read nothing of the row, and give the same value throughout the statement (or the run of the subquery it is in)?
+/// Returns whether the expression is independent of the current row and is constant for the whole statement,
+/// or for one execution of the subquery that contains it.
 pub(crate) fn is_fixed(expr: &Expr) -> bool {
     let mut fixed = true;
     walk(expr, &mut |node| {
@@ -224,7 +232,8 @@ pub(crate) fn is_fixed(expr: &Expr) -> bool {
 }
 
 impl Binder<'_> {
-    /// `? IS NULL OR a = ?`, as programs write a filter that may be left out: ORs without the branches that are decided already.
+    /// Simplifies OR predicates by removing the parts whose truth value is known at planning time.
+    /// Applications often write an optional filter as `? IS NULL OR a = ?`.
     pub(crate) fn settled(&self, conditions: Vec<Expr>) -> Vec<Expr> {
         let mut open = Vec::with_capacity(conditions.len());
         for condition in conditions {
@@ -257,7 +266,8 @@ impl Binder<'_> {
         open
     }
 
-    /// Whether it is true, where that is the same in all runs of the plan, and nothing is to be said of it.
+    /// Returns whether the predicate is true, if that is the same for every execution of the plan and
+    /// evaluating the predicate raises no error or warning.
     fn truth_of(&self, condition: &Expr) -> Option<bool> {
         fn is_given(expr: &Expr, mode: PlanMode) -> bool {
             match expr.op {
@@ -281,8 +291,9 @@ impl Binder<'_> {
         Some(truth? == Some(true))
     }
 
-    /// What an OR over several sources asks of single ones: `(a.x = 1 AND b.x = 2) OR (a.x = 3 AND b.x = 4)` has a row of `a` only
-    /// where `a.x = 1 OR a.x = 3`. The OR itself still holds.
+    /// Derives single-table predicates from an OR over several tables. For example,
+    /// `(a.x = 1 AND b.x = 2) OR (a.x = 3 AND b.x = 4)` implies `a.x = 1 OR a.x = 3`. The original OR must
+    /// still be evaluated.
     pub(crate) fn implied(&self, level: usize, condition: &Expr) -> Vec<Expr> {
         if !matches!(condition.op, Op::Or) {
             return Vec::new();
@@ -309,7 +320,8 @@ impl Binder<'_> {
         sources.filter_map(of_source).collect()
     }
 
-    /// The sources whose columns an expression of block `level` reads, its subqueries included, as a set of bits.
+    /// Returns a bit set of the sources in block `level` that an expression references, including references
+    /// from its subqueries.
     pub(crate) fn sources_of(&self, level: usize, expr: &Expr) -> u64 {
         let block = &self.blocks[level];
         let mut set = slots_to_sources(block, expr);
@@ -325,7 +337,8 @@ impl Binder<'_> {
         set
     }
 
-    /// The columns of one source that an expression of block `level` reads, its subqueries included.
+    /// Collects the columns of one source in block `level` that an expression references, including
+    /// references from its subqueries.
     pub(crate) fn columns_read(&self, level: usize, source: usize, expr: &Expr, into: &mut Vec<usize>) {
         let block = &self.blocks[level];
         walk(expr, &mut |node| match &node.op {
@@ -344,8 +357,9 @@ impl Binder<'_> {
         });
     }
 
-    /// The expression with what `f` replaces, also in what its subqueries read of this block. `done`: subqueries that were met
-    /// before, in this expression or a copy of part of it.
+    /// Rewrites `expr` by replacing each node for which `f` returns a value, including nodes in the outer
+    /// references of its subqueries. `done` holds the IDs of the subqueries already rewritten, so that a
+    /// subquery shared by copies of an expression is rewritten only once.
     pub(crate) fn rewrite_all(
         &mut self,
         mut expr: Expr,
@@ -393,7 +407,8 @@ fn slots_to_sources(block: &Block, expr: &Expr) -> u64 {
     set
 }
 
-/// Is the condition not true whenever all columns of `sources` are NULL? (Only the plain cases.)
+/// Returns whether the predicate is null-rejecting: it cannot be true when all columns of `sources` are NULL.
+/// Only simple cases are recognized.
 pub(crate) fn rejects_null(block: &Block, condition: &Expr, sources: u64) -> bool {
     let mut args = condition.args.iter();
     match &condition.op {
@@ -409,7 +424,7 @@ pub(crate) fn rejects_null(block: &Block, condition: &Expr, sources: u64) -> boo
     }
 }
 
-/// Is it NULL whenever all columns of `sources` are?
+/// Returns whether the expression is certain to be NULL when all columns of `sources` are NULL.
 fn is_null_with(block: &Block, expr: &Expr, sources: u64) -> bool {
     let is_null = |arg: &Expr| is_null_with(block, arg, sources);
     match &expr.op {
@@ -427,7 +442,8 @@ fn is_null_with(block: &Block, expr: &Expr, sources: u64) -> bool {
     }
 }
 
-/// Both sides, when the condition is `left = right` between an expression of `left` sources and one of `right`.
+/// Returns the two operands, left first, if the predicate is an equality between an expression over the
+/// `left` sources and an expression over the `right` sources.
 pub(crate) fn equality(
     condition: &Expr,
     left: u64,
@@ -443,7 +459,8 @@ pub(crate) fn equality(
     sides_of(condition, left, right, sources)
 }
 
-/// The operands of a comparison, that of the `left` sources first, if the other is of the `right` ones.
+/// Returns the operands of a comparison, left first, if one operand references only `left` sources and the
+/// other references only `right` sources.
 pub(crate) fn sides_of(
     condition: &Expr,
     left: u64,
@@ -464,7 +481,8 @@ pub(crate) fn sides_of(
     }
 }
 
-/// Of `a = b`: (a, b) and (b, a).
+/// Returns the operand pairs `(a, b)` and `(b, a)` for a predicate `a = b`, and nothing for any other
+/// predicate.
 pub(crate) fn equal_sides(condition: &Expr) -> impl Iterator<Item = (&Expr, &Expr)> {
     let sides = match (&condition.op, &condition.args[..]) {
         (Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _), [a, b]) => Some([(a, b), (b, a)]),
@@ -473,7 +491,8 @@ pub(crate) fn equal_sides(condition: &Expr) -> impl Iterator<Item = (&Expr, &Exp
     sides.into_iter().flatten()
 }
 
-/// Does the comparison tell all values of the column apart that DISTINCT and a unique key do?
+/// Returns whether the comparison distinguishes the column's values in the same way as DISTINCT and unique
+/// keys do.
 pub(crate) fn is_compared_as_itself(comparison: &Expr, column: &Expr) -> bool {
     let ty = column.field_type();
     match &comparison.op {
@@ -485,7 +504,8 @@ pub(crate) fn is_compared_as_itself(comparison: &Expr, column: &Expr) -> bool {
     }
 }
 
-/// Does it say the same of rows that are one to GROUP BY? `LENGTH(name) = 1` does not: `'a'` and `'a '` may be one.
+/// Returns whether the expression has the same value for all rows that GROUP BY treats as equal.
+/// `LENGTH(name) = 1` does not, because `'a'` and `'a '` may fall into the same group.
 pub(crate) fn keeps_groups(condition: &Expr) -> bool {
     let ty = condition.field_type();
     if matches!(condition.op, Op::Column { .. }) {
@@ -510,7 +530,9 @@ pub(crate) fn keeps_groups(condition: &Expr) -> bool {
     args.all(|arg| keeps_groups(arg) || (matches!(arg.op, Op::Column { .. }) && is_as_grouped(arg)))
 }
 
-/// The expression over other columns; `None`: one has no counterpart, or a subquery or an aggregate may read it.
+/// Returns `expr` with each column replaced by the result of `column`. Returns `None` if a column has no
+/// replacement, or if `expr` contains an aggregate, a window function or a subquery that may depend on the
+/// row.
 pub(crate) fn over_columns(expr: &Expr, column: &impl Fn(usize, &Expr) -> Option<Expr>) -> Option<Expr> {
     match &expr.op {
         Op::Column { slot, .. } => column(*slot, expr),

@@ -1,5 +1,5 @@
-//! What planning may ask of the world around it: tables, rights, variables, the current database. Nothing of it waits, and
-//! the answers stay the same while one statement is planned.
+//! The planner's interface to the session: tables, privileges, variables and the current database. No call
+//! blocks, and the results do not change while a statement is being planned.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -16,22 +16,24 @@ use sqlparser::ast::{Query, Statement};
 use crate::privilege::{Extent, Privilege};
 use crate::switches::{Optimization, Switches};
 
-/// What somebody may do.
+/// The privileges of a user.
 pub trait Rights {
-    /// May the user do this? `table` empty: to the database as a whole.
+    /// Checks that the user has the privilege on the table. An empty `table` checks the privilege on the
+    /// whole database.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()>;
 
-    /// May the user do this to the table, or to any of its columns?
+    /// Returns whether the user has the privilege on the whole table or only on some of its columns. Fails if
+    /// the user has neither.
     fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<Extent>;
 
-    /// May the user do this to the column? 1143 if not.
+    /// Checks that the user has the privilege on the column, and returns error 1143 otherwise.
     fn check_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> Result<()>;
 
-    /// User and host, as messages name them.
+    /// Returns the user name and host to show in error messages.
     fn user(&self) -> (&str, &str);
 }
 
-/// The session, as planning sees it, with the rights of its user.
+/// The planner's view of a session, including the privileges of the session's user.
 pub trait PlanContext: Rights {
     fn database(&self) -> Option<&str>;
 
@@ -39,46 +41,51 @@ pub trait PlanContext: Rights {
         Switches::default()
     }
 
-    /// 1049 or 1146 when there is none of that name. `in_view`: as a view names it, to which no table is the session's own.
+    /// Looks up a table, and returns error 1049 (unknown database) or 1146 (unknown table) if it does not
+    /// exist. `in_view` is set for names inside a view definition, which cannot refer to the session's
+    /// temporary tables.
     fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse>;
 
-    /// The user's rights within views, where no table is the session's own.
+    /// Returns the user's privileges as they apply inside views, where the session's temporary tables are not
+    /// visible.
     fn rights_in_views(&self) -> &dyn Rights;
 
-    /// The virtual table of that name (information_schema and its like).
+    /// Returns the virtual table with this name, such as a table of `information_schema`.
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
 
     fn user_variable(&self, name: &str) -> Option<&UserVariable>;
 
-    /// Of a parameter that is known to be bytes, or a text of some character set.
+    /// Returns the collation of a statement parameter that is known to be a binary string or a string in a
+    /// specific character set.
     fn parameter_collation(&self, _parameter: usize) -> Option<ilmenite_types::Collation> {
         None
     }
 
-    /// 1193 when there is none of that name.
+    /// Returns the type of a system variable, or error 1193 if the variable does not exist.
     fn system_variable_type(&self, name: &str) -> Result<FieldType>;
 }
 
-/// A table as a statement goes by it.
+/// A table's schema and statistics, as seen by one statement.
 #[derive(Debug, Clone)]
 pub struct TableUse {
     pub database: Arc<str>,
     pub info: TableRef,
-    /// About so many rows.
+    /// The estimated number of rows.
     pub rows: f64,
-    /// Of each partition, in their order, where that is known.
+    /// The estimated number of rows in each partition, in partition order, if known.
     pub partition_rows: Option<Arc<[f64]>>,
-    /// What is known of their values.
+    /// The statistics on the table's column values, if any.
     pub statistics: Option<Arc<TableStatistics>>,
-    /// Of a view.
+    /// The view definition, if this table is a view.
     pub view: Option<Arc<ViewUse>>,
 }
 
-/// A view as a statement goes by it.
+/// A view's definition and security context, as seen by one statement.
 pub struct ViewUse {
-    /// Its text as read.
+    /// The parsed SQL text of the view.
     pub statements: Arc<Statements>,
-    /// Whose rights count for what it reads; `None`: those of who names it.
+    /// The definer's privileges, which apply to the tables that the view reads. `None` means that the
+    /// invoker's privileges apply.
     pub rights: Option<Arc<dyn Rights + Send + Sync>>,
 }
 
@@ -107,13 +114,15 @@ pub struct VirtualColumn {
     pub field_type: FieldType,
 }
 
-/// A table whose rows are made when asked for; who makes them is the executor's business.
+/// A table whose rows are generated on demand. The planner needs only its schema, and the executor generates
+/// the rows.
 pub trait VirtualTable: Send + Sync {
-    /// The schema it is in.
+    /// Returns the name of the schema that contains the table.
     fn schema(&self) -> &'static str;
-    /// As the schema names it.
+    /// Returns the table's name in its canonical spelling.
     fn name(&self) -> &'static str;
-    /// Is it one of MySQL's views, whose columns have their own names in results, however they are asked for?
+    /// Returns whether MySQL implements this table as a view. If so, result columns use the declared column
+    /// names, regardless of how the query spells them.
     fn is_view(&self) -> bool;
     fn columns(&self) -> &[VirtualColumn];
 }
@@ -126,7 +135,7 @@ impl std::fmt::Debug for dyn VirtualTable {
 
 const VIRTUAL_SCHEMAS: &[&str] = &["information_schema", "mysql", "performance_schema", "sys"];
 
-/// The schema of virtual tables of that name, as it is written.
+/// Returns the canonical spelling of `name` if it is a schema that contains virtual tables.
 pub fn virtual_schema(name: &str) -> Option<&'static str> {
     VIRTUAL_SCHEMAS
         .iter()
@@ -134,12 +143,13 @@ pub fn virtual_schema(name: &str) -> Option<&'static str> {
         .find(|schema| schema.eq_ignore_ascii_case(name))
 }
 
-/// The variables a statement names.
+/// The variables that a statement references.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct UsedVariables {
-    /// Any user variable.
+    /// Whether the statement references any user variable.
     pub user: bool,
-    /// Lower case; whether the global value is meant.
+    /// The lowercase name of each referenced system variable, and whether the reference is to its global
+    /// value.
     pub system: Vec<(String, bool)>,
 }
 
@@ -149,45 +159,52 @@ impl UsedVariables {
     }
 }
 
-/// How planning is asked for.
+/// Options that control how a statement is planned.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PlanMode {
-    /// Only describe: `?` have no values yet.
+    /// Whether the statement is planned only to describe its result columns. The `?` parameters have no
+    /// values yet.
     pub describing: bool,
-    /// The plan is used again with other values: those of now decide nothing.
+    /// Whether the plan will be cached and reused with other parameter values, so that it must not depend on
+    /// the current values.
     pub keep: bool,
-    /// Operators tell what else was weighed for them.
+    /// Whether each operator records the alternative plans that were compared.
     pub weighs: bool,
-    /// A query's values go into variables: quotients and averages come with more digits than they show.
+    /// Whether the query's results are stored in variables. If so, quotients and averages keep more decimal
+    /// digits than they display.
     pub all_digits: bool,
 }
 
-/// One statement's planning: where it looks things up, and what it met.
+/// The environment for planning one statement: the session context and options, and the information collected
+/// during binding.
 pub struct PlanEnv<'a> {
     pub(crate) context: &'a dyn PlanContext,
     pub(crate) options: BuildOptions,
-    /// For constants that planning wants to know, and the values of `?`.
+    /// The context for evaluating constant expressions during planning. It also holds the values of the `?`
+    /// parameters.
     pub(crate) eval: EvalContext,
-    /// What the statement reads at: indexes younger than that cannot be read.
+    /// The statement's read timestamp. Indexes that became readable after this timestamp cannot be used.
     pub(crate) read_ts: Timestamp,
     pub(crate) mode: PlanMode,
-    /// Variables met while binding.
+    /// The variables referenced by the expressions bound so far.
     pub(crate) variables: RefCell<UsedVariables>,
-    /// User variables that the statement assigns to, each with the type of its last value so far.
+    /// The user variables that the statement assigns, each with the type of its most recently bound
+    /// assignment.
     pub(crate) assigned: RefCell<Vec<(String, Option<FieldType>)>>,
-    /// While the query of a view is bound: whose rights count, the innermost last; `None`: those of who names it.
+    /// The security context of each view being bound, innermost last. An entry holds the definer's
+    /// privileges, or `None` if the view uses the invoker's privileges.
     pub(crate) acting: RefCell<Vec<Option<Arc<dyn Rights + Send + Sync>>>>,
-    /// What each `*` stands for, by its place in the text.
+    /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<Star>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
 }
 
-/// A `*` or `t.*` of a select list.
+/// A `*` or `t.*` in a select list, and the columns that it expands to.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Star {
-    /// Of its first and behind its last byte, counted in the statement.
+    /// The byte range of the wildcard in the statement's SQL text.
     pub place: std::ops::Range<usize>,
-    /// Tables and columns, as the query names them.
+    /// The table name and column name of each expanded column, using the query's aliases.
     pub columns: Vec<(String, String)>,
 }
 
@@ -213,7 +230,8 @@ impl<'a> PlanEnv<'a> {
         }
     }
 
-    /// See `Planned::warnings`. Once each, though parts of a statement are bound more often, and not without end.
+    /// Records a planning warning (see `Planned::warnings`). Duplicates are dropped, because parts of a
+    /// statement may be bound more than once. At most `MAX_WARNINGS` are recorded.
     pub(crate) fn warn(&self, warning: Error) {
         const MAX_WARNINGS: usize = 64;
         let mut warnings = self.warnings.borrow_mut();
@@ -223,7 +241,8 @@ impl<'a> PlanEnv<'a> {
         }
     }
 
-    /// Asks whoever's rights count here.
+    /// Calls `ask` with the privileges currently in effect: those of the innermost view definer, or else
+    /// those of the session's user.
     fn rights<T>(&self, ask: impl FnOnce(&dyn Rights) -> T) -> T {
         let acting = self.acting.borrow();
         match acting.iter().flatten().last() {
@@ -241,7 +260,8 @@ impl<'a> PlanEnv<'a> {
         self.rights(|rights| rights.check(privilege, database, table))
     }
 
-    /// May the user do this to these columns of the table? Without any: to the table, or to one of its columns.
+    /// Checks that the user has the privilege on the given columns. If `columns` is empty, the privilege on
+    /// the table or on any one column is sufficient.
     pub(crate) fn check_columns(
         &self,
         privilege: Privilege,
@@ -258,7 +278,8 @@ impl<'a> PlanEnv<'a> {
         })
     }
 
-    /// 1142 unless the user may keep others from writing the table.
+    /// Returns error 1142 unless the user has a privilege that permits locking reads of the table: UPDATE,
+    /// DELETE or LOCK TABLES.
     pub(crate) fn check_may_lock(&self, table: &TableUse) -> Result<()> {
         let (database, name) = (&table.database, &table.info.name.original);
         let enough = [Privilege::Update, Privilege::Delete, Privilege::LockTables];
@@ -272,7 +293,7 @@ impl<'a> PlanEnv<'a> {
         })
     }
 
-    /// 1142 unless the user may do this to every column of the table.
+    /// Returns error 1142 unless the user has the privilege on every column of the table.
     pub(crate) fn check_all_columns(&self, privilege: Privilege, table: &TableUse) -> Result<()> {
         let all = 0..table.info.public_columns().count();
         self.check_columns(privilege, table, all).map_err(|_| {
@@ -287,12 +308,13 @@ impl<'a> PlanEnv<'a> {
         self.context.switches().has(optimization)
     }
 
-    /// The current database, or 1046.
+    /// Returns the current database, or error 1046 if none is selected.
     pub(crate) fn current_database(&self) -> Result<&str> {
         self.context.database().ok_or_else(Error::no_database_selected)
     }
 
-    /// May the statement's snapshot be read through the index? One that was built later lacks what the snapshot has.
+    /// Returns whether the index can be used at the statement's snapshot. An index built after the snapshot
+    /// lacks entries for row versions that the snapshot sees.
     pub(crate) fn may_read(&self, index: &IndexInfo) -> bool {
         index.readable_since <= self.read_ts.0
     }

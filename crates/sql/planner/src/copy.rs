@@ -1,10 +1,11 @@
-//! Copies of queries as they were written. `clone` takes stack for each level of the tree, and does not look whether there is any.
+//! Clones query syntax trees without overflowing the stack. The derived `clone` recurses for each level of
+//! the tree and does not check the remaining stack space.
 
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{Expr, Query, TableFactor, Visit, Visitor};
 
-/// The parser lets no deeper tree pass.
+/// The maximum depth of a syntax tree. The parser rejects deeper trees.
 const MAX_LEVELS: usize = 2000;
 const LEVEL_BYTES: usize = 16 << 10;
 
@@ -13,7 +14,8 @@ pub(crate) fn copied<Q: Visit + Clone>(query: &Q) -> Q {
     stacker::maybe_grow(bytes, bytes, || query.clone())
 }
 
-/// How many expressions, tables and queries it has, in a time that depends on `most` alone.
+/// Counts the expressions, tables and queries in a syntax tree. Counting stops at `most`, which bounds the
+/// running time.
 pub(crate) fn parts_up_to(most: usize, query: &impl Visit) -> usize {
     let mut count = Count { parts: 0, most };
     let _ = query.visit(&mut count);

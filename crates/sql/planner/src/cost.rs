@@ -1,10 +1,11 @@
-//! How many rows, and what they cost: rough, but enough to tell a good path from a bad one.
+//! The cost model, and the default selectivities used when there are no statistics. The estimates are rough,
+//! but sufficient to distinguish a good access path from a bad one.
 
 use super::ranges::{ColumnBound, Interval};
 use crate::{Path, TableUse};
 use ilmenite_expr::{EvalContext, Expr, Op};
 
-/// What is known of a table.
+/// The table-level statistics that the cost model uses.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TableStats {
     pub rows: f64,
@@ -16,7 +17,7 @@ impl TableUse {
     }
 }
 
-/// Without statistics on values: how much of a table a condition leaves.
+/// The default selectivities of predicates on columns without statistics.
 const EQUAL: f64 = 1.0 / VALUES;
 pub(crate) const VALUES: f64 = 1000.0;
 const FURTHER_EQUAL: f64 = 0.1;
@@ -24,25 +25,27 @@ const ONE_SIDED: f64 = 1.0 / 3.0;
 const TWO_SIDED: f64 = 1.0 / 40.0;
 pub(crate) const OTHER: f64 = 0.8;
 
-/// Cost of reading one row or entry from a scan, and of fetching one row by its key.
+/// The costs of scanning one row, scanning one index entry, and fetching one row by its key.
 const SCAN_ROW: f64 = 1.0;
 const SCAN_ENTRY: f64 = 0.6;
 const FETCH_ROW: f64 = 3.0;
-/// Of opening a range.
+/// The cost of seeking to the start of a key range.
 pub(crate) const SEEK: f64 = 5.0;
 pub(crate) const SORT_ROW: f64 = 0.3;
-/// Of keeping a row in a hash table, of looking for the rows equal to one there, of making a joined row, and of holding one row
-/// against another.
+/// The costs of inserting a row into a hash table, probing the hash table, producing a joined row, and
+/// comparing one pair of rows.
 const HASH_ROW: f64 = 1.0;
 pub(crate) const HASH_PROBE: f64 = 0.5;
 pub(crate) const JOINED_ROW: f64 = 0.2;
 const PAIR: f64 = 0.3;
-/// Of running a subquery, besides what it reads.
+/// The fixed overhead of one subquery execution, excluding the rows that it reads.
 pub(crate) const RUN: f64 = 40.0;
-/// How many times as much a row costs that is looked up for another, as one that comes with thousands beside it.
+/// The cost of a row read by an index join lookup, as a multiple of the cost of the same row read in a large
+/// batch.
 const LOOK_UP: f64 = 1.5;
 
-/// `left_by_index`: how much of the rows an index's own columns leave.
+/// Returns the cost of reading `rows` rows by `path`. `left_by_index` is the selectivity of the filter that
+/// is evaluated on index entries.
 pub(crate) fn of_path(path: &Path, rows: f64, left_by_index: f64) -> f64 {
     match path {
         Path::Table { point: true, .. } => rows * FETCH_ROW,
@@ -53,42 +56,45 @@ pub(crate) fn of_path(path: &Path, rows: f64, left_by_index: f64) -> f64 {
     }
 }
 
-/// What is gained where so many entries of another index leave but some of the rows that would be fetched.
+/// Returns the net cost saved by an index intersection that scans `entries` entries of another index and
+/// reduces the number of row fetches from `fetched` to `left`.
 pub(crate) fn spared(entries: f64, fetched: f64, left: f64) -> f64 {
     (fetched - left) * FETCH_ROW - SEEK - entries * (SCAN_ENTRY + HASH_PROBE) - fetched * JOINED_ROW
 }
 
-/// Putting rows in order.
+/// Returns the cost of sorting `rows` rows.
 pub(crate) fn sorted(rows: f64) -> f64 {
     rows.max(1.0) * rows.log2().max(1.0) * SORT_ROW
 }
 
-/// Reading the first entry of each of so many groups.
+/// Returns the cost of a loose index scan that reads the first entry of each of `groups` groups.
 pub(crate) fn skipped(groups: f64) -> f64 {
     groups * 4.0 * SEEK
 }
 
-/// Keeping the rows of a right side, before the first row of the left can be joined.
+/// Returns the cost of buffering the right side of a join, which is paid before the first left row can be
+/// joined.
 pub(crate) fn kept(right_rows: f64) -> f64 {
     right_rows * HASH_ROW
 }
 
-/// Joining by a hash table of the right side.
+/// Returns the cost of a hash join that builds its hash table from the right side.
 pub(crate) fn hashed(left_rows: f64, right_rows: f64) -> f64 {
     right_rows * HASH_ROW + left_rows * HASH_PROBE
 }
 
-/// Joining by holding every row of one side against every one of the other.
+/// Returns the cost of a nested loop join that compares every left row with every right row.
 pub(crate) fn paired(left_rows: f64, right_rows: f64) -> f64 {
     right_rows * HASH_ROW + left_rows * right_rows * PAIR
 }
 
-/// Joining by an index that is read once for each row.
+/// Returns the cost of an index join that performs one lookup of the given `cost` for each left row.
 pub(crate) fn looked_up(left_rows: f64, cost: f64) -> f64 {
     left_rows * cost * LOOK_UP
 }
 
-/// Rows of the table within `bounds` on the first columns of a key. `values`: how many a column has, where joins tell.
+/// Estimates the number of rows within `bounds` on the leading columns of a key, without column statistics.
+/// `values` returns a column's distinct value count if one was inferred from join predicates.
 pub(crate) fn rows_in(
     stats: TableStats,
     bounds: &[ColumnBound],
@@ -123,7 +129,7 @@ pub(crate) fn rows_in(
     (rows * points).clamp(1.0, stats.rows.max(1.0))
 }
 
-/// How much of a table lies in any of the intervals.
+/// Returns the default selectivity of a union of intervals.
 pub(crate) fn part_of(union: &[Interval]) -> f64 {
     union.iter().map(part_of_one).sum::<f64>().min(1.0)
 }
@@ -145,7 +151,7 @@ fn part_of_one(interval: &Interval) -> f64 {
     }
 }
 
-/// How many integers the intervals span, when that is known.
+/// Returns the number of integers that the intervals span, if it is known at planning time.
 fn width(union: &[Interval], ctx: &EvalContext) -> Option<f64> {
     let mut width = 0.0;
     for interval in union {
@@ -174,7 +180,7 @@ fn number(expr: &Expr, ctx: &EvalContext) -> Option<f64> {
     ilmenite_expr::value::to_f64(&expr.eval(&[], ctx).ok()?, ctx).ok()
 }
 
-/// How much a filter leaves.
+/// Returns the default selectivity of a conjunction of predicates, assuming that they are independent.
 pub(crate) fn selectivity<'e>(conditions: impl IntoIterator<Item = &'e Expr>) -> f64 {
     conditions
         .into_iter()

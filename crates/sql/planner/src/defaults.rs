@@ -1,4 +1,4 @@
-//! What columns are when nothing is said of them: their defaults as expressions, and the statement's time.
+//! Builds expressions for column default values and for the statement's current timestamp.
 
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
@@ -7,7 +7,7 @@ use crate::context::PlanEnv;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, ExprBuilder, NoColumns, convert_for_column};
 
-/// The default of a column as an expression: 1364 when it has none.
+/// Returns the default value of a column as an expression, or error 1364 if the column has no default.
 pub(crate) fn default_expr(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Expr> {
     match column_default(env, column)?.filter(|_| !column.is_generated()) {
         Some(expr) => Ok(expr),
@@ -18,7 +18,7 @@ pub(crate) fn default_expr(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Exp
 fn column_default(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Option<Expr>> {
     let ty = &column.field_type;
     if column.is_generated() {
-        // Until the others have theirs.
+        // NULL is a placeholder until the other columns have values and the generated column can be computed.
         return Ok(Some(Expr::constant(Datum::Null, ty.clone())));
     }
     let Some(text) = &column.default else {
@@ -28,13 +28,14 @@ fn column_default(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Option<Expr>
         return Ok(None);
     };
     if column.default_is_expr {
-        // Whatever its type: it is converted to the column's when a row needs it.
+        // The expression may have any type. Its result is converted to the column's type when a row uses the
+        // default.
         return expression(env, text).map(Some);
     }
     let value = match ty.tp {
-        // Kept as the bytes of the number.
+        // The catalog stores a BIT default as the bytes of the number.
         TypeCode::Bit => Datum::parse_default(text, ty, DateFlags::ZEROS)?,
-        // Stored in UTC.
+        // The catalog stores a TIMESTAMP default in UTC.
         TypeCode::Timestamp if !text.starts_with("0000-") => {
             return expression(env, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
         }
@@ -53,19 +54,19 @@ fn text_type() -> FieldType {
     FieldType::new(TypeCode::VarString)
 }
 
-/// The statement's time, as a value of a column of type `ty`.
+/// Returns a `NOW()` expression with the fractional-second precision of type `ty`.
 pub(crate) fn now(env: &PlanEnv<'_>, ty: &FieldType) -> Result<Expr> {
     let fsp = ty.decimal.clamp(0, 6);
     expression(env, &format!("now({fsp})"))
 }
 
-/// An expression of ours, or kept in the catalog.
+/// Parses and binds an expression that the planner generated or that is stored in the catalog.
 fn expression(env: &PlanEnv<'_>, text: &str) -> Result<Expr> {
     let ast = ilmenite_parser::parse_expression(text)?;
     ExprBuilder::new(&mut NoColumns, &env.options).build(&ast)
 }
 
-/// Of the public columns.
+/// Returns the default expression of each public column, or `None` for a column that has no default.
 pub(crate) fn all_defaults(env: &PlanEnv<'_>, table: &TableRef) -> Result<Vec<Option<Expr>>> {
     table
         .public_columns()

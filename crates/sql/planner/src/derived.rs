@@ -1,5 +1,6 @@
-//! Queries in FROM. Each is planned where it stands, since names need its columns; and again once it is known what the query around it
-//! asks of its rows, so that those conditions reach its tables and their indexes.
+//! Derived tables, and the pushdown of predicates and limits into them. A derived table is first planned
+//! where it appears, because name resolution needs its columns. It is replanned when the outer query's
+//! predicates are known, so that those predicates can use the indexes of its tables.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
@@ -16,9 +17,11 @@ use crate::select::is_one_select;
 use crate::switches::Optimization;
 use crate::{CteScan, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, Wanted};
 
-/// In one statement: planning one again plans all within it again, twice.
+/// The maximum number of times that queries are replanned in one statement. Replanning a query plans every
+/// nested query up to twice more, so the work would otherwise grow exponentially.
 pub(crate) const MAX_PLANNED_AGAIN: usize = 64;
-/// A longer query is planned once, as it stands: it would be copied for each level that it is nested in.
+/// The syntax tree size at which a query is no longer replanned. Replanning needs a copy of the tree for each
+/// nesting level.
 const MAX_PARTS: usize = 5000;
 
 fn assigns(root: &Node) -> bool {
@@ -31,7 +34,8 @@ fn assigns(root: &Node) -> bool {
     found
 }
 
-/// Do a branch's values keep their order as those of the whole? Members of an ENUM or a SET become texts.
+/// Returns whether the values of a UNION branch keep their order when they are converted to the result type.
+/// ENUM and SET values do not, because they become strings.
 fn sort_alike(own: &FieldType, whole: &FieldType) -> bool {
     let is_same = own.tp == whole.tp && Comparer::for_type(own) == Comparer::for_type(whole);
     (own.is_integer() && whole.is_integer()) || (is_same && !matches!(own.tp, TypeCode::Enum | TypeCode::Set))
@@ -52,12 +56,14 @@ impl Binder<'_> {
             .last_joinable
             .take()
             .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
-        // What has an effect has it for all rows.
+        // A query with volatile calls or locks is not replanned, because its side effects must apply to all
+        // of its rows.
         let is_pure = self.volatile_calls == volatile_before
             && query.locks.is_empty()
             && !self.locks_within(first_within);
         let origin = self.origin(query, around).filter(|_| is_pure);
-        // A sample, as by ORDER BY RAND() LIMIT n, and rows that a variable numbers, are made once, however often a subquery asks.
+        // Materialize a random sample (`ORDER BY RAND() LIMIT n`), or rows numbered with a user variable,
+        // only once, however often the enclosing subquery runs.
         let is_in_subquery = self.blocks.iter().any(|block| block.carrier);
         if self.volatile_calls > volatile_before
             && is_in_subquery
@@ -72,7 +78,8 @@ impl Binder<'_> {
         Ok((plan, origin.map(|origin| Box::new(Origin { joinable, ..origin }))))
     }
 
-    /// Makes it a plan that runs once, for all who read it. `first_within`: the number of the first subquery in it.
+    /// Registers `plan` as a materialized subquery that runs once for all of its readers. `first_within` is
+    /// the ID of the first subquery nested in the plan.
     pub(crate) fn share(&mut self, plan: QueryPlan, first_within: usize) -> Result<SubqueryId> {
         let id = self.subqueries.len();
         let levels = self.levels(&plan, first_within, &[])?;
@@ -95,7 +102,8 @@ impl Binder<'_> {
         Ok(QueryPlan::of(root, query.columns.to_vec()))
     }
 
-    /// What it takes to plan the query again.
+    /// Captures the syntax tree and scope needed to replan the query. Returns `None` if the query is too
+    /// large or the statement is only being described.
     pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<Origin> {
         let is_kept = !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
         is_kept.then(|| Origin {
@@ -109,8 +117,10 @@ impl Binder<'_> {
         })
     }
 
-    /// Whether a CTE that is named several times is bound for each of them, and read as that needs it: so is one that is tables and
-    /// conditions, and has no query within it, which might name others twice.
+    /// Decides whether a CTE with several references is inlined at this reference instead of being
+    /// materialized, and counts that toward the replanning limit. A CTE is inlined if it consists only of
+    /// tables and predicates. It must have no nested query, because a nested query could reference other CTEs
+    /// repeatedly.
     pub(crate) fn binds_again(&mut self, cte: &Origin) -> bool {
         let is_plain = |joinable: &Joinable| Needs::of(&joinable.selected).nothing();
         let binds = cte.joinable.as_ref().is_some_and(is_plain)
@@ -120,8 +130,9 @@ impl Binder<'_> {
         binds
     }
 
-    /// Of the source only the first `rows` in that order are wanted. If it is one SELECT, and the order one of its columns, it is
-    /// planned again as if it said so itself.
+    /// Pushes a top-N into a derived table of which only the first `rows` rows in `order` are needed. If the
+    /// derived table is a single SELECT and the sort keys are its columns, ORDER BY and LIMIT are added to
+    /// its query for replanning.
     pub(crate) fn ask_for_first(&mut self, level: usize, source: usize, order: &[(Expr, bool)], rows: u64) {
         let number = |n: u64| Ast::value(Value::Number(n.to_string(), false));
         let source = &mut self.blocks[level].sources[source];
@@ -157,8 +168,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Of a branch of UNION ALL, planned as `whole`, only the rows that can be among those that `tail` wants of all `columns`: if it
-    /// can give them without sorting.
+    /// Pushes the ORDER BY and LIMIT in `tail` into a branch of a UNION ALL. `whole` is the branch's original
+    /// plan, and `columns` are the result columns of the union. Returns the new plan only if it needs no
+    /// sort.
     pub(crate) fn first_of_branch(
         &mut self,
         (branch, whole): (&SetExpr, &QueryPlan),
@@ -209,7 +221,8 @@ impl Binder<'_> {
         Ok((!sorts).then_some(plan))
     }
 
-    /// A plan of the source's query that may leave out rows which do not fulfil `filter`.
+    /// Replans a derived table with the predicates in `filter` pushed down. The new plan may omit rows that
+    /// fail `filter`, but is not guaranteed to. Returns `None` if the derived table is not replanned.
     pub(crate) fn planned_for(
         &mut self,
         level: usize,
@@ -235,14 +248,17 @@ impl Binder<'_> {
             return Ok(None);
         };
         let plan = self.plan_again(&mut taken, &conditions);
-        // For the rows that it is joined to it may be planned once more.
+        // Restore the saved query, because join planning may replan the derived table again with join
+        // predicates.
         if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
             *origin = Some(taken);
         }
         plan
     }
 
-    /// A plan that may leave out rows which do not fulfil `conditions`, over the columns of its result. `None`: that is not done.
+    /// Replans a query with `conditions`, which refer to its result columns, pushed down. The new plan may
+    /// omit rows that fail them. Returns `None` if pushdown is disabled or the replanning limit has been
+    /// reached.
     pub(crate) fn plan_again(
         &mut self,
         origin: &mut Origin,

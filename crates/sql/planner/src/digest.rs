@@ -1,6 +1,8 @@
-//! The outline of a plan: its operators, tables and indexes, without values. Plans that agree in these have one digest.
+//! Plan digests. A digest is a hash of a plan's outline, which consists of its operators, tables and indexes
+//! but no values.
 //!
-//! Not made of EXPLAIN's rows: those show values, evaluate them for it, and cost more than a short statement does.
+//! The outline is not derived from EXPLAIN output, because EXPLAIN evaluates and displays values, and costs
+//! more than running a short statement.
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -8,19 +10,20 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::inputs::visit;
 use crate::{InsertSource, JoinMethod, Node, NodeKind, Path, Planned, PlannedKind, TableScan};
 
-/// An operator, and what it reads or writes.
+/// One operator in a plan's outline, with the table and index that it reads or writes.
 pub struct PlanStep<'p> {
     pub operator: &'static str,
     pub table: Option<&'p TableInfo>,
     pub index: Option<&'p IndexInfo>,
-    /// Where it reads a table.
+    /// The table scan, if the operator reads a table.
     pub scan: Option<&'p TableScan>,
-    /// What it adds to the rows that the statement is expected to read.
+    /// The operator's contribution to the estimated number of rows that the statement reads.
     pub rows_read: f64,
 }
 
 impl Planned {
-    /// Shows each step to `look`, an operator before its inputs, and subqueries last.
+    /// Calls `look` for each step of the plan. An operator is visited before its inputs, and subqueries are
+    /// visited last.
     pub fn outline<'p>(&'p self, look: &mut dyn FnMut(PlanStep<'p>)) {
         let root = match &self.kind {
             PlannedKind::Query { plan, .. } => Some(&plan.root),
@@ -54,7 +57,8 @@ impl Planned {
         }
     }
 
-    /// By names, so that it is the same on every node, and after TRUNCATE.
+    /// Returns the plan digest. It hashes names rather than IDs, so that it is the same on every node and
+    /// does not change after TRUNCATE.
     pub fn digest(&self) -> u64 {
         let mut digest = 0;
         let mut add = |name: &str| digest = xxh3_64_with_seed(name.as_bytes(), digest);
@@ -85,7 +89,8 @@ fn step(node: &Node) -> Option<PlanStep<'_>> {
         NodeKind::Aggregate(_) | NodeKind::Distinct { .. } => "Aggregate",
         NodeKind::Sort { limit: None, .. } => "Sort",
         NodeKind::Sort { .. } => "TopN",
-        // The others follow from the statement's text: the planner has no choice in them.
+        // The other operators are omitted, because they follow from the SQL text and involve no choice by the
+        // planner.
         _ => return None,
     };
     Some(PlanStep {
@@ -97,7 +102,8 @@ fn step(node: &Node) -> Option<PlanStep<'_>> {
     })
 }
 
-/// A join by index reads its right side once for each left row, and the scan there counts for one of them.
+/// Returns the additional rows that an index join reads. The join reads its right side once for each left
+/// row, but the right scan's own estimate covers only one lookup.
 fn read_again(node: &Node) -> f64 {
     if let NodeKind::Join(join) = &node.kind
         && let (JoinMethod::Index, NodeKind::Table(scan)) = (&join.method, &join.right.kind)

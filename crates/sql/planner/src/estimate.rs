@@ -1,4 +1,5 @@
-//! How many rows of a table conditions leave, by what is known of its values. Without statistics `cost` guesses.
+//! Selectivity and cardinality estimation from table statistics. For tables without statistics, `cost`
+//! provides default estimates.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::context::PlanEnv;
 use crate::ranges::{ColumnBound, Interval, match_condition};
 use crate::{Slot, TableUse, cost, keys};
 
-/// Of a table that has grown more since, statistics say little: those of an empty one nothing.
+/// The growth factor beyond which a table's statistics are ignored as stale. Statistics collected on an empty
+/// table are therefore ignored as soon as it has rows.
 const MOST_GROWTH: f64 = 10.0;
 
 impl TableUse {
@@ -27,8 +29,9 @@ impl TableUse {
     }
 }
 
-/// How much of a table that has `rows` by now lies within a bound, whose values are known. Whoever reads the rows computes these
-/// again, and is told then what is wrong with them: here that gives `None`.
+/// Returns the selectivity of a column bound whose values are known, for a table that currently has `rows`
+/// rows. Returns `None` if evaluating the values fails. The error is not lost, because the executor evaluates
+/// the values again and reports it.
 pub(crate) fn part_within(
     (statistics, rows): (&TableStatistics, f64),
     info: &ColumnInfo,
@@ -48,7 +51,7 @@ pub(crate) fn part_within(
     Some(statistics.part_within(column, ranges, rows))
 }
 
-/// A table of which something is known.
+/// A selectivity estimator for one table that has statistics.
 pub(crate) struct Estimate<'a> {
     source: &'a Source,
     table: &'a TableUse,
@@ -67,7 +70,7 @@ impl<'a> Estimate<'a> {
         })
     }
 
-    /// How much of the table all of the conditions leave.
+    /// Returns the selectivity of the conjunction of `conditions`.
     pub(crate) fn left<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> f64 {
         let conditions: Vec<&Expr> = conditions.into_iter().collect();
         let apart = self.left_if_independent(&conditions);
@@ -81,7 +84,8 @@ impl<'a> Estimate<'a> {
         {
             return apart;
         }
-        // Columns may depend on each other. The kept rows say so where chance cannot explain how many of them are left.
+        // The columns may be correlated. Prefer the selectivity measured on the row sample if it differs from
+        // the independence estimate by more than sampling error can explain.
         let (kept, together) = (
             self.statistics.kept.len() as f64,
             self.left_of_sample(&conditions, &slots),
@@ -90,7 +94,8 @@ impl<'a> Estimate<'a> {
         together.filter(is_telling).unwrap_or(apart)
     }
 
-    /// Does one of them leave so few rows that to read them costs less than to look at the kept ones?
+    /// Returns whether one of the predicates matches fewer rows than the sample contains. Reading those rows
+    /// then costs less than evaluating the sample.
     fn is_few(&self, conditions: &[&Expr]) -> bool {
         let kept = self.statistics.kept.len() as f64;
         conditions
@@ -111,7 +116,8 @@ impl<'a> Estimate<'a> {
         part * of_own.unwrap_or_else(|| cost::selectivity(own)) * cost::selectivity(others)
     }
 
-    /// How much those leave that say something of single columns; and the others.
+    /// Returns the combined selectivity of the predicates that per-column statistics can estimate, and the
+    /// list of remaining predicates.
     fn told<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> (f64, Vec<&'e Expr>) {
         let mut bounds: Vec<ColumnBound> = Vec::new();
         let (mut part, mut others) = (1.0, Vec::new());
@@ -131,7 +137,8 @@ impl<'a> Estimate<'a> {
         (part * self.within(&bounds), others)
     }
 
-    /// What a condition leaves that is made of such, or is the opposite of one.
+    /// Returns the selectivity of an AND, OR or negation, if per-column statistics can estimate all of its
+    /// operands.
     fn told_by_parts(&self, condition: &Expr) -> Option<f64> {
         let told = |conditions: &[Expr]| {
             let (part, others) = self.told(conditions);
@@ -149,7 +156,8 @@ impl<'a> Estimate<'a> {
         }
     }
 
-    /// What conditions that read these slots leave of some rows that were kept. `None`: there are none, or it cannot be computed.
+    /// Returns the selectivity of the predicates as measured on the row sample. `slots` are the slots that
+    /// the predicates read. Returns `None` if there is no sample or evaluation fails.
     fn left_of_sample(&self, conditions: &[&Expr], slots: &[Slot]) -> Option<f64> {
         let kept = &self.statistics.kept;
         if kept.is_empty() {
@@ -158,7 +166,7 @@ impl<'a> Estimate<'a> {
         let info = &self.table.info;
         let columns = slots.iter().map(|slot| {
             let column = &info.columns[self.source.column_at(*slot)?];
-            // Rows do not have it.
+            // A virtual generated column is not stored in the sampled rows.
             if column.is_virtual() {
                 None
             } else {
@@ -190,11 +198,13 @@ impl<'a> Estimate<'a> {
         };
         let left: Option<f64> = kept.iter().map(&mut is_left).sum();
         eval.warnings.back_to(&warnings);
-        // None of so many may yet be one of twice as many.
+        // If no sampled row matches, assume half a row, because a sample twice as large might contain one
+        // match.
         Some(left?.max(0.5) / kept.len() as f64)
     }
 
-    /// Can the condition be decided by the table's columns, whose slots are added then?
+    /// Returns whether the predicate can be evaluated at planning time from this table's columns alone. If
+    /// so, adds the slots that it reads to `slots`.
     fn reads_only(&self, condition: &Expr, slots: &mut Vec<Slot>) -> bool {
         let mut only = !is_volatile(condition)
             && !condition.has_outer()
@@ -217,7 +227,7 @@ impl<'a> Estimate<'a> {
         only
     }
 
-    /// How much of the table lies within all bounds, each of another column.
+    /// Returns the combined selectivity of `bounds`, each of which applies to a different column.
     pub(crate) fn within(&self, bounds: &[ColumnBound]) -> f64 {
         let mut part = 1.0;
         let mut pinned = Vec::new();
@@ -231,14 +241,16 @@ impl<'a> Estimate<'a> {
         part * self.pinned_together(&pinned)
     }
 
-    /// How much of the table has the values that these columns are pinned to, given what each of them leaves by itself.
+    /// Returns the combined selectivity of equality predicates on several columns, given the selectivity of
+    /// each predicate.
     fn pinned_together(&self, pinned: &[(ColumnId, f64)]) -> f64 {
         let ids: Vec<ColumnId> = pinned.iter().map(|(id, _)| *id).collect();
         let Some((columns, together)) = self.statistics.together(&ids) else {
             return pinned.iter().map(|(_, part)| part).product();
         };
-        // Columns that an index has together may depend on each other: then fewer combinations are there than could be, and each
-        // has more rows.
+        // Use the distinct count of an index over these columns, because they may be correlated. Correlated
+        // columns have fewer combinations of values than independent columns, and each combination has more
+        // rows.
         let (mut part, mut least, mut others) = (1.0 / together, 1.0f64, 1.0);
         for (id, of_column) in pinned {
             match self.statistics.column(*id) {
@@ -253,9 +265,9 @@ impl<'a> Estimate<'a> {
         part.min(least) * others
     }
 
-    /// What the condition says of one column, if it is that kind of condition.
+    /// Converts the predicate to a bound on a single column, if it is a range predicate.
     fn bound(&self, condition: &Expr) -> Option<ColumnBound> {
-        // These are better told by their parts, or by their opposite.
+        // These predicates are estimated more accurately from their operands or from their negation.
         if matches!(
             condition.op,
             Op::Or
@@ -291,7 +303,8 @@ impl<'a> Estimate<'a> {
         })
     }
 
-    /// What `<>`, NOT IN and the like leave: neither what they exclude nor NULL.
+    /// Returns the selectivity of a negated predicate such as `<>` or NOT IN: the non-NULL fraction minus the
+    /// selectivity of the positive form.
     fn left_by_opposite(&self, condition: &Expr) -> Option<f64> {
         let mut opposite = condition.clone();
         match &mut opposite.op {
@@ -330,7 +343,7 @@ impl<'a> Estimate<'a> {
         unknown.chain(known).product()
     }
 
-    /// By values that are known now.
+    /// Returns the selectivity of a bound whose values are known at planning time.
     fn part_known(&self, bound: &ColumnBound, column: &ColumnStatistics) -> f64 {
         let (info, eval) = (&self.table.info.columns[bound.column], &self.env.eval);
         part_within((self.statistics, self.table.rows), info, bound, eval).unwrap_or_else(|| {
@@ -339,7 +352,8 @@ impl<'a> Estimate<'a> {
         })
     }
 
-    /// Of values that are not known yet: of a row of another table, or of `?` in a plan that is kept.
+    /// Returns the average selectivity of intervals whose values are unknown at planning time, such as
+    /// another table's columns or the `?` parameters of a cached plan.
     fn part_unknown(&self, union: &[Interval], column: &ColumnStatistics) -> f64 {
         let not_null = self.not_null(column);
         let parts = union.iter().map(|interval| match interval {
@@ -365,8 +379,8 @@ impl<'a> Estimate<'a> {
             && self.has_values(value)
     }
 
-    /// Has all that is not of a row its value already? Variables get theirs once the statement is planned, and a plan that is kept is
-    /// for any values of `?`.
+    /// Returns whether all parameters and variables in `expr` have usable values at planning time. Variables
+    /// get their values only after planning, and a cached plan must suit any parameter values.
     fn has_values(&self, expr: &Expr) -> bool {
         let for_any = self.env.mode.keep || self.env.mode.describing;
         let mut has = true;
@@ -382,7 +396,7 @@ impl<'a> Estimate<'a> {
 }
 
 impl Binder<'_> {
-    /// How much of a table has a value there, as far as that is known.
+    /// Returns the fraction of rows in which `expr` is not NULL, or 1 if no statistics are available.
     pub(crate) fn not_null(&self, level: usize, expr: &Expr) -> f64 {
         let known = || {
             let (source, column) = self.column_of(level, expr)?;
@@ -394,7 +408,7 @@ impl Binder<'_> {
         known().unwrap_or(1.0)
     }
 
-    /// Source and column that an expression is, whatever it is compared as.
+    /// Returns the source index and column index if `expr` is a column, ignoring implicit casts.
     fn column_of(&self, level: usize, mut expr: &Expr) -> Option<(usize, usize)> {
         while let (Op::Cast { implicit: true, .. }, [inner]) = (&expr.op, &expr.args[..]) {
             expr = inner;
@@ -405,8 +419,8 @@ impl Binder<'_> {
         }
     }
 
-    /// How many different combinations of values these have; `None`: one of them is no column, or of a table of which nothing is
-    /// known.
+    /// Estimates the number of distinct value combinations of `exprs`. Returns `None` if an expression is not
+    /// a column or its table has no statistics.
     pub(crate) fn distinct<'e>(&self, level: usize, exprs: impl Iterator<Item = &'e Expr>) -> Option<f64> {
         let block = &self.blocks[level];
         let mut tables: Vec<(usize, Vec<ColumnId>)> = Vec::new();

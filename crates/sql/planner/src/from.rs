@@ -1,4 +1,5 @@
-//! FROM: sources, and how they are joined.
+//! Binds the FROM clause: adds its tables, views, derived tables and CTEs to the query block as sources, and
+//! builds the join tree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
 
 impl Binder<'_> {
-    /// Binds a whole FROM list into block `level`; `None` when it is empty.
+    /// Binds a FROM list into block `level` and returns its join tree. Returns `None` if the list is empty.
     pub(crate) fn bind_from(&mut self, level: usize, list: &[TableWithJoins]) -> Result<Option<FromTree>> {
         self.blocks[level].outer_joins |= has_outer_join(list);
         let mut whole: Option<(FromTree, Vec<VisibleColumn>)> = None;
@@ -100,7 +101,8 @@ impl Binder<'_> {
                 self.join_condition(level, constraint, &visible, &right_visible, swap, merged)?;
             let block = &mut self.blocks[level];
             block.first_operand = around;
-            // What a view asks of rows that may be missing decides whether they are; of others it asks in the end.
+            // The predicates of a view on the nullable side of an outer join must become part of the join
+            // condition. The predicates of other views are applied later, with WHERE.
             let of_right = std::mem::take(&mut block.view_conditions);
             let (optional, kept) = match (kind, swap) {
                 (JoinKind::Left, false) => (of_right, of_left),
@@ -134,7 +136,8 @@ impl Binder<'_> {
         merged: &mut bool,
     ) -> Result<(Vec<Expr>, Vec<VisibleColumn>)> {
         let both = || left.iter().chain(right).cloned().collect::<Vec<_>>();
-        // Common columns come in the order of the first side. A RIGHT JOIN is the LEFT JOIN the other way round.
+        // Common columns are listed in the order of the first operand. A RIGHT JOIN is treated as a LEFT JOIN
+        // with its operands swapped.
         let (first, second) = if swap { (right, left) } else { (left, right) };
         let block = &self.blocks[level];
         let name = |column: &VisibleColumn| block.sources[column.source].column(column.column).0.to_owned();
@@ -220,7 +223,7 @@ impl Binder<'_> {
             } => {
                 let (tree, visible) = self.named_source(level, name, alias.as_ref(), index_hints)?;
                 let source = self.blocks[level].sources.last();
-                // See `hide_later_columns`.
+                // Use an explicit list of visible columns if `hide_later_columns` has hidden any.
                 *merged |= source.is_some_and(|source| visible.len() < source.column_count());
                 if !partitions.is_empty() {
                     let names = partitions.iter().map(|name| name.value.as_str());
@@ -263,7 +266,8 @@ impl Binder<'_> {
         source: Source,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         let block = &mut self.blocks[level];
-        // What a view reads may be called like what stands beside it.
+        // A table inside a merged view may have the same alias as a table outside the view, so only the
+        // view's own sources are checked for duplicates.
         let first = if self.views.is_empty() {
             0
         } else {
@@ -281,7 +285,7 @@ impl Binder<'_> {
         if sources[first..].iter().any(same) {
             return Err(Error::not_unique_table(&source.alias));
         }
-        // Sets of sources are 64 bits wide; MySQL's limit is 61.
+        // Sets of sources are stored as 64-bit masks. MySQL's limit is 61 tables.
         if sources.len() >= 61 {
             return Err(Error::not_supported_yet("more than 61 tables in a join"));
         }
@@ -293,13 +297,14 @@ impl Binder<'_> {
         Ok((FromTree::Source(at), visible))
     }
 
-    /// In a subquery, a query in FROM may read what that may: the rows around, unless these are all to be read at once.
+    /// Returns the block through which a derived table inside a subquery can reference the subquery's outer
+    /// row. Returns `None` outside a subquery, and while a subquery is being bound in decorrelated form.
     fn around(&self, level: usize) -> Option<usize> {
         let parent = self.blocks[level].parent;
         parent.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none())
     }
 
-    /// The rows of the CTE in that place of those in reach, for the block at `level`.
+    /// Plans a reference from block `level` to the CTE at index `at` in `ctes`.
     fn cte(&mut self, at: usize, level: usize) -> Result<(QueryPlan, Option<Box<Origin>>)> {
         let cte = self.ctes[at].clone();
         if let Some((id, columns)) = cte.working {
@@ -317,11 +322,12 @@ impl Binder<'_> {
                 id
             }
             None => {
-                // It sees only the CTEs before it.
+                // A CTE can reference only the CTEs that are defined before it.
                 let later = self.ctes.split_off(cte.visible);
                 let first_within = self.subqueries.len();
                 let calls_before = (self.volatile_calls, self.sampled_calls);
-                // One that is shared has the same rows for all.
+                // A CTE with several references must return the same rows to all of them, so it cannot have
+                // outer references.
                 let around = self
                     .around(level)
                     .filter(|around| !cte.shared && cte.parent == Some(*around));
@@ -331,7 +337,8 @@ impl Binder<'_> {
                 if !cte.shared || origin.as_ref().is_some_and(|origin| self.binds_again(origin)) {
                     return Ok((plan, origin));
                 }
-                // Whatever is in it, who names it finds the same rows each time.
+                // A materialized CTE returns the same rows on every read, so its volatile calls do not make
+                // the referencing query volatile.
                 (self.volatile_calls, self.sampled_calls) = calls_before;
                 let id = self.share(plan, first_within)?;
                 self.ctes[at].plan = Some(id);
@@ -341,7 +348,7 @@ impl Binder<'_> {
         Ok((self.scan_of_shared(id, cte.name)?, None))
     }
 
-    /// A table, virtual table or CTE by name.
+    /// Binds a name in FROM that refers to a CTE, table, view or virtual table.
     fn named_source(
         &mut self,
         level: usize,
@@ -375,7 +382,8 @@ impl Binder<'_> {
         self.named_table(level, (database, table), shown(table), hints, readable)
     }
 
-    /// Where tables are that are named alone: in a view, beside it.
+    /// Returns the database for unqualified table names: the view's database inside a view, and the current
+    /// database otherwise.
     fn default_database(&self) -> Result<Arc<str>> {
         match self.views.last() {
             Some(view) => Ok(view.database.clone()),
@@ -383,7 +391,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A table, virtual table or view of that database and name, as a part of FROM.
+    /// Adds the table, virtual table or view with the given database and name to the block as a source.
     fn named_table(
         &mut self,
         level: usize,
@@ -393,7 +401,8 @@ impl Binder<'_> {
         readable: Extent,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         if self.env.context.virtual_table(database, table).is_some() {
-            // Nobody looks at which of its columns are read.
+            // Column privileges are not checked for virtual tables, so require the privilege on the whole
+            // table.
             self.env.check(Privilege::Select, database, table)?;
         } else {
             let found = self.env.context.table(database, table, !self.views.is_empty())?;
@@ -412,7 +421,7 @@ impl Binder<'_> {
         Ok((tree, visible))
     }
 
-    /// A table or virtual table as a source; what it may be used for is checked by the caller.
+    /// Creates the source for a table or virtual table. The caller must check privileges.
     fn table_source(
         &mut self,
         database: &str,
@@ -456,7 +465,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Defines the CTEs of a statement's or query's WITH; returns how many there were before.
+    /// Brings the CTEs of a WITH clause into scope. Returns the number of CTEs that were in scope before.
     pub(crate) fn with(
         &mut self,
         whole: &impl Visit,
@@ -489,7 +498,7 @@ impl Binder<'_> {
     }
 }
 
-/// The rows of a query as a source.
+/// Creates the source for a derived table from its query plan.
 pub(crate) fn derived(
     plan: QueryPlan,
     origin: Option<Box<Origin>>,
@@ -526,8 +535,9 @@ pub(crate) fn derived(
     })
 }
 
-/// How often each name stands where a table may, in lower case. One that means something else in an inner query counts as
-/// well: a CTE kept without need gives the same rows.
+/// Counts how often each lowercase name is used as an unqualified table name. Names that are shadowed in an
+/// inner query are counted too. This is harmless, because materializing a CTE unnecessarily does not change
+/// the result.
 fn names_in(whole: &impl Visit) -> BTreeMap<String, usize> {
     let mut names = BTreeMap::new();
     let _ = ast::visit_relations(whole, |relation: &ObjectName| {
@@ -541,7 +551,7 @@ fn names_in(whole: &impl Visit) -> BTreeMap<String, usize> {
     names
 }
 
-/// `[database.]table`
+/// Splits a name of the form `[database.]table` into its parts.
 pub fn split_name(name: &ObjectName) -> Result<(Option<&str>, &str)> {
     match &name.0[..] {
         [table] => Ok((None, part(table)?)),

@@ -1,4 +1,4 @@
-//! What a careful session wants refused before it runs: `sql_safe_updates` and `max_join_size`.
+//! Enforces `sql_safe_updates` and `max_join_size` by rejecting plans before they run.
 
 use ilmenite_error::{Error, Result};
 
@@ -7,9 +7,9 @@ use crate::{Node, NodeKind, Planned, PlannedKind};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guards {
-    /// UPDATE and DELETE find their rows by a key, or have a LIMIT.
+    /// Whether UPDATE and DELETE must either restrict a key in their predicates or have a LIMIT.
     pub safe_updates: bool,
-    /// No SELECT handles more rows.
+    /// The maximum estimated number of rows that any operator of a SELECT may process.
     pub max_join_size: u64,
 }
 
@@ -19,7 +19,8 @@ impl Guards {
         max_join_size: u64::MAX,
     };
 
-    /// 1175 or 1104 for what is not to run.
+    /// Returns error 1175 if the plan violates `sql_safe_updates`, or error 1104 if it exceeds
+    /// `max_join_size`.
     pub fn check(&self, planned: &Planned) -> Result<()> {
         match &planned.kind {
             PlannedKind::Query { plan, .. } if self.max_join_size != u64::MAX => {
@@ -52,7 +53,7 @@ impl Guards {
     }
 }
 
-/// Rows an operator reads or makes, whichever are more.
+/// Returns the estimated number of rows that an operator scans or produces, whichever is larger.
 fn handled(node: &Node) -> f64 {
     match &node.kind {
         NodeKind::Table(scan) => scan.scan_rows.max(node.rows),
@@ -60,7 +61,7 @@ fn handled(node: &Node) -> f64 {
     }
 }
 
-/// Rows that all operators together handle, about.
+/// Returns the estimated total number of rows that all operators in the subtree process.
 pub(crate) fn work(node: &Node) -> f64 {
     let mut rows = 0.0;
     visit(node, &mut |node| rows += handled(node));

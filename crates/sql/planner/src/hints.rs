@@ -1,4 +1,5 @@
-//! Hints in the comment behind SELECT, UPDATE or DELETE: how tables are joined, in which order, and by which indexes they are read.
+//! Optimizer hints for join methods, join order and index selection. They are written in a comment after
+//! SELECT, UPDATE or DELETE.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Hint, hints};
@@ -8,25 +9,26 @@ use crate::binder::{Binder, IndexHints, same_name};
 use crate::context::TableUse;
 use crate::switches::Optimization;
 
-/// Of one SELECT, UPDATE or DELETE. Tables are sources, as bits.
+/// The join hints of one SELECT, UPDATE or DELETE. Each set of tables is a bit set of source indexes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JoinHints {
-    /// Looked up by an index for each row they are joined to.
+    /// The tables to join with an index join.
     pub by_index: u64,
-    /// Joined by a hash table, or …
+    /// The tables to join without index lookups: with a hash join, or with a merge join if they are also in
+    /// `by_merge`.
     pub by_hash: u64,
-    /// … those of them that are read beside the other side, both in order.
+    /// The subset of `by_hash` to join with a merge join.
     pub by_merge: u64,
-    /// Not read beside the other side, though that costs less.
+    /// The tables that must not be joined with a merge join, even if it is cheaper.
     pub not_by_merge: u64,
-    /// Not read by several of their keys at once.
+    /// The tables that must not be read with index merge.
     pub by_one_key: u64,
-    /// Joined first, one after another.
+    /// The tables to join first, in this order.
     pub first: Vec<u64>,
 }
 
 impl JoinHints {
-    /// May these sets of sources be joined, the right one coming behind?
+    /// Returns whether the join order hint allows joining `left` with `right`, in that order.
     pub(crate) fn allow(&self, left: u64, right: u64) -> bool {
         let named = self.first.iter().fold(0, |all, source| all | source);
         if (left | right) & named == 0 {
@@ -34,7 +36,7 @@ impl JoinHints {
         }
         let behind = self.first.iter().position(|source| *source == right);
         match behind {
-            // All before it are there, and nothing else.
+            // The left side must consist of exactly the tables that precede `right` in the hint.
             Some(at) => left == self.first[..at].iter().fold(0, |all, source| all | source),
             None => left & named == named && right & named == 0,
         }
@@ -42,7 +44,8 @@ impl JoinHints {
 }
 
 impl Binder<'_> {
-    /// Reads the hints of a block whose tables are bound. Whether its tables are to be joined as they are written.
+    /// Applies the optimizer hints of a block whose tables have been bound. Returns whether the tables must
+    /// be joined in the order written.
     pub(crate) fn take_hints(&mut self, level: usize, comments: &[OptimizerHint]) -> bool {
         let all_unless = |optimization| if self.env.may(optimization) { 0 } else { u64::MAX };
         let (by_index, by_hash) = (
@@ -73,7 +76,9 @@ impl Binder<'_> {
         match &name[..] {
             "NO_MERGE_JOIN" if is_of_all => self.blocks[level].hints.not_by_merge = u64::MAX,
             "NO_INDEX_MERGE" if is_of_all => self.blocks[level].hints.by_one_key = u64::MAX,
-            // The query around asks for it, by `forbids_semi_join`. MySQL's strategies, which it may name, are not ours.
+            // The outer query handles this hint, through `forbids_semi_join`. The form with arguments is
+            // ignored with a warning, because it names MySQL's semi-join strategies, which Ilmenite does not
+            // use.
             "NO_SEMIJOIN" if is_of_all => {}
             "NO_SEMIJOIN" => self.warn_of(&hint),
             _ if name.contains("INDEX") && !name.ends_with("JOIN") => {
@@ -84,7 +89,7 @@ impl Binder<'_> {
         false
     }
 
-    /// `HASH_JOIN(table, …)`
+    /// Applies a join method or join order hint, such as `HASH_JOIN(table, …)`.
     fn take_join_hint(&mut self, level: usize, name: &str, hint: Hint<'_>) {
         let mut sources = Vec::new();
         for table in hint.names() {
@@ -104,7 +109,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `USE_INDEX(table, index, …)`
+    /// Applies an index hint, such as `USE_INDEX(table, index, …)`.
     fn take_index_hint(&mut self, level: usize, name: &str, hint: Hint<'_>) {
         let mut names = hint.names();
         let source = names.next().and_then(|table| self.source_called(level, table));
@@ -120,7 +125,7 @@ impl Binder<'_> {
             return self.warn_of(&hint);
         }
         if name == "NO_INDEX_MERGE" {
-            // It is all of a table's keys or none.
+            // Index merge can be disabled only for a whole table, not for individual indexes.
             match indexes.is_empty() {
                 true => self.blocks[level].hints.by_one_key |= 1 << source,
                 false => self.warn_of(&hint),
@@ -136,7 +141,7 @@ impl Binder<'_> {
         }
     }
 
-    /// May the source be read by several of its keys at once?
+    /// Returns whether the optimizer switches and hints allow index merge for the source.
     pub(crate) fn may_merge_indexes(&self, level: usize, source: usize) -> bool {
         self.env.may(Optimization::IndexMerge) && self.blocks[level].hints.by_one_key & (1 << source) == 0
     }
@@ -152,7 +157,7 @@ impl Binder<'_> {
     }
 }
 
-/// Has the subquery `NO_SEMIJOIN()`?
+/// Returns whether the subquery has a `NO_SEMIJOIN()` hint.
 pub(crate) fn forbids_semi_join(query: &ast::Query) -> bool {
     let comments = match &*query.body {
         ast::SetExpr::Select(select) => &select.optimizer_hints,
@@ -163,7 +168,7 @@ pub(crate) fn forbids_semi_join(query: &ast::Query) -> bool {
     all.any(|hint| hint.name.eq_ignore_ascii_case("NO_SEMIJOIN") && hint.names().next().is_none())
 }
 
-/// USE, FORCE and IGNORE INDEX behind a table.
+/// Resolves the USE INDEX, FORCE INDEX and IGNORE INDEX clauses that follow a table name.
 pub(crate) fn index_hints(table: &TableUse, hints: &[ast::TableIndexHints]) -> Result<IndexHints> {
     let mut result = IndexHints::default();
     for hint in hints {
@@ -178,7 +183,8 @@ pub(crate) fn index_hints(table: &TableUse, hints: &[ast::TableIndexHints]) -> R
             }
             names.push(lower);
         }
-        // A hint for ORDER BY or GROUP BY alone does not say how to find the rows.
+        // Ignore a FOR ORDER BY or FOR GROUP BY hint, because it does not restrict the indexes used to find
+        // rows.
         if matches!(
             hint.for_clause,
             Some(ast::TableIndexHintForClause::OrderBy | ast::TableIndexHintForClause::GroupBy)

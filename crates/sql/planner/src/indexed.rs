@@ -1,4 +1,6 @@
-//! Indexes on expressions: who asks for such an expression reads the column that the index has of it.
+//! Generated column substitution. An expression that matches an indexed generated column or an expression
+//! index is replaced with a reference to that column, so that the index can be used. This module also decides
+//! whether a partial index is usable.
 
 use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_error::Result;
@@ -10,15 +12,16 @@ use jiff::tz::TimeZone;
 use super::binder::{Binder, Block};
 use super::condition::split_and;
 
-/// A column that is computed and indexed.
+/// A generated column that is part of an index.
 struct Indexed {
     column: usize,
-    /// Over the table's columns by position.
+    /// The generation expression. It refers to the table's columns by position.
     expr: Expr,
 }
 
 impl Binder<'_> {
-    /// Replaces what an index has computed, in predicates at any depth of AND and OR.
+    /// Replaces indexed expressions in `conditions` with their generated columns, at any depth of AND, OR and
+    /// NOT.
     pub(super) fn read_indexed(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
         self.find_arrays(level)?;
         self.each_indexed(level, |block, source, indexed| {
@@ -28,7 +31,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The same for what rows are sorted by.
+    /// Replaces indexed expressions among the sort keys with their generated columns.
     pub(super) fn sort_by_indexed<'e>(
         &mut self,
         level: usize,
@@ -58,7 +61,8 @@ impl Binder<'_> {
             for column in info.columns.iter().filter(|column| is_indexed(&info, column)) {
                 let owner = Owner::Column(&column.name.original);
                 let made = TableExpr::new(&info.columns, &column.generated.expression, owner)?;
-                // Where an outer join finds no row the column is NULL, and so must the expression be.
+                // In the NULL-extended rows of an outer join, the generated column is NULL. Substitution is
+                // valid there only if the expression is also NULL for NULL inputs.
                 let may_lack = block.optional >> source & 1 == 1;
                 if made.array.is_some() || (may_lack && !is_null_of_nulls(&made.expr, info.columns.len())) {
                     continue;
@@ -82,8 +86,9 @@ fn is_null_of_nulls(expr: &Expr, columns: usize) -> bool {
 }
 
 impl Block {
-    /// Has the index an entry of every row that the conditions leave? Those of some of the rows only where a condition says
-    /// what theirs says, and those of arrays where one asks for an element: an empty one has no entry.
+    /// Returns whether the index has an entry for every row that satisfies `conditions`. A partial index
+    /// qualifies only if the predicates imply its own predicate. A multi-valued index qualifies only if a
+    /// predicate searches for an array element, because an empty array has no entry.
     pub(super) fn has_all(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
         if index.multi_valued && !self.asks_for_elements(source, index, conditions) {
             return false;
@@ -108,12 +113,13 @@ impl Block {
     }
 }
 
-/// Is `needed`, over the table's columns, true wherever `given` is?
+/// Returns whether the query predicate `given` implies the partial index predicate `needed`, which refers to
+/// the table's columns by position.
 fn implies(block: &Block, source: usize, given: &Expr, needed: &Expr) -> bool {
     if is_same(block, source, needed, given) {
         return true;
     }
-    // NULL compares to nothing.
+    // A comparison implies IS NOT NULL on its operands, because a comparison with NULL is never true.
     let has_value = matches!(needed.op, Op::IsNull { negated: true })
         && matches!(
             given.op,
@@ -135,7 +141,7 @@ pub(super) fn is_indexed(table: &TableInfo, column: &ColumnInfo) -> bool {
         })
 }
 
-/// Has the column every value of the expression as it is?
+/// Returns whether the column's type can store every value of the expression without conversion.
 fn holds(column: &ColumnInfo, expr: &Expr) -> bool {
     let (to, from) = (&column.field_type, expr.field_type());
     let same_kind = to.tp == from.tp || (to.is_string() && from.is_string() && !to.is_blob());
@@ -173,7 +179,8 @@ fn replace(block: &mut Block, source: usize, indexed: &Indexed, expr: &mut Expr)
     }
 }
 
-/// A cast has the collation that is said behind it, or else the session's: which of them is of no account.
+/// Strips a COLLATE clause that directly follows a cast. A cast gets its collation from that clause or from
+/// the session, and matching must treat both cases alike.
 fn past_collate(expr: &Expr) -> &Expr {
     match (&expr.op, &expr.args[..]) {
         (Op::Collate, [cast]) if matches!(cast.op, Op::Cast { .. }) => cast,
@@ -181,7 +188,9 @@ fn past_collate(expr: &Expr) -> &Expr {
     }
 }
 
-/// Is it the same computation? Literals are of the session's collation, which matters where it decides the result's alone.
+/// Returns whether the query expression `expr` computes the same value as the index expression `indexed`.
+/// Literals have the session's collation, so a literal's collation is ignored unless it determines the
+/// collation of the result.
 pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     let types = (indexed.field_type(), expr.field_type());
     let (indexed, expr) = (past_collate(indexed), past_collate(expr));

@@ -1,4 +1,4 @@
-//! Ways through a plan, from an operator down to its inputs.
+//! Traversal of a plan tree, from an operator down to its inputs.
 
 use crate::{Node, NodeKind};
 
@@ -7,7 +7,8 @@ pub(crate) fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
     each_input(node, &mut |input| visit(input, look));
 }
 
-/// Operators on the longest way down from it, itself included; `of_shared`: of the plan with a number. It takes no stack for them.
+/// Returns the depth of the plan tree, counting the root. `of_shared` returns the depth of the materialized
+/// CTE plan with a given subquery ID. The traversal is iterative, so it cannot overflow the stack.
 pub(crate) fn levels(root: &Node, of_shared: impl Fn(usize) -> usize) -> usize {
     let (mut most, mut open, mut next) = (0, Vec::new(), Some((root, 1)));
     while let Some((node, level)) = next {

@@ -1,4 +1,5 @@
-//! JSON_TABLE in FROM: like a derived table, and like a LATERAL one where its document is of the tables before it.
+//! Binds JSON_TABLE in FROM. It is planned as a derived table, or as a lateral table if its document
+//! references preceding tables.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::JsonTable;
@@ -8,7 +9,7 @@ use crate::binder::{Binder, Clause, SourceKind, VisibleColumn};
 use crate::from::{FromTree, derived};
 use crate::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
 
-/// Rows that a document is expected to have.
+/// The assumed number of rows that JSON_TABLE produces from one document.
 const ROWS: f64 = 10.0;
 
 impl Binder<'_> {
@@ -40,7 +41,8 @@ impl Binder<'_> {
                 ResultColumn::computed(name, ty)
             })
             .collect();
-        // What the document reads of the tables before it comes from outside, as in a subquery.
+        // Bind the document like a subquery, so that its references to preceding tables become outer
+        // references.
         let around = self.open_block(Some(level));
         self.blocks[around].carrier = true;
         let own = self.open_block(Some(around));

@@ -1,7 +1,9 @@
-//! Plans that are kept are made for any values of `?`. Here: what one comes to with the values of a run.
+//! Decides between a cached generic plan, which suits any parameter values, and a custom plan for the values
+//! of one execution.
 //!
-//! Where such a plan reads much, the values may allow a far better one (`status = ?` of a rare status, the narrower of two ranges),
-//! and beside much reading, planning costs little. PostgreSQL's custom and generic plans are the model.
+//! If the generic plan reads many rows, the actual values may allow a far better plan, for example when
+//! `status = ?` selects a rare status, or when one of two ranges is much narrower. Planning is then cheap
+//! compared with execution. The design follows PostgreSQL's custom and generic plans.
 
 use ilmenite_codec::key::RECORD_PREFIX_LEN;
 use ilmenite_expr::{EvalContext, Expr};
@@ -10,12 +12,14 @@ use crate::condition::is_fixed;
 use crate::estimate::part_within;
 use crate::{BytesRange, Path, Planned, TableScan};
 
-/// To plan for a table takes a tenth of the time of reading so many of its rows, about.
+/// The estimated number of rows read per table above which replanning is worthwhile. Planning for one table
+/// takes about a tenth of the time needed to read this many rows.
 const WORTH_PLANNING_ROWS: f64 = 2_000.0;
 
 impl Planned {
-    /// Whether it is expected to read so much that a plan for the values of one run is worth making. `eval` has those; without it
-    /// the answer is of any values, and a no holds for all.
+    /// Returns whether the plan is expected to read enough rows to justify a custom plan. `eval` supplies the
+    /// parameter values. Without `eval`, the answer is for arbitrary values, and `false` then holds for every
+    /// execution.
     pub fn is_worth_planning_again(&self, eval: Option<&EvalContext>) -> bool {
         let (mut rows, mut tables) = (0.0, 0.0);
         self.outline(&mut |step| {
@@ -36,8 +40,9 @@ impl Planned {
 }
 
 impl TableScan {
-    /// How many rows its ranges have with the values of `eval`, where they depend on no row: at most, if they are of an integer primary
-    /// key; else about, by statistics, and by the column that leaves the fewest.
+    /// Estimates the number of rows in the scan's key ranges for the parameter values in `eval`. Returns
+    /// `None` if the ranges depend on other rows. For an integer primary key, the result is an upper bound.
+    /// Otherwise it is estimated from the statistics of the most selective column.
     pub fn rows_in_ranges(&self, eval: &EvalContext) -> Option<f64> {
         let is_known =
             |value: &Expr| is_fixed(value) && !value.has_outer() && !value.may_wait() && !value.may_be_long();
@@ -46,7 +51,8 @@ impl TableScan {
         }
         let bounds = self.path.bounds();
         if self.table.pk_is_handle && matches!(self.path, Path::Table { .. }) {
-            // Whoever reads the rows computes the values again, and is told then what is wrong with them.
+            // Discard warnings and errors here, because the executor evaluates the values again and reports
+            // them.
             let warnings = eval.warnings.mark();
             let ranges = self.readers.keys.ranges(bounds, &[], eval);
             eval.warnings.back_to(&warnings);
@@ -65,11 +71,12 @@ impl TableScan {
     }
 }
 
-/// `None`: it goes on to the end of the table.
+/// Returns the number of integer handles in a key range, or `None` if the range extends to the end of the
+/// table.
 fn handles_within(range: &BytesRange) -> Option<f64> {
     let (prefix, start) = range.start.split_at_checked(RECORD_PREFIX_LEN)?;
     let end = range.end.strip_prefix(prefix)?;
-    // An end is cut behind the last byte that counts.
+    // An end key may be truncated after its last significant byte, so pad it with zeros.
     let number = |bytes: &[u8]| {
         let bytes = bytes.iter().chain(std::iter::repeat(&0)).take(8);
         bytes.fold(0, |number: u64, byte| number << 8 | u64::from(*byte))

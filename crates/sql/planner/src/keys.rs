@@ -1,4 +1,4 @@
-//! Key ranges from bounds, when the values are known.
+//! Builds encoded key ranges from column bounds at execution time, when the values of the bounds are known.
 
 mod describe;
 mod elements;
@@ -18,55 +18,59 @@ use super::spans::{Span, after, intersect, merge};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Op};
 
-/// Where a bound falls among a column's values.
+/// The position of a bound value in a column's key order.
 enum Place {
-    /// Nowhere: nothing compares to it.
+    /// The bound is NULL, so no value satisfies the comparison.
     Null,
-    /// It cannot be said: it bounds nothing.
+    /// The position cannot be determined, so the bound does not restrict the range.
     Unknown,
-    /// At the key of the column's value nearest to it; how that value compares to the bound.
+    /// The encoded key of the nearest column value, and the ordering of that value relative to the bound.
     At(Vec<u8>, Ordering),
 }
 
-/// A half-open range of whole keys.
+/// A half-open range of complete encoded keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BytesRange {
     pub start: Vec<u8>,
-    /// Empty: to the end of the prefix's keys.
+    /// The exclusive end key. If it is empty, the range extends to the end of the key prefix.
     pub end: Vec<u8>,
-    /// All columns asked for are pinned to one value: `start` is their encoding.
+    /// Whether every bounded column is fixed to a single value. If so, `start` is the encoding of those
+    /// values.
     pub point: bool,
 }
 
-/// More points than this are not multiplied out: the columns after are left to the filter.
+/// The maximum number of ranges in the cross product of several columns' values. Beyond this limit, the
+/// remaining columns are checked by the filter instead.
 const MAX_RANGES: usize = 8192;
 
 #[derive(Debug)]
 struct KeyColumn {
-    /// Of whole values.
+    /// The codec for full column values.
     codec: ColumnCodec,
     ty: FieldType,
-    /// The key has only the beginnings of values.
+    /// The codec for value prefixes, if the key stores only a prefix of the column.
     prefix: Option<ColumnCodec>,
-    /// The key has the bytes inverted.
+    /// Whether the column is stored in descending order, with its key bytes inverted.
     descending: bool,
-    /// The column is an array, and the key has one of its elements.
+    /// The element converter, if the column is the array of a multi-valued index. Each key then holds one
+    /// element.
     elements: Option<Elements>,
 }
 
-/// Makes key ranges of one table or index; compiled once for a scan.
+/// Builds key ranges for one table or index. It is created once for each scan.
 #[derive(Debug)]
 pub struct KeyBuilder {
     prefix: Vec<u8>,
     columns: Vec<KeyColumn>,
-    /// The integer handle: keys hold it without a flag, and unsigned ones as if signed.
+    /// Set if the key is an integer handle, to whether the handle is unsigned. A handle is encoded without a
+    /// type flag, and an unsigned handle is encoded as if it were signed.
     int_handle: Option<bool>,
-    /// The last column is an unsigned integer handle, behind those of an index.
+    /// Whether the last column is an unsigned integer handle that follows the index columns.
     ends_unsigned: bool,
 }
 
 impl KeyBuilder {
-    /// For the rows of a table.
+    /// Creates a builder for the record keys of a table.
     pub(crate) fn for_rows(table: &TableInfo) -> Result<Self> {
         let prefix = ilmenite_codec::record_prefix(table.id).to_vec();
         if let Some(column) = table.handle_column() {
@@ -98,7 +102,8 @@ impl KeyBuilder {
         })
     }
 
-    /// For what an index on these columns has behind its prefix.
+    /// Creates a builder that encodes the given columns as an index would, but without the table and index
+    /// prefix.
     pub(crate) fn for_columns(table: &TableInfo, columns: &[usize]) -> Result<Self> {
         let columns = columns.iter().map(|at| {
             let ty = table.columns[*at].field_type.clone();
@@ -131,7 +136,8 @@ impl KeyBuilder {
         })
     }
 
-    /// A key up to the end of its first `columns`, which are ascending; `with_null`: and of the next, if that is NULL.
+    /// Returns the prefix of `key` that covers its first `columns` columns, which must be ascending. If
+    /// `with_null` is set and the next column is NULL, the prefix includes that column too.
     pub fn beginning<'k>(&self, key: &'k [u8], columns: usize, with_null: bool) -> Result<&'k [u8]> {
         let mut len = self.prefix.len();
         for column in &self.columns[..columns] {
@@ -143,7 +149,7 @@ impl KeyBuilder {
         Ok(&key[..len])
     }
 
-    /// The whole table or index.
+    /// Returns the range that covers the whole table or index.
     pub fn everything(&self) -> BytesRange {
         BytesRange {
             start: self.prefix.clone(),
@@ -152,8 +158,9 @@ impl KeyBuilder {
         }
     }
 
-    /// The ranges for `bounds` (on the first columns, in order), ascending and disjoint. An integer handle that is
-    /// unsigned has its upper half first in keys; ranges come in the order of values.
+    /// Returns disjoint key ranges, in ascending order, for `bounds` on the leading key columns. For an
+    /// unsigned integer handle, the ranges are in value order. That differs from key order, in which the
+    /// upper half of the values comes first.
     pub(crate) fn ranges(
         &self,
         bounds: &[ColumnBound],
@@ -176,7 +183,7 @@ impl KeyBuilder {
                 false => spans.into_iter().map(|span| whole(&self.prefix, span)).collect(),
             });
         }
-        // Prefixes that are pinned so far.
+        // The key prefixes formed by the equality columns processed so far.
         let mut pinned: Vec<Vec<u8>> = vec![self.prefix.clone()];
         let mut last: Option<Vec<Span>> = None;
         let mut point = true;
@@ -225,8 +232,9 @@ impl KeyBuilder {
         Ok(ranges)
     }
 
-    /// The range where each column equals a signed integer that need not be computed, as in most joins and short statements:
-    /// without a list for each step on the way.
+    /// Returns the single range for bounds that equate each column with a signed integer column, constant or
+    /// parameter. This fast path covers most joins and short statements, and avoids allocating intermediate
+    /// lists.
     fn of_ints(&self, bounds: &[ColumnBound], row: &[Datum], ctx: &EvalContext) -> Option<BytesRange> {
         let int = |bound: &ColumnBound, column: &KeyColumn| {
             let value = bound.only_int()?;
@@ -243,7 +251,8 @@ impl KeyBuilder {
         for (bound, column) in bounds.iter().zip(&self.columns) {
             let value = int(bound, column)?;
             if start.is_empty() {
-                // And a byte for who makes a range of one key of it.
+                // Reserve one extra byte, so that the caller can turn the key into a single-key range without
+                // reallocating.
                 start.reserve_exact(self.prefix.len() + 9 * bounds.len() + 1);
                 start.extend_from_slice(&self.prefix);
             }
@@ -257,7 +266,7 @@ impl KeyBuilder {
         })
     }
 
-    /// The column's values allowed by all conditions, as spans in the order of the key.
+    /// Returns the spans of column values that satisfy all predicates of `bound`, in key order.
     fn spans(
         &self,
         bound: &ColumnBound,
@@ -307,7 +316,7 @@ impl KeyBuilder {
         })
     }
 
-    /// Everything but NULL.
+    /// Returns the span of all non-NULL values.
     fn not_null(&self) -> Span {
         match self.int_handle {
             Some(_) => Span {
@@ -323,7 +332,8 @@ impl KeyBuilder {
         }
     }
 
-    /// `None`: no value of the column is in the interval.
+    /// Converts an interval to a span of encoded values. Returns `None` if no value of the column is in the
+    /// interval.
     fn span(
         &self,
         interval: &Interval,
@@ -370,7 +380,8 @@ impl KeyBuilder {
         }
     }
 
-    /// `edges`: each with whether it is the lower one.
+    /// Returns the span between two optional endpoints. Each entry of `edges` has a flag that is true for the
+    /// lower endpoint.
     fn between(
         &self,
         edges: [(Option<&Edge>, bool); 2],
@@ -392,7 +403,7 @@ impl KeyBuilder {
                     } else {
                         after(&key)
                     };
-                    // Beyond the greatest value there is.
+                    // The range starts after the greatest possible value, so it is empty.
                     if span.start.is_empty() {
                         return Ok(None);
                     }
@@ -400,7 +411,7 @@ impl KeyBuilder {
                 Place::At(key, order) => {
                     let inclusive = order.is_lt() || (order.is_eq() && edge.inclusive);
                     span.end = if inclusive { after(&key) } else { key };
-                    // An exclusive end at the least value there is.
+                    // The range has an exclusive end at the smallest possible value, so it is empty.
                     if !span.end.is_empty() && span.end.iter().all(|b| *b == 0) {
                         return Ok(None);
                     }
@@ -422,7 +433,7 @@ impl KeyBuilder {
         }
         let value = match to_column(value, &column.ty, comparer, ctx)? {
             Some((value, Ordering::Equal)) => value,
-            // No value of the column is equal to it.
+            // The column's type cannot represent the value exactly, so no row can equal it.
             Some(_) => return Ok(None),
             None => return Ok(Some(self.not_null())),
         };
@@ -442,7 +453,7 @@ impl KeyBuilder {
         }))
     }
 
-    /// Where a bound falls among the values the column can have.
+    /// Returns the position of a bound value in the column's key order.
     fn place(
         &self,
         value: &Datum,
@@ -470,7 +481,8 @@ impl KeyBuilder {
         })
     }
 
-    /// A TIMESTAMP that clocks show twice, since they are put back: the second time.
+    /// Encodes the later occurrence of a local TIMESTAMP that is ambiguous because clocks were set back.
+    /// Returns `None` for any other value.
     fn encode_last(&self, value: &Datum, column: &KeyColumn, ctx: &EvalContext) -> Result<Option<Vec<u8>>> {
         let Datum::Time(time) = value else { return Ok(None) };
         if column.ty.tp != TypeCode::Timestamp {
@@ -497,7 +509,8 @@ impl KeyBuilder {
             Datum::Time(time) => &Datum::Time(time.first()),
             other => other,
         };
-        // A time that has no place in the column (a TIMESTAMP before 1970) bounds nothing.
+        // A time outside the column's range, such as a TIMESTAMP before 1970, cannot be encoded and does not
+        // restrict the range.
         match column.codec.encode_key(first, Some(&ctx.time_zone), &mut out) {
             Ok(()) => Ok(Some(out)),
             Err(_) if column.ty.is_time() => Ok(None),
@@ -519,7 +532,8 @@ fn whole(prefix: &[u8], span: Span) -> BytesRange {
     }
 }
 
-/// The values of a column that a bound allows, as its statistics have them. Nothing in the bound may read a row.
+/// Returns the spans of column values that `bound` allows, in the encoding that column statistics use. The
+/// bound must not reference any row.
 pub(crate) fn values_within(
     column: &ColumnInfo,
     bound: &ColumnBound,
@@ -542,7 +556,9 @@ pub(crate) fn values_within(
     alone.spans(bound, &column, &[], ctx)
 }
 
-/// The columns that an index's keys have behind its own, as more of them: the first of the clustered primary key.
+/// Returns the primary key columns that follow an index's own columns in its keys and can serve as extra key
+/// columns (index extensions). They are a prefix of the clustered primary key. Unique and global indexes have
+/// none.
 pub(crate) fn handle_behind<'t>(
     table: &'t TableInfo,
     index: &'t IndexInfo,
@@ -586,7 +602,8 @@ fn key_columns(table: &TableInfo, index: &IndexInfo) -> Result<Vec<KeyColumn>> {
         .collect()
 }
 
-/// The least key of values that equal this one or, if `or_after`, are behind it, in a key that has only their beginnings.
+/// For a prefix index column, returns the smallest key of any value that equals `value`, or that is greater
+/// than or equal to `value` if `or_after` is set.
 fn least_key(prefix: &ColumnCodec, value: &Datum, or_after: bool) -> Result<Vec<u8>> {
     let mut key = Vec::with_capacity(16);
     prefix.encode_least_key(value, or_after, &mut key)?;

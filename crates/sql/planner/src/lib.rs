@@ -1,29 +1,55 @@
-//! From the parser's tree to a plan: names, conditions, access paths, joins.
+//! The SQL planner: binds a parsed statement and builds an optimized physical plan for it.
 //!
-//! Planning asks the world around it through [`PlanContext`] (`context`), which waits for nothing, and gives a [`Planned`]
-//! (`statement`, the door). Nothing here knows a session, a transaction or a store.
+//! The entry points are in `statement`, and return a [`Planned`]. The planner gets schemas, privileges and
+//! variables through [`PlanContext`] (see `context`), which never blocks. It has no access to a session, a
+//! transaction or the store.
 //!
-//! - `binder`: what is known while one statement is read: a *block* for each of its SELECTs, with the *sources* of its FROM;
-//!   `from` fills in the sources and gives their joins (`tree`), `resolve` says what a name in an expression means, in the block or in those around it,
-//!   `view` takes views apart, `derived` plans queries in FROM with what is asked of their rows, `json_table` is one without a table, `window` says what named windows are, `aggregates` whose rows an aggregate is computed over; `names` is a block as expressions are built over it;
-//! - `query`: a query with what stands after its body; `sets`: set operations; `recursive`: CTEs that read themselves; `select`: one SELECT, clause by clause; `dml`: INSERT,
-//!   UPDATE, DELETE, LOAD DATA; `defaults`: what columns are when nothing is said of them;
-//! - `join`: FROM and WHERE as a plan, conditions pushed down and joins put in order; `condition` looks into conditions;
-//! - `access`: how one table is read, by the key that costs least (`cost`, and `estimate` where its values are known); `indexed`, `arrays`: what indexes have computed;
-//!   `ranges`: which conditions bound a key's columns;
-//! - `node`: the plan, a tree of operators (`ops` puts them over each other); `explain` writes it out, `text` its expressions; `candidates`: what else was weighed;
-//! - `readers`: what a scan reads with, worked out once for a plan; `keys`: when the plan runs, the key ranges that its
-//!   bounds come to; `bounds`: a bound as a value of the column;
-//! - `partitions`: which partitions of a table a scan reads;
-//! - `guard`: which plans a session wants refused; `hints`: what comments ask of joins and indexes; `switches`: which optimisations are on;
-//! - `digest`: the outline of a plan, by which two plans of a statement are told apart; `kept`: when one that is kept gives way to another;
-//! - `privilege`: the rights there are, since binding asks for them.
+//! # Modules
 //!
-//! A plan's rows are vectors of datums, one *slot* for each column the statement really uses: slots are given out as names
-//! are met, so that a scan decodes nothing else. All operators between FROM and the grouping (or the projection) of one
-//! SELECT share one layout; each fills in its own tables' slots.
+//! Binding:
+//! - `binder` holds the state for one statement: a *block* for each SELECT, identified by its *level*, and a
+//!   *source* for each entry in that block's FROM clause.
+//! - `from` adds the sources and builds the join tree (`tree`). `view`, `derived` and `json_table` handle
+//!   views, derived tables and JSON_TABLE.
+//! - `resolve` resolves column names and binds subqueries, and `names` exposes a block to the expression
+//!   builder. `aggregates` assigns each aggregate to its query, and `window` resolves named windows.
+//! - `privilege` defines the privileges that binding checks.
 //!
-//! Tests are golden scripts of EXPLAIN: `tests/golden`, and `tests/plans/world.rs` for what a script may say.
+//! Statements:
+//! - `query` handles WITH, ORDER BY and LIMIT, and `select` plans one SELECT. `sets` plans set operations,
+//!   `recursive` plans recursive CTEs, and `locks` plans nested locking reads.
+//! - `dml` plans INSERT, UPDATE, DELETE and LOAD DATA, with column defaults from `defaults`.
+//!
+//! Optimization:
+//! - `join` performs predicate pushdown, subquery unnesting and join reordering. `condition` analyzes
+//!   predicates.
+//! - `access` selects each table's access path, using `cost` for the cost model and `estimate` for
+//!   cardinality estimation.
+//! - `ranges` derives key ranges from predicates, and `partitions` prunes partitions. `indexed` and `arrays`
+//!   match predicates to expression indexes and multi-valued indexes.
+//! - `hints` applies optimizer hints, and `switches` implements `optimizer_switch`.
+//!
+//! Plans:
+//! - `node` defines the operator tree, and `ops` has helpers that build it.
+//! - `readers` precomputes each scan's decoders. At execution time, `keys` builds the encoded key ranges,
+//!   using `bounds` to convert values to column types.
+//! - `explain` and `text` format a plan for EXPLAIN, and `candidates` records the alternatives that were
+//!   considered.
+//! - `digest` computes plan digests, and `kept` decides when a cached plan should be replaced by a custom
+//!   plan.
+//! - `guard` enforces `sql_safe_updates` and `max_join_size`.
+//!
+//! # Row layout
+//!
+//! A row is a vector of datums, with one *slot* for each column that the statement uses. Slots are allocated
+//! as column names are resolved, so a scan decodes no unused columns. Within one SELECT, all operators
+//! between FROM and the aggregation (or the projection) share one row layout, and each fills in the slots of
+//! its own tables.
+//!
+//! # Tests
+//!
+//! The tests are golden EXPLAIN scripts in `tests/golden`. `tests/plans/world.rs` documents the script
+//! syntax.
 
 mod access;
 mod aggregates;

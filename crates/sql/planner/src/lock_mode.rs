@@ -1,6 +1,6 @@
-//! How a query locks the rows that it reads.
+//! The lock modes of locking reads (FOR UPDATE and FOR SHARE).
 
-/// What `FOR UPDATE` and its kin ask for.
+/// The behaviour of a locking read when another transaction holds the row lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockWait {
     Wait,

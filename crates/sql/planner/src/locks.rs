@@ -1,7 +1,9 @@
-//! FOR UPDATE anywhere but at the end of a plain SELECT, whose rows carry their keys to whoever sends them.
+//! Plans locking reads (FOR UPDATE) in subqueries and in queries with grouping. A plain top-level SELECT
+//! needs none of this, because its result rows carry their keys and are locked as they are sent.
 //!
-//! A query within a statement that locks becomes a plan of its own, which is run and locked before all else; the statement reads the
-//! rows that it gave. Rows that are merged into groups have no keys any more: another query, whose rows nobody reads, locks them.
+//! A nested locking query becomes a separate plan that runs and takes its locks before the rest of the
+//! statement, which then reads the materialized rows. Grouped rows no longer have keys, so an auxiliary
+//! query, whose result is discarded, locks the underlying rows.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::AggregateKind;
@@ -18,7 +20,8 @@ use crate::query::{Tail, settled};
 use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted};
 
 impl Binder<'_> {
-    /// A SELECT whose `tail` has a lock. Where the plan has none, that is seen to.
+    /// Plans a SELECT whose `tail` has a locking clause. If the result rows carry no keys to lock, an
+    /// auxiliary query takes the locks instead.
     pub(crate) fn locking_select(
         &mut self,
         select: &Select,
@@ -50,7 +53,8 @@ impl Binder<'_> {
         Ok(QueryPlan { lock: None, ..plan })
     }
 
-    /// What locks the rows that a SELECT merges; of a MIN or MAX by itself, the one row. `None`: it reads no table.
+    /// Plans the auxiliary query that locks the input rows of a grouped SELECT. For a lone MIN or MAX, only
+    /// the row with the extreme value is locked. Returns `None` if the SELECT reads no table.
     fn rows_of_groups<'q>(
         &mut self,
         select: &'q Select,
@@ -97,7 +101,8 @@ impl Binder<'_> {
         Ok(Some(plan).filter(|plan| !plan.lock_keys.is_empty()))
     }
 
-    /// A query as a part of a statement.
+    /// Prepares a query plan for use as part of a larger statement. A locking query is replaced by a scan of
+    /// its materialized result.
     pub(crate) fn as_part(&mut self, plan: QueryPlan) -> QueryPlan {
         if plan.lock.is_none() {
             return settled(plan);
@@ -110,17 +115,18 @@ impl Binder<'_> {
         QueryPlan::of(Node::new(rows, NodeKind::Cte(scan)), columns)
     }
 
-    /// Does one of the subqueries from that number on lock? It runs before all else: no row around it can choose its rows.
+    /// Returns whether any subquery with an ID of `first` or higher takes locks. Such a subquery runs before
+    /// the rest of the statement, so it cannot depend on an outer row.
     pub(crate) fn locks_within(&self, first: usize) -> bool {
         let mut within = self.subqueries.iter().skip(first).flatten();
         within.any(|subquery| subquery.plan.lock.is_some())
     }
 
-    /// Its number among the subqueries.
+    /// Registers a locking plan as a subquery that runs before the rest of the statement, and returns its ID.
     fn lock_first(&mut self, plan: QueryPlan) -> usize {
         self.subqueries.push(Some(SubqueryPlan {
             wanted: Wanted::All,
-            // `sql_select_limit` is not for parts.
+            // Set `has_limit`, because `sql_select_limit` must not apply to a nested query.
             plan: QueryPlan {
                 has_limit: true,
                 ..plan
@@ -138,7 +144,8 @@ fn unlocked(plan: QueryPlan) -> QueryPlan {
     QueryPlan::of(cut(plan.root, plan.columns.len()), plan.columns.to_vec())
 }
 
-/// The column of which all that the SELECT asks for is the least value, or (`true`) the greatest.
+/// If the SELECT computes only the minimum or maximum of one column, returns that column, with `true` for the
+/// maximum.
 fn only_extreme(select: &Select) -> Option<(&Ast, bool)> {
     let is_of_all = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let [SelectItem::UnnamedExpr(item) | SelectItem::ExprWithAlias { expr: item, .. }] =
@@ -149,7 +156,8 @@ fn only_extreme(select: &Select) -> Option<(&Ast, bool)> {
     extreme_in(item).filter(|_| is_of_all && select.having.is_none())
 }
 
-/// `MAX(n)`, `MAX(n) + 1`, `COALESCE(MAX(n), 0) + 1`.
+/// Matches expressions such as `MAX(n)`, `MAX(n) + 1` and `COALESCE(MAX(n), 0) + 1`. Returns the column, with
+/// `true` for MAX and `false` for MIN.
 fn extreme_in(ast: &Ast) -> Option<(&Ast, bool)> {
     let is_literal = |ast: &Ast| matches!(ast, Ast::Value(_));
     match ast {

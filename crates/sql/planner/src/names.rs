@@ -1,4 +1,5 @@
-//! A block as `ExprBuilder` sees it: what names, subqueries, parameters and variables in its expressions are.
+//! Implements `Scope` for a query block, so that `ExprBuilder` can resolve the column names, subqueries,
+//! parameters and variables in its expressions.
 
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use sqlparser::ast::{Expr as Ast, LimitClause, Query, Value, WindowSpec, WindowType};
@@ -14,15 +15,16 @@ use ilmenite_expr::{
     WindowCall,
 };
 
-/// One block's view, for `ExprBuilder`.
+/// The name resolution scope of one query block, as used by `ExprBuilder`.
 pub(crate) struct BlockScope<'s, 'a> {
     pub binder: &'s mut Binder<'a>,
     pub level: usize,
-    /// The expression is a name and nothing else.
+    /// Whether the expression being bound is a bare column name.
     pub alone: bool,
-    /// For each aggregate being built, innermost last: how many outer expressions each block read before its arguments.
+    /// For each aggregate being bound, innermost last, the number of outer references that each block had
+    /// before the aggregate's arguments were bound.
     pub read_before: Vec<Vec<usize>>,
-    /// The clause that the window function being built stands in.
+    /// The clause that contains the window function being bound.
     pub around_window: Clause,
 }
 
@@ -39,7 +41,8 @@ impl Binder<'_> {
             .ok_or_else(|| Error::wrong_arguments("EXECUTE"))?;
         let mut ty = type_of_value(value);
         let collation = self.env.options.collation;
-        // In other character sets bytes that are no text would be converted as if they were.
+        // Assume the connection's collation only if its character set is stored without conversion. Otherwise
+        // binary data would be converted as if it were text.
         let supposed = Some(collation).filter(|collation| collation.charset().is_kept());
         if let Datum::Bytes(_) = value
             && let Some(collation) = self.env.context.parameter_collation(index).or(supposed)
@@ -50,7 +53,8 @@ impl Binder<'_> {
     }
 }
 
-/// Mappers end EXISTS with `LIMIT 1`, which changes nothing and would keep it from being joined. `None`: it has no such end.
+/// Returns the query without its positive constant LIMIT, or `None` if it has no such LIMIT. ORMs add
+/// `LIMIT 1` to EXISTS subqueries, which does not change the result but would prevent conversion to a join.
 fn without_limit(query: &Query) -> Option<Query> {
     let Some(LimitClause::LimitOffset {
         limit: Some(Ast::Value(limit)),
@@ -75,7 +79,7 @@ fn type_of_variable(variable: &UserVariable) -> FieldType {
     ty
 }
 
-/// The type of a value that comes without one: a parameter, a user variable.
+/// Infers a type for an untyped value, such as a parameter or a user variable.
 fn type_of_value(value: &Datum) -> FieldType {
     let mut ty = FieldType::new(match value {
         Datum::Null => TypeCode::Null,
@@ -143,7 +147,7 @@ impl Scope for BlockScope<'_, '_> {
         });
         match found {
             Some((source, column)) => Ok(self.binder.blocks[self.level].column_expr(source, column)),
-            // Elsewhere VALUES() is NULL, as in MySQL.
+            // Outside ON DUPLICATE KEY UPDATE, VALUES() returns NULL, as in MySQL.
             None if new_row.is_none() => Ok(Expr::null()),
             None => Err(self.unknown(name)),
         }
@@ -262,7 +266,8 @@ impl Scope for BlockScope<'_, '_> {
             Some((_, Some(ty))) if ty.tp != TypeCode::Null => Some(ty.clone()),
             _ => env.context.user_variable(name).map(type_of_variable),
         };
-        // Never set: NULL now, and text when something sets it meanwhile.
+        // An unset variable is NULL at first, and is treated as a string if it is assigned during the
+        // statement.
         let ty = ty.unwrap_or_else(|| FieldType::new(TypeCode::LongBlob));
         (ty, assigned.is_some())
     }
@@ -278,7 +283,8 @@ impl Scope for BlockScope<'_, '_> {
         Ok(())
     }
 
-    /// Who runs the statement is asked when it runs; in a view its definer has to have the right, too.
+    /// Checks the privilege on a sequence that is used inside a view, in the view's security context. The
+    /// session user's own privilege is checked at execution time.
     fn check_sequence(&mut self, database: &str, name: &str, moves: bool) -> Result<()> {
         let privilege = if moves {
             crate::Privilege::Insert

@@ -1,4 +1,4 @@
-//! Plans: operators, what each reads, and by which path.
+//! The physical plan: a tree of operators, with their inputs, expressions and access paths.
 
 mod scan;
 
@@ -12,24 +12,25 @@ use crate::context::VirtualTable;
 use crate::lock_mode::LockMode;
 pub use scan::{Path, Skip, TableScan};
 
-/// One column of a result set, with all that the protocol's column definition carries.
+/// One column of a result set, with all the metadata of a column definition in the MySQL protocol.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ResultColumn {
-    /// The alias, or the expression's text.
+    /// The column's alias, or the SQL text of its expression.
     pub name: String,
     pub original_name: String,
     pub table: String,
     pub original_table: String,
     pub schema: String,
     pub field_type: FieldType,
-    /// How much its collation counts where it meets others.
+    /// The precedence of the column's collation when the column is combined with other strings.
     pub coercibility: Coercibility,
-    /// NOT NULL, as clients and tables made of the result are told. The flag of the type is the planner's, and says nothing to them.
+    /// Whether the column is reported as NOT NULL to clients and to tables created from the result. The NOT
+    /// NULL flag in `field_type` is only for the planner's internal use.
     pub never_null: bool,
 }
 
 impl ResultColumn {
-    /// A column that belongs to no table.
+    /// Creates a result column that does not come from a table.
     pub fn computed(name: impl Into<String>, field_type: FieldType) -> Self {
         let name = name.into();
         ResultColumn {
@@ -44,32 +45,34 @@ impl ResultColumn {
         }
     }
 
-    /// Of a row of the result, the value in this column, which is the `at`th.
+    /// Returns an expression that reads this column from position `at` of a result row.
     pub(crate) fn value(&self, at: usize) -> Expr {
         Expr::column(at, self.field_type.clone(), &self.name).with_coercibility(self.coercibility)
     }
 }
 
-/// A place in a row.
+/// The position of a value in a row.
 pub type Slot = usize;
 
-/// A query, its subqueries apart (they are the statement's: `Statement::subqueries`).
+/// The plan of one query. The plans of its subqueries are stored with the statement, in
+/// `Planned::subqueries`.
 #[derive(Debug)]
 pub struct QueryPlan {
     pub root: Node,
     pub columns: Arc<[ResultColumn]>,
     pub lock: Option<LockMode>,
-    /// With `lock`: where in a row the keys are that it is locked by.
+    /// If `lock` is set, the slots of each output row that hold the keys to lock.
     pub lock_keys: Range<usize>,
     pub calc_found_rows: bool,
-    /// With `calc_found_rows` or SKIP LOCKED: the LIMIT, which whoever sends the rows applies.
+    /// The LIMIT of a query with SQL_CALC_FOUND_ROWS or SKIP LOCKED. The consumer of the rows applies this
+    /// limit, because the operator tree does not.
     pub calc_limit: Option<Limit>,
-    /// It has a LIMIT of its own, before which `sql_select_limit` counts for nothing.
+    /// Whether the query has an explicit LIMIT, which overrides `sql_select_limit`.
     pub has_limit: bool,
 }
 
 impl QueryPlan {
-    /// A query of those rows and columns, without a lock.
+    /// Creates a non-locking query plan with the given root operator and columns.
     pub(crate) fn of(root: Node, columns: Vec<ResultColumn>) -> Self {
         QueryPlan {
             root,
@@ -82,7 +85,8 @@ impl QueryPlan {
         }
     }
 
-    /// Where it ends by holding rows against conditions and giving one column of them: those rows, the conditions, the column.
+    /// If the plan ends in a filter followed by the projection of a single column, returns the filter's
+    /// input, its predicates and the column's slot.
     pub fn last_filter(&self) -> Option<(&Node, &[Expr], Slot)> {
         let NodeKind::Project { input, exprs } = &self.root.kind else {
             return None;
@@ -97,7 +101,7 @@ impl QueryPlan {
     }
 }
 
-/// An operator with its inputs, and how many rows it is expected to give.
+/// A plan operator, with its inputs and its estimated number of output rows.
 #[derive(Debug)]
 pub struct Node {
     pub rows: f64,
@@ -105,7 +109,8 @@ pub struct Node {
     pub candidates: Vec<crate::Candidate>,
 }
 
-/// Tells the operators of a plan apart, as long as it is there.
+/// The identity of an operator within a plan. It is the node's address, so it is valid only while the plan
+/// exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId(usize);
 
@@ -126,7 +131,7 @@ impl Node {
         Node { candidates, ..self }
     }
 
-    /// All that the operator itself evaluates.
+    /// Returns the expressions that this operator evaluates, excluding those of its inputs.
     pub fn exprs(&self) -> Vec<&Expr> {
         match &self.kind {
             NodeKind::Table(scan) => scan.exprs(),
@@ -153,7 +158,7 @@ impl Node {
         }
     }
 
-    /// SELECT without FROM.
+    /// Returns whether this is the plan of a SELECT without FROM.
     pub fn is_without_tables(&self) -> bool {
         match &self.kind {
             NodeKind::Dual { .. } => true,
@@ -164,7 +169,7 @@ impl Node {
         }
     }
 
-    /// The scan, where at most one key is read, and nothing else.
+    /// Returns the scan if the plan is a point read of at most one storage key and reads nothing else.
     pub fn only_key(&self) -> Option<&TableScan> {
         match &self.kind {
             NodeKind::Table(scan) => scan.is_of_one_key().then_some(scan),
@@ -177,7 +182,8 @@ impl Node {
         }
     }
 
-    /// Likewise, where the key is that of the row itself.
+    /// Returns the scan if the plan is a point read of at most one row by its primary key and reads nothing
+    /// else.
     pub fn only_row(&self) -> Option<&TableScan> {
         let by_row = |scan: &&TableScan| matches!(scan.path, Path::Table { .. });
         self.only_key().filter(by_row)
@@ -186,31 +192,31 @@ impl Node {
 
 #[derive(Debug)]
 pub enum NodeKind {
-    /// One row of `width` NULLs: SELECT without FROM.
+    /// A single row of `width` NULLs, which is the input of a SELECT without FROM.
     Dual {
         width: usize,
     },
-    /// No row: a condition that is never true.
+    /// An empty result, used when a predicate is never true.
     Empty,
     Table(Arc<TableScan>),
     Virtual(Arc<VirtualScan>),
-    /// A derived table or CTE: the rows of a query, put into slots.
+    /// A scan of a derived table or inlined CTE, which copies the query's output columns into slots.
     Derived(Box<DerivedScan>),
-    /// The rows of a CTE that is named more than once: whoever reads it first has them made.
+    /// A scan of a materialized CTE. The first reader triggers the materialization.
     Cte(CteScan),
-    /// The rows of a CTE that reads itself.
+    /// The evaluation of a recursive CTE.
     Recursive(Box<Recursive>),
-    /// Within such a CTE: those of its rows that the step before gave.
+    /// A scan of a recursive CTE's working table, which holds the previous iteration's rows.
     Working {
-        /// The CTE's plan, among the statement's.
+        /// The subquery ID of the recursive CTE.
         subquery: usize,
     },
-    /// Rows of a JSON document.
+    /// The rows that JSON_TABLE extracts from a JSON document.
     JsonTable {
         document: Expr,
         table: JsonTable,
     },
-    /// Rows of expressions.
+    /// A VALUES list, whose rows are given as expressions.
     Values {
         rows: Vec<Vec<Expr>>,
     },
@@ -219,7 +225,7 @@ pub enum NodeKind {
         conditions: Vec<Expr>,
     },
     Join(Box<Join>),
-    /// `left IN (subquery)` for every row at once, by hash.
+    /// A hash semi-join that evaluates an uncorrelated `left [NOT] IN (subquery)` for all input rows.
     SemiJoin(Box<SemiJoin>),
     Aggregate(Box<Aggregate>),
     Window(Box<Window>),
@@ -227,13 +233,14 @@ pub enum NodeKind {
         input: Box<Node>,
         exprs: Vec<Expr>,
     },
-    /// WITH ROLLUP: each row once for each number of its last `keys` datums, from all of them to none, those beyond it NULL, and
-    /// the number behind them.
+    /// Row expansion for WITH ROLLUP. The last `keys` values of each input row are the grouping keys. The row
+    /// is emitted once for each level from `keys` down to 0, with the keys beyond that level set to NULL and
+    /// the level number appended.
     Expand {
         input: Box<Node>,
         keys: usize,
     },
-    /// Rows equal in their first `keys` datums come once.
+    /// Duplicate elimination on the first `keys.len()` values of each row.
     Distinct {
         input: Box<Node>,
         keys: Vec<Comparer>,
@@ -247,22 +254,23 @@ pub enum NodeKind {
         input: Box<Node>,
         limit: Limit,
     },
-    /// Of rows that come in the order of `keys`, those that a LIMIT further up may need: so many rows and all that are equal to the
-    /// last, or (`of_groups`) the rows of so many different keys.
+    /// An early cutoff for a LIMIT higher in the plan, on input that is sorted by `keys`. It returns the
+    /// first `limit` rows and all rows that tie with the last of them. If `of_groups` is set, it returns all
+    /// rows of the first `limit` distinct key values instead.
     Leading {
         input: Box<Node>,
         keys: Vec<SortKey>,
         limit: Limit,
         of_groups: bool,
     },
-    /// Cuts rows to their first `width` datums.
+    /// Truncates each row to its first `width` values.
     Cut {
         input: Box<Node>,
         width: usize,
     },
     SetOp(Box<SetOp>),
     Union(Box<Union>),
-    /// One table read by several keys, each for a branch of an OR; no row comes from two of them.
+    /// An index merge, which scans one table once for each branch of an OR. The scans return disjoint rows.
     IndexMerge(Box<Union>),
 }
 
@@ -271,23 +279,24 @@ pub struct SortKey {
     pub slot: Slot,
     pub descending: bool,
     pub comparer: Comparer,
-    /// For EXPLAIN.
+    /// The text of the sort expression, for EXPLAIN.
     pub text: String,
 }
 
-/// Both evaluated when the query starts.
+/// A LIMIT clause. Its count and offset are evaluated when the query starts.
 #[derive(Debug, Clone, Default)]
 pub struct Limit {
     pub count: Option<Expr>,
     pub offset: Option<Expr>,
-    /// What is known of offset + count while planning.
+    /// The sum of the offset and the count, if it is known at planning time.
     pub known_rows: Option<u64>,
-    /// That is of this run only: the plan is kept for other values of `?`.
+    /// Whether `known_rows` holds only for the current execution, because the limit has parameters and the
+    /// plan is cached.
     pub varies: bool,
 }
 
 impl Limit {
-    /// LIMIT 1
+    /// Returns `LIMIT 1`.
     pub(crate) fn one() -> Limit {
         Limit::of(1)
     }
@@ -305,7 +314,8 @@ impl Limit {
         }
     }
 
-    /// That which leaves the rows that this one skips, too.
+    /// Returns a limit with no offset and a count of offset plus count, or `None` if that sum is not a known
+    /// constant.
     pub(crate) fn without_offset(&self) -> Option<Limit> {
         match self.offset {
             None => Some(self.clone()),
@@ -321,7 +331,8 @@ pub struct VirtualScan {
     pub alias: String,
     pub width: usize,
     pub columns: Vec<(usize, Slot)>,
-    /// `column = value` and `column IN (…)`, for the table to make fewer rows by.
+    /// The `column = value` and `column IN (…)` predicates, which the virtual table can use to generate fewer
+    /// rows.
     pub equals: Vec<(String, Vec<Expr>)>,
     pub filter: Vec<Expr>,
 }
@@ -330,7 +341,7 @@ pub struct VirtualScan {
 pub struct DerivedScan {
     pub query: QueryPlan,
     pub width: usize,
-    /// (position in the query's columns, slot).
+    /// For each column that is read, its position in the query's output and its destination slot.
     pub columns: Vec<(usize, Slot)>,
     pub filter: Vec<Expr>,
 }
@@ -338,41 +349,43 @@ pub struct DerivedScan {
 #[derive(Debug)]
 pub struct CteScan {
     pub name: String,
-    /// Its plan, among the statement's.
+    /// The subquery ID of the CTE's plan.
     pub subquery: usize,
 }
 
 #[derive(Debug)]
 pub struct Recursive {
-    /// This plan, among the statement's.
+    /// The subquery ID of this recursive CTE.
     pub subquery: usize,
     pub seeds: Node,
-    /// Reads what the step before gave, at first the seeds, until it gives none.
+    /// The recursive member. It runs on the previous iteration's rows, starting with the rows of `seeds`,
+    /// until it produces no rows.
     pub step: Node,
-    /// UNION without ALL: rows that are equal in these come once.
+    /// The comparers for duplicate elimination, if the CTE uses UNION rather than UNION ALL.
     pub distinct: Option<Vec<Comparer>>,
-    /// Columns of unsigned integers, with their names: steps may give decimals, which have to be such.
+    /// The slot and name of each unsigned integer column. The recursive member may produce decimals for these
+    /// columns, which must be checked to be in the unsigned range.
     pub unsigned: Vec<(Slot, String)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JoinKind {
     Inner,
-    /// Every left row comes, with NULLs where no right row fits.
+    /// A left outer join. A left row without a match is returned with NULLs for the right side.
     Left,
-    /// A left row comes once, by itself, where some right row fits.
+    /// A semi-join, which returns a left row once if any right row matches it.
     Semi,
-    /// Where none does.
+    /// An anti-join, which returns a left row if no right row matches it.
     Anti,
 }
 
 impl JoinKind {
-    /// Does a left row come with each right one that fits?
+    /// Returns whether the join emits one row for each matching pair of left and right rows.
     pub fn gives_pairs(self) -> bool {
         matches!(self, JoinKind::Inner | JoinKind::Left)
     }
 
-    /// Does a left row come by itself, some right row having fitted or none?
+    /// Returns whether the join emits a left row without a right row, given whether any right row matched.
     pub fn gives_left(self, matched: bool) -> bool {
         match self {
             JoinKind::Inner => false,
@@ -387,26 +400,30 @@ pub struct Join {
     pub kind: JoinKind,
     pub left: Node,
     pub right: Node,
-    /// The slots the right side fills.
+    /// The slots that the right side fills.
     pub right_slots: Vec<Slot>,
     pub method: JoinMethod,
-    /// What must hold besides, of the joined row.
+    /// The residual predicates, which are evaluated on each joined row.
     pub conditions: Vec<Expr>,
-    /// A LIMIT takes but the first rows, as they come.
+    /// Whether a LIMIT above needs only the first few rows, so that the join should return rows early rather
+    /// than fill large batches.
     pub few_wanted: bool,
 }
 
 #[derive(Debug)]
 pub enum JoinMethod {
-    /// The right side is kept in a hash table. (left, right, how to compare).
+    /// A hash join that builds its hash table from the right side. Each key is a left expression, a right
+    /// expression and their comparer.
     Hash { keys: Vec<(Expr, Expr, Comparer)> },
-    /// Both sides come in the order of their keys, ascending, and are read side by side. (left, right).
+    /// A merge join of two inputs that are sorted in ascending key order. Each key is a pair of left and
+    /// right sort keys.
     Merge { keys: Vec<(SortKey, SortKey)> },
-    /// The right side is a `Table` node whose bounds read from the left row.
+    /// An index nested loop join. The key bounds of the right side's scans are computed from each left row.
     Index,
-    /// Every pair.
+    /// A nested loop join, which tests every pair of rows.
     Loop,
-    /// A subquery gives the right rows for each left one; (position in its columns, slot).
+    /// An apply (lateral) join, which runs a subquery for each left row. `columns` maps positions in the
+    /// subquery's output to slots.
     Apply {
         subquery: usize,
         columns: Vec<(usize, Slot)>,
@@ -426,15 +443,17 @@ pub struct Aggregate {
     pub input: Node,
     pub keys: Vec<Expr>,
     pub calls: Vec<AggregateCall>,
-    /// Columns that are neither grouped nor aggregated: the first row's value of each group.
+    /// The expressions that are neither grouped nor aggregated. Each takes its value from the first row of
+    /// the group.
     pub firsts: Vec<Expr>,
 }
 
-/// Window functions: their results stand behind each row. The rows come sorted by the keys of both kinds.
+/// The window operator, which appends the results of its window functions to each row. Its input must be
+/// sorted by the partition keys and then by the order keys.
 #[derive(Debug)]
 pub struct Window {
     pub input: Node,
-    /// Rows that are equal in these are a partition.
+    /// The PARTITION BY keys.
     pub partition: Vec<SortKey>,
     pub order: Vec<SortKey>,
     pub calls: Vec<WindowCall>,
@@ -446,52 +465,57 @@ pub enum SetKind {
     Intersect,
 }
 
-/// EXCEPT or INTERSECT.
+/// An EXCEPT or INTERSECT operator.
 #[derive(Debug)]
 pub struct SetOp {
     pub kind: SetKind,
     pub all: bool,
-    /// Each gives the columns of the result.
+    /// The inputs. Both produce rows with the result's column types.
     pub left: Node,
     pub right: Node,
     pub keys: Vec<Comparer>,
 }
 
-/// The rows of its inputs, one after another.
+/// The concatenation of several inputs, with optional duplicate elimination.
 #[derive(Debug)]
 pub struct Union {
-    /// Each gives the columns of the result.
+    /// The inputs. All of them produce rows with the result's column types.
     pub inputs: Vec<Node>,
-    /// Rows of the first so many inputs come once, all together.
+    /// The number of leading inputs whose combined rows are deduplicated. The remaining inputs are appended
+    /// as with UNION ALL.
     pub distinct: usize,
     pub keys: Vec<Comparer>,
 }
 
-/// A query whose rows are asked for by its number: a subquery in an expression, or a CTE that is named more than once.
+/// A plan that is referenced by its subquery ID, such as a subquery in an expression or a materialized CTE.
 #[derive(Debug)]
 pub struct SubqueryPlan {
     pub plan: QueryPlan,
-    /// What its `Outer` slots stand for, as expressions of the block around it.
+    /// The subquery's outer references: for each `Outer` slot, the corresponding expression of the enclosing
+    /// block.
     pub outer: Vec<Expr>,
-    /// The same for all outer rows at once, where it finds its rows by a key.
+    /// An alternative, decorrelated plan that computes the result for all outer rows in one execution. It
+    /// exists only if the subquery is correlated by equalities.
     pub keyed: Option<Box<KeyedPlan>>,
     pub wanted: Wanted,
-    /// Each run may give something else, even for the same outer row.
+    /// Whether each execution may return a different result, even for the same outer row.
     pub volatile: bool,
 }
 
-/// What is kept of a subquery's rows, so that no outer row has to go through all of them.
+/// The form in which a subquery's result is stored, so that an outer row does not have to scan the whole
+/// result.
 #[derive(Debug)]
 pub enum Wanted {
     All,
-    /// EXISTS needs one; of a value, a second is an error.
+    /// Only the first rows: one for EXISTS, or two for a scalar subquery, where a second row is an error.
     First(usize),
-    /// IN: each once, in a hash table.
+    /// The distinct rows in a hash table, for IN.
     Members(Vec<Comparer>),
-    /// ANY and ALL: the least, the greatest, and a NULL.
+    /// The minimum, the maximum and a NULL if there is one, for ANY and ALL comparisons.
     Extremes(Comparer),
-    /// IN: the one outer value, if it is a member of the subquery `whole`. Of that one's [`QueryPlan::last_filter`] the rows are kept by
-    /// `key`, and held against the conditions once they are asked for. Its own plan is not run.
+    /// A lazily evaluated IN. The result is the outer value if that value is a member of subquery `whole`.
+    /// The input rows of that subquery's [`QueryPlan::last_filter`] are stored by `key`, and the filter is
+    /// evaluated only for rows whose key is probed. The `plan` of this subquery is never run.
     OnDemand {
         whole: usize,
         key: Box<KeyOfRows>,
@@ -499,7 +523,7 @@ pub enum Wanted {
 }
 
 impl Wanted {
-    /// Rows that are looked at, at most.
+    /// Returns the maximum number of rows to read from the subquery.
     pub fn most(&self) -> usize {
         match self {
             Wanted::First(rows) => *rows,
@@ -508,27 +532,29 @@ impl Wanted {
     }
 }
 
-/// A correlated subquery without the condition that ties it to the outer row. Its rows are the subquery's, and behind those what
-/// they are found by.
+/// The decorrelated form of a correlated subquery, with the correlation predicates removed. Each row consists
+/// of the subquery's columns, followed by the columns needed to match it to outer rows.
 #[derive(Debug)]
 pub struct KeyedPlan {
     pub plan: QueryPlan,
-    /// Columns of the subquery.
+    /// The number of columns in the original subquery.
     pub width: usize,
     pub keys: Vec<KeyOfRows>,
-    /// What else must hold of a row and the outer one.
+    /// The correlation predicates other than key equalities. They are evaluated for each pair of inner and
+    /// outer rows.
     pub conditions: Vec<Expr>,
-    /// It aggregates all its rows: a key that has none has an answer, too.
+    /// Whether the subquery aggregates without GROUP BY, and therefore returns a row even for a key that has
+    /// no input rows.
     pub groups_all: bool,
-    /// Runs of the subquery that cost about as much as this plan.
+    /// The number of per-row executions of the subquery that cost about as much as running this plan once.
     pub worth_after: u64,
 }
 
 #[derive(Debug)]
 pub struct KeyOfRows {
-    /// Where it stands in a row.
+    /// The slot of the correlation key in the subquery's rows.
     pub at: Slot,
-    /// What it equals, of the outer row.
+    /// The outer expression that the key must equal.
     pub outer: Expr,
     pub comparer: Comparer,
 }

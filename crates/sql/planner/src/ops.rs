@@ -1,4 +1,4 @@
-//! Operators over operators: what the parts of a statement put over the rows that come from below.
+//! Helpers that add common operators, such as filter, projection, sort and limit, on top of a plan.
 
 use ilmenite_expr::{Comparer, Expr};
 use ilmenite_types::{FieldType, TypeCode};
@@ -7,7 +7,7 @@ use crate::condition::same_expr;
 use crate::text::expr_text;
 use crate::{Limit, Node, NodeKind, SortKey, Union, cost};
 
-/// Only rows that fulfil all of the conditions.
+/// Adds a filter that passes only the rows that satisfy all `conditions`.
 pub(crate) fn filter(input: Node, conditions: Vec<Expr>) -> Node {
     if conditions.is_empty() {
         return input;
@@ -27,7 +27,8 @@ pub(crate) fn sort(input: Node, keys: Vec<SortKey>, limit: Option<Limit>) -> Nod
     Node::new(input.rows, NodeKind::Sort { input, keys, limit })
 }
 
-/// With a limit below it, a join is not worth the preparations of one that reads all.
+/// The largest LIMIT for which joins are tuned to return their first rows quickly, rather than for throughput
+/// on the full result.
 const FEW_ROWS: u64 = 1000;
 
 pub(crate) fn limited(mut input: Node, limit: Limit) -> Node {
@@ -39,7 +40,8 @@ pub(crate) fn limited(mut input: Node, limit: Limit) -> Node {
     Node::new(rows, NodeKind::Limit { input, limit })
 }
 
-/// Tells joins whose rows go up as they come.
+/// Sets `few_wanted` on the joins whose output streams up to `node` without passing through a blocking
+/// operator.
 pub(crate) fn few_wanted(node: &mut Node) {
     match &mut node.kind {
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
@@ -55,8 +57,9 @@ pub(crate) fn few_wanted(node: &mut Node) {
     }
 }
 
-/// For who computes on with a query's values, or stores them: in these columns, quotients and averages are not rounded to the digits that
-/// they show. Those that have met in DISTINCT or UNION are.
+/// Disables rounding to the displayed scale for quotients and averages in the given output columns. This is
+/// for results that are stored or used in further computation. Values that pass through DISTINCT or UNION are
+/// still rounded.
 pub(crate) fn keep_digits(node: &mut Node, columns: impl Iterator<Item = usize>) {
     match &mut node.kind {
         NodeKind::Sort { input, .. } | NodeKind::Limit { input, .. } | NodeKind::Cut { input, .. } => {
@@ -67,7 +70,7 @@ pub(crate) fn keep_digits(node: &mut Node, columns: impl Iterator<Item = usize>)
     }
 }
 
-/// The rows of all of them; `None`: there are none to be read.
+/// Concatenates `inputs` as in UNION ALL. Returns `None` if there are no inputs.
 pub(crate) fn one_after_another(mut inputs: Vec<Node>) -> Option<Node> {
     if inputs.len() < 2 {
         return inputs.pop();
@@ -81,19 +84,20 @@ pub(crate) fn one_after_another(mut inputs: Vec<Node>) -> Option<Node> {
     Some(Node::new(rows, NodeKind::Union(Box::new(union))))
 }
 
-/// Rows of their first `width` datums.
+/// Adds an operator that truncates each row to its first `width` values.
 pub(crate) fn cut(input: Node, width: usize) -> Node {
     let input = Box::new(input);
     Node::new(input.rows, NodeKind::Cut { input, width })
 }
 
-/// A row of that width as it comes, for more to be put behind it.
+/// Returns an identity projection of `width` slots, to which more expressions can be appended.
 pub(crate) fn whole_row(width: usize) -> Vec<Expr> {
     let column = |slot| Expr::column(slot, FieldType::new(TypeCode::Null), "");
     (0..width).map(column).collect()
 }
 
-/// The key that sorts by `expr`, which joins `exprs` (the columns of the row) unless it is there already.
+/// Returns the sort key for `expr`, and appends `expr` to the projection `exprs` unless it is already
+/// present.
 pub(crate) fn sort_key(exprs: &mut Vec<Expr>, expr: Expr, descending: bool) -> SortKey {
     let comparer = Comparer::for_type(expr.field_type());
     let text = expr_text(&expr);

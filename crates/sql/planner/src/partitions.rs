@@ -1,5 +1,6 @@
-//! Which partitions of a table a scan has to read: found by what its conditions say of the columns that divide the table, each time
-//! it runs, since values come from parameters and from rows of other tables.
+//! Partition pruning. The partitions to read are derived from the predicates on the partitioning columns.
+//! Pruning happens each time a scan runs, because the values may come from parameters or from rows of other
+//! tables.
 
 use std::sync::Arc;
 
@@ -18,26 +19,29 @@ use crate::condition::is_fixed;
 use crate::keys::{BytesRange, KeyBuilder};
 use crate::ranges::{ColumnBound, Edge, Interval};
 
-/// Combinations of values that are looked at one by one: of more, all partitions are read.
+/// The maximum number of value combinations that are mapped to partitions individually. Beyond this limit,
+/// all partitions are read.
 const MAX_COMBINATIONS: usize = 1024;
 
-/// How a scan finds the partitions it reads.
+/// The information that a scan needs to prune partitions.
 #[derive(Debug)]
 pub struct PartitionedScan {
     partitioner: Arc<Partitioner>,
-    /// By PARTITION (…): no others.
+    /// The partitions named in PARTITION (…), if any. No other partition is read.
     named: Option<Vec<usize>>,
-    /// On the columns that decide.
+    /// The bounds on the partitioning columns.
     bounds: Vec<ColumnBound>,
-    /// Of all columns that a row of them has to have.
+    /// The types of the table's columns, up to the last partitioning column. They describe the rows passed to
+    /// the partitioner.
     types: Vec<FieldType>,
-    /// Where ranges of keys are ranges of partitions.
+    /// The key encoder for the partitioning columns, if ranges of encoded keys map directly to partitions.
     keys: Option<KeyBuilder>,
-    /// The row's integer handle alone decides.
+    /// The position of the integer handle column, if it is the only partitioning column.
     by_handle: Option<usize>,
-    /// By years or months: '2020-02-00' is before the first of February, and in its partition.
+    /// Whether the partitioning function is YEAR() or EXTRACT(). An exclusive upper bound then cannot be
+    /// decremented, because '2020-02-00' sorts before February 1 but belongs to the same partition.
     by_months: bool,
-    /// How much of the table's rows the partitions have that are read, as far as planning can tell.
+    /// The estimated fraction of the table's rows that are in the partitions to be read.
     part_read: f64,
 }
 
@@ -77,14 +81,15 @@ impl PartitionedScan {
         Ok(scan)
     }
 
-    /// `rows`: of each partition, if that is known.
+    /// Estimates the fraction of the table's rows that remain after pruning. `rows` holds the row count of
+    /// each partition, if known.
     fn part_of(&self, rows: Option<&[f64]>, ctx: &EvalContext) -> f64 {
         if self.bounds.is_empty() && self.named.is_none() {
             return 1.0;
         }
         let count = self.partitioner.ids().len();
         let Some(places) = self.known_places(ctx) else {
-            // What other tables have decides.
+            // The partitions depend on rows of other tables, so they are not known until execution.
             return match self.reads_one() {
                 true => 1.0 / count as f64,
                 false => 1.0,
@@ -99,7 +104,8 @@ impl PartitionedScan {
         }
     }
 
-    /// How much is read of what lies between bounds on these columns: they may have said it already.
+    /// Returns the fraction of the rows within `bounds` that remain after pruning. It is 1 if `bounds`
+    /// already restrict a partitioning column, so that the selectivity is not applied twice.
     pub(crate) fn part_read(&self, bounds: &[ColumnBound]) -> f64 {
         let mut columns = self.partitioner.columns().iter();
         match columns.any(|column| bounds.iter().any(|bound| bound.column == *column)) {
@@ -108,7 +114,8 @@ impl PartitionedScan {
         }
     }
 
-    /// `None`: rows of other tables decide.
+    /// Returns the indexes of the partitions to read, or `None` if they cannot be determined at planning
+    /// time.
     fn known_places(&self, ctx: &EvalContext) -> Option<Vec<usize>> {
         let mut exprs = Vec::new();
         self.bounds.iter().for_each(|bound| bound.exprs(&mut exprs));
@@ -116,8 +123,9 @@ impl PartitionedScan {
         known.then(|| self.places(&[], ctx).ok()).flatten()
     }
 
-    /// The same ranges of keys in each partition that may have rows for them. Those of single rows, whose handles decide, go to one
-    /// partition each, and stay in their order.
+    /// Replicates `ranges` into each partition that remains after pruning. If the table is partitioned by its
+    /// handle and all ranges are single-row lookups, each range goes only to its own partition, and their
+    /// order is preserved.
     pub fn spread(
         &self,
         ranges: Vec<BytesRange>,
@@ -161,7 +169,7 @@ impl PartitionedScan {
         self.named.as_ref().is_none_or(|named| named.contains(&place))
     }
 
-    /// The partitions to be read, ascending.
+    /// Returns the indexes of the partitions to read, in ascending order.
     pub(crate) fn places(&self, row: &[Datum], ctx: &EvalContext) -> Result<Vec<usize>> {
         let found = match &self.keys {
             _ if self.bounds.is_empty() => None,
@@ -188,7 +196,8 @@ impl PartitionedScan {
         Ok(places)
     }
 
-    /// Where each column that decides has one of some values. `None`: one has not.
+    /// Prunes by enumerating the value combinations of the partitioning columns. Returns `None` if a column
+    /// is not restricted to a list of values, or if there are too many combinations.
     fn by_values(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<Vec<usize>>> {
         let mut rows = vec![vec![Datum::Null; self.types.len()]];
         for &column in self.partitioner.columns() {
@@ -213,14 +222,14 @@ impl PartitionedScan {
         }
         let mut places = Vec::with_capacity(rows.len());
         for row in rows {
-            // A value without a partition has no rows.
+            // A value that maps to no partition cannot match any row.
             places.extend(self.partitioner.place(&row, Some(&ctx.time_zone))?);
         }
         Ok(Some(places))
     }
 
-    /// Where a function that grows with its only column divides the table into ranges. What any of the conditions leaves out has no
-    /// rows. `None`: nothing is left out.
+    /// Prunes range partitions whose partitioning function increases monotonically with a single column. A
+    /// partition is skipped if any one predicate excludes it. Returns `None` if no predicate can be used.
     fn by_intervals(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<Vec<usize>>> {
         let [bound] = &self.bounds[..] else {
             return Ok(None);
@@ -253,8 +262,9 @@ impl PartitionedScan {
         Ok(left)
     }
 
-    /// Do rows come in this order when one partition is read after the other, each in that order? `handles`: single rows by their own keys.
-    /// `reverse`: the last partition comes first. By a descending key that is not where the order is descending.
+    /// Returns whether reading the partitions one after another, each in `order`, produces that order
+    /// overall. `handles` is set if the scan looks up single rows by handle. `reverse` is set if the last
+    /// partition is read first. For a descending key, a reverse scan does not mean descending order.
     pub(crate) fn keeps(&self, order: &WantedOrder, handles: bool, reverse: bool) -> bool {
         if self.reads_one() || (handles && self.by_handle.is_some()) {
             return true;
@@ -267,7 +277,7 @@ impl PartitionedScan {
         self.partitioner.is_in_order() && begins_so
     }
 
-    /// Is it one partition, whichever?
+    /// Returns whether each execution reads at most one partition, even if that partition is not known yet.
     fn reads_one(&self) -> bool {
         self.partitioner.columns().iter().all(|column| {
             let mut bounds = self.bounds.iter();
@@ -275,7 +285,7 @@ impl PartitionedScan {
         })
     }
 
-    /// Their names as EXPLAIN has them.
+    /// Formats the names of the partitions to read for EXPLAIN.
     pub(crate) fn describe(&self, table: &TableInfo, ctx: &EvalContext) -> String {
         let Some(places) = self.known_places(ctx) else {
             return "decided by values".to_owned();
@@ -298,7 +308,7 @@ impl PartitionedScan {
     }
 }
 
-/// Those that PARTITION (…) names.
+/// Resolves the names in a PARTITION (…) clause to partition indexes.
 pub(crate) fn named_partitions<'n>(
     table: &TableInfo,
     names: impl Iterator<Item = &'n str>,
@@ -315,7 +325,8 @@ pub(crate) fn named_partitions<'n>(
         .collect()
 }
 
-/// What may be written then.
+/// Returns the physical table IDs of the named partitions, which are the only partitions that the statement
+/// may write to.
 pub(crate) fn ids_of(table: &TableInfo, named: &Option<Vec<usize>>) -> Option<Arc<[TableId]>> {
     let ids: Vec<TableId> = table.physical_ids().collect();
     let named = named.as_ref()?;
@@ -329,7 +340,8 @@ fn moved(mut range: BytesRange, id: TableId) -> BytesRange {
     range
 }
 
-/// One value at most, whatever it turns out to be.
+/// Returns whether the bound allows at most one column value, regardless of the value that it is compared
+/// with.
 fn is_pinned(bound: &ColumnBound) -> bool {
     bound.all.iter().any(|union| {
         matches!(
@@ -343,7 +355,8 @@ fn is_pinned(bound: &ColumnBound) -> bool {
     })
 }
 
-/// The values that one of the conditions leaves the column. `None`: none of them does so.
+/// Returns the list of values to which one of the bound's predicates restricts the column, or `None` if no
+/// predicate gives such a list.
 fn values_of(
     bound: &ColumnBound,
     ty: &FieldType,
@@ -379,7 +392,8 @@ fn values_of(
     Ok(None)
 }
 
-/// The least and the greatest value of an interval, both included. `None`: it cannot be said.
+/// The inclusive minimum and maximum of an interval, each `None` if unbounded. The outer `None` means that
+/// they cannot be determined.
 type Ends = Option<(Option<Datum>, Option<Datum>)>;
 
 fn ends(
@@ -422,14 +436,16 @@ fn ends(
     Ok(Some((low, high)))
 }
 
-/// Is it a TIMESTAMP that clocks show twice or never, or that no column holds?
+/// Returns whether the value is a TIMESTAMP that is out of range, or is an ambiguous or nonexistent local
+/// time because of a clock change.
 fn is_no_instant(value: &Datum, ctx: &EvalContext) -> bool {
     let zone = &ctx.time_zone;
     matches!(value, Datum::Time(time) if time.kind() == TimeKind::Timestamp
         && (time.check_timestamp_range(zone).is_err() || time.again(zone).is_some()))
 }
 
-/// The column's value before this one, where it is a time.
+/// Returns the preceding value of the column's type for a date or time value. Other values are returned
+/// unchanged.
 fn before(value: Datum, ty: &FieldType) -> Datum {
     let Datum::Time(time) = &value else { return value };
     let earlier = |time: &Time| match ty.tp {

@@ -1,8 +1,8 @@
-//! Privileges, by the names GRANT gives them.
+//! The SQL privileges, and their names in GRANT statements.
 
 macro_rules! privileges {
     ($($variant:ident = $bit:literal $name:literal),* $(,)?) => {
-        /// One privilege, with the name GRANT gives it.
+        /// A privilege that can be granted with GRANT.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(u8)]
         pub enum Privilege {
@@ -10,7 +10,7 @@ macro_rules! privileges {
         }
 
         impl Privilege {
-            /// All of them, in the order SHOW GRANTS prints.
+            /// All privileges, in the order in which SHOW GRANTS prints them.
             pub const ALL: &'static [Privilege] = &[$(Privilege::$variant),*];
 
             pub fn as_str(self) -> &'static str {
@@ -73,11 +73,11 @@ privileges! {
     ResourceGroupUser = 47 "RESOURCE_GROUP_USER",
 }
 
-/// How much of a table may be used in some way.
+/// Whether a privilege is held on a whole table or only on some of its columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
     Table,
-    /// Only some of its columns: each is asked for.
+    /// The privilege is held only on some columns, so each column must be checked individually.
     Columns,
 }
 
@@ -89,18 +89,19 @@ impl Privilege {
             .find(|p| p.as_str().eq_ignore_ascii_case(name))
     }
 
-    /// Those that MySQL calls dynamic: parts of SUPER, which has them all, each to be passed on by itself.
+    /// Returns whether this is a dynamic privilege in MySQL's sense. SUPER implies all dynamic privileges,
+    /// and each of them has its own grant option.
     pub fn is_dynamic(self) -> bool {
         self as u8 > Privilege::GrantOption as u8
     }
 
-    /// Those that columns can have.
+    /// Returns whether the privilege can be granted on individual columns.
     pub fn applies_to_column(self) -> bool {
         use Privilege::*;
         matches!(self, Select | Insert | Update | References)
     }
 
-    /// Privileges that only make sense for the server as a whole.
+    /// Returns whether the privilege can be granted only globally.
     pub fn is_administrative(self) -> bool {
         use Privilege::*;
         self.is_dynamic()
@@ -122,7 +123,7 @@ impl Privilege {
             )
     }
 
-    /// Those a table can have.
+    /// Returns whether the privilege can be granted on a table.
     pub fn applies_to_table(self) -> bool {
         use Privilege::*;
         matches!(

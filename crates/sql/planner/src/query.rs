@@ -1,4 +1,5 @@
-//! Whole queries: what stands after a query's body (ORDER BY, LIMIT, FOR UPDATE), whether that is a SELECT or one of `sets`.
+//! Binds complete queries: the WITH clause, the body (a SELECT, a set operation or VALUES), and the trailing
+//! ORDER BY, LIMIT and locking clauses.
 
 use sqlparser::ast::{
     Expr as Ast, LimitClause, LockType, NonBlock, ObjectName, OrderByKind, Query, SetExpr, Value,
@@ -12,47 +13,53 @@ use crate::ResultColumn;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 
-/// What one query takes of the stack at the most, and what is taken anew when less is left.
+/// The maximum stack space that binding one query level needs, and the size of the new stack segment that is
+/// allocated when less than that remains.
 const STACK_LEFT_BYTES: usize = 256 << 10;
 const STACK_BYTES: usize = 2 << 20;
 
-/// What its reader asks of a query's rows, and sees to itself: the query may go by it, or not.
+/// Predicates and a row limit that the consumer of a query offers for pushdown. The query may ignore them,
+/// because the consumer enforces them too.
 #[derive(Default, Clone, Copy)]
 pub(crate) struct Asked<'q> {
-    /// Over its columns.
+    /// The predicates, which refer to the query's result columns.
     pub conditions: &'q [Expr],
-    /// No more are read.
+    /// The maximum number of rows that the consumer reads.
     pub enough: Option<u64>,
 }
 
-/// What stands after the body of a query.
+/// The clauses that follow a query's body: ORDER BY, LIMIT and the locking clause.
 #[derive(Default)]
 pub(crate) struct Tail<'q> {
     pub order_by: Vec<(&'q Ast, bool)>,
     pub limit: Option<Limit>,
     pub lock: Option<LockMode>,
-    /// FOR UPDATE OF: only these tables.
+    /// The tables named in FOR UPDATE OF. If the list is empty, all tables are locked.
     pub lock_of: Vec<&'q ObjectName>,
     pub asked: Asked<'q>,
 }
 
 impl Tail<'_> {
-    /// Rows that are locked by others will be left out, and others take their place before a LIMIT.
+    /// Returns whether the query uses SKIP LOCKED. Skipped rows do not count toward the LIMIT, so more rows
+    /// may have to be read.
     pub(crate) fn skips_locked(&self) -> bool {
         self.lock.is_some_and(|lock| lock.wait == LockWait::SkipLocked)
     }
 }
 
-/// Each operator takes stack while its input is asked for rows.
+/// The maximum depth of a plan. It prevents stack overflow, because each operator uses stack space while it
+/// pulls rows from its input.
 const MAX_LEVELS: usize = 400;
 
 impl Binder<'_> {
-    /// Binds a query that is part of a statement; its columns may also come from the blocks from `parent` outwards.
+    /// Binds a query that is nested in a statement. It may reference the columns of `parent` and of the
+    /// blocks that enclose `parent`.
     pub(crate) fn query_under(&mut self, query: &Query, parent: Option<usize>) -> Result<QueryPlan> {
         self.query_for(query, parent, Asked::default())
     }
 
-    /// As `query_under`, for one who does not need all rows.
+    /// Binds a nested query like `query_under`, and pushes the predicates and limit in `asked` into it where
+    /// possible.
     pub(crate) fn query_for(
         &mut self,
         query: &Query,
@@ -63,7 +70,7 @@ impl Binder<'_> {
         Ok(self.as_part(plan))
     }
 
-    /// Binds a query that may be the statement.
+    /// Binds a query that may be the top-level statement. Any locking clause remains in the returned plan.
     pub(crate) fn whole_query(
         &mut self,
         query: &Query,
@@ -78,10 +85,12 @@ impl Binder<'_> {
             Some(with) => Some(self.with(query, with, parent)?),
             None => None,
         };
-        // Queries in queries go as deep as `enter` allows, whatever the thread's stack is.
+        // Grow the stack on demand, so that queries can nest as deeply as `enter` allows, regardless of the
+        // thread's stack size.
         let plan = stacker::maybe_grow(STACK_LEFT_BYTES, STACK_BYTES, || {
             let mut tail = self.tail_of(query)?;
-            // A LIMIT counts the other rows too.
+            // Do not push predicates into a query with a LIMIT, because filtering first would change which
+            // rows the LIMIT selects.
             if tail.limit.is_none() {
                 tail.asked = asked;
             }
@@ -95,8 +104,10 @@ impl Binder<'_> {
         Ok(plan)
     }
 
-    /// How deep who runs the plan goes, with the subqueries from that number on and what it reads of the row around it. The bounds on
-    /// joins, windows and queries each hold within one block, and would multiply: 1436.
+    /// Returns the execution depth of the plan, including the subqueries with IDs from `first_within` and the
+    /// subqueries in its outer references. Returns error 1436 (stack overrun) if the depth exceeds
+    /// `MAX_LEVELS`. This check is needed because the separate limits on joins, windows and query nesting
+    /// would otherwise multiply.
     pub(crate) fn levels(&self, plan: &QueryPlan, first_within: usize, outer: &[Expr]) -> Result<usize> {
         let of = |id: usize| self.levels_of_subqueries.get(&id).copied().unwrap_or(0);
         let within = first_within..self.subqueries.len();
@@ -108,7 +119,8 @@ impl Binder<'_> {
                 }
             });
         }
-        // Shared plans that it was the first to name are among those within; others are not.
+        // `below` covers only the materialized CTEs that this plan was the first to reference. The first term
+        // accounts for CTEs that were planned earlier.
         Some(levels(&plan.root, of).max(levels(&plan.root, |_| 0) + below))
             .filter(|levels| *levels <= MAX_LEVELS)
             .ok_or_else(Error::stack_overrun)
@@ -138,7 +150,7 @@ impl Binder<'_> {
             }
             Some(LimitClause::OffsetCommaLimit { offset, limit }) => self.limit(Some(limit), Some(offset))?,
         };
-        // The store knows no shared locks: FOR SHARE takes what FOR UPDATE takes.
+        // The store has no shared locks, so FOR SHARE takes the same locks as FOR UPDATE.
         let lock = match &query.locks[..] {
             [] => None,
             [first, rest @ ..] if rest.iter().any(|lock| lock.nonblock != first.nonblock) => {
@@ -166,7 +178,7 @@ impl Binder<'_> {
         })
     }
 
-    /// LIMIT and OFFSET: numbers and parameters only, as in MySQL's grammar.
+    /// Binds LIMIT and OFFSET. As in MySQL's grammar, only integer literals and parameters are allowed.
     pub(crate) fn limit(&mut self, count: Option<&Ast>, offset: Option<&Ast>) -> Result<Option<Limit>> {
         if count.is_none() && offset.is_none() {
             return Ok(None);
@@ -224,12 +236,12 @@ impl Binder<'_> {
         match body {
             SetExpr::Select(select) if tail.lock.is_some() => self.locking_select(select, parent, tail),
             SetExpr::Select(select) => self.select(select, parent, tail),
-            // `(SELECT …) ORDER BY t.a`: the parentheses say nothing.
+            // In `(SELECT …) ORDER BY t.a`, the parentheses have no effect.
             SetExpr::Query(query) if is_bare(query) && matches!(*query.body, SetExpr::Select(_)) => {
                 self.body(&query.body, parent, tail)
             }
             SetExpr::Query(query) => {
-                // `(SELECT … LIMIT 1) ORDER BY …`: the inner query is done before what stands outside of it.
+                // In `(SELECT … LIMIT 1) ORDER BY …`, the inner clauses apply before the outer clauses.
                 self.enter()?;
                 let inner = self.query_for(
                     query,
@@ -258,7 +270,7 @@ impl Binder<'_> {
         }
     }
 
-    /// ORDER BY and LIMIT over the columns of a finished query.
+    /// Applies ORDER BY and LIMIT to the result columns of an already planned query.
     fn finish_rows(&mut self, plan: QueryPlan, tail: Tail<'_>) -> Result<QueryPlan> {
         if tail.order_by.is_empty() && tail.limit.is_none() {
             return Ok(plan);
@@ -268,7 +280,7 @@ impl Binder<'_> {
             mut root, columns, ..
         } = settled(plan);
         let has_limit = tail.limit.is_some();
-        // LIMIT of rows that are all counted is left to who sends them.
+        // With SQL_CALC_FOUND_ROWS, all rows must be counted, so the consumer of the rows applies the LIMIT.
         let (limit, calc_limit) = if counts {
             (None, tail.limit)
         } else {
@@ -300,7 +312,8 @@ impl Binder<'_> {
         })
     }
 
-    /// The columns, with what ORDER BY computes of them after, and the keys.
+    /// Binds ORDER BY against a query's result columns. Returns a projection of those columns followed by any
+    /// extra sort expressions, and the sort keys.
     fn order_of_columns(
         &mut self,
         columns: &[ResultColumn],
@@ -337,7 +350,7 @@ impl Binder<'_> {
     }
 }
 
-/// Nothing stands before its body, or behind it.
+/// Returns whether the query has no WITH, ORDER BY, LIMIT, FETCH or locking clause around its body.
 pub(crate) fn is_bare(query: &Query) -> bool {
     let has_tail = query.order_by.is_some()
         || query.limit_clause.is_some()
@@ -350,13 +363,13 @@ pub(crate) fn descending(item: &sqlparser::ast::OrderByExpr) -> bool {
     matches!(item.options.sort, Some(sqlparser::ast::OrderBySort::Desc))
 }
 
-/// A row count as LIMIT takes it.
+/// Converts a LIMIT or OFFSET argument to a row count.
 pub fn limit_number(value: &ilmenite_types::Datum) -> Result<u64> {
     use ilmenite_types::Datum;
     match value {
         Datum::Int(n) => u64::try_from(*n).map_err(|_| Error::wrong_arguments("LIMIT")),
         Datum::UInt(n) => Ok(*n),
-        // Drivers send numbers as text.
+        // Some drivers send numeric parameters as strings.
         Datum::Bytes(text) => std::str::from_utf8(text)
             .ok()
             .and_then(|text| text.trim().parse().ok())
@@ -365,7 +378,8 @@ pub fn limit_number(value: &ilmenite_types::Datum) -> Result<u64> {
     }
 }
 
-/// `ORDER BY 2`: the position, from 0.
+/// Returns the zero-based column position for a positional reference such as `ORDER BY 2`, or `None` for any
+/// other expression.
 pub(crate) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
     let value = match ast {
         Ast::Value(value) => value,
@@ -382,7 +396,8 @@ pub(crate) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
     }
 }
 
-/// The LIMIT that whoever sends the rows would apply, counting on, applied here: nobody counts the rows of a part.
+/// Prepares a nested query by adding its deferred `calc_limit` to the operator tree. SQL_CALC_FOUND_ROWS has
+/// no effect on a nested query.
 pub(crate) fn settled(mut plan: QueryPlan) -> QueryPlan {
     if let Some(limit) = plan.calc_limit.take() {
         plan.root = limited(plan.root, limit);

@@ -1,8 +1,8 @@
-//! From conditions on key columns to ranges of keys.
+//! Range analysis: converts predicates on key columns to intervals.
 //!
-//! What is a range is found while planning (here); where it begins and ends is computed when the statement runs (`keys`),
-//! since values come from parameters, outer rows, or the other side of a join. Bounds are computed on encoded bytes, so
-//! that intersecting and sorting them needs no knowledge of types.
+//! This module decides at planning time which predicates form ranges. `keys` computes the actual endpoints at
+//! execution time, because values may come from parameters, outer rows or the other side of a join. The
+//! endpoints are encoded bytes, so that ranges can be intersected and sorted without type information.
 
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
@@ -10,15 +10,16 @@ use super::Slot;
 use super::condition::{is_fixed, split_and};
 use ilmenite_expr::{CmpOp, Comparer, EvalContext, Expr, Op, SubqueryUse};
 
-/// What is known of one key column: every element must hold, each of them by one of its intervals.
+/// The restrictions on one key column, as an AND of ORs. The value must be in at least one interval of every
+/// list in `all`.
 #[derive(Debug, Clone)]
 pub struct ColumnBound {
-    /// Position in `TableInfo::columns`.
+    /// The column's position in `TableInfo::columns`.
     pub column: usize,
     pub(crate) all: Vec<Vec<Interval>>,
 }
 
-/// Values of a column, by expressions that read nothing of the table itself.
+/// A set of column values, defined by expressions that do not reference the column's own table.
 #[derive(Debug, Clone)]
 pub(crate) enum Interval {
     Point {
@@ -31,19 +32,20 @@ pub(crate) enum Interval {
         high: Option<Box<Edge>>,
     },
     Null,
-    /// Strings that begin as a pattern of LIKE does.
+    /// The strings that start with the literal prefix of a LIKE pattern.
     Prefix {
         pattern: Box<Expr>,
         escape: Option<char>,
     },
-    /// The values in a column of a subquery that is run once; about `count`.
+    /// The values in one column of an uncorrelated subquery. `count` is their estimated number.
     Selected {
         subquery: Box<Expr>,
         column: usize,
         comparer: Comparer,
         count: usize,
     },
-    /// Of an array's elements, those that are in this document; any of them, or the first for all.
+    /// The multi-valued index entries for the elements of the JSON document `of`. If `any` is set, every
+    /// element is looked up. Otherwise a row must contain all elements, and only the first is looked up.
     Elements {
         of: Box<Expr>,
         any: bool,
@@ -58,7 +60,8 @@ pub(crate) struct Edge {
 }
 
 impl ColumnBound {
-    /// So many points and nothing else, by one of the conditions; `None` for ranges. One is sure, more may be a guess.
+    /// Returns the smallest number of non-NULL single values to which one predicate restricts the column, or
+    /// `None` if there is no such predicate. A count of 1 is exact, but a higher count may be an estimate.
     pub(crate) fn points(&self) -> Option<usize> {
         let is_value = |i: &Interval| {
             matches!(
@@ -70,7 +73,7 @@ impl ColumnBound {
         unions.filter_map(|union| pinned(union)).min()
     }
 
-    /// What the column equals as an integer, if that is all that is known of it.
+    /// Returns the other operand if the bound is exactly one integer equality.
     pub(crate) fn only_int(&self) -> Option<&Expr> {
         let [union] = &self.all[..] else { return None };
         match &union[..] {
@@ -85,15 +88,17 @@ impl ColumnBound {
         }
     }
 
-    /// As `points`, with IS NULL and `<=>` among them.
+    /// Returns a count like `points`, but also treats IS NULL and `<=>` as single values.
     pub(crate) fn pinned(&self) -> Option<usize> {
         self.all.iter().filter_map(|union| pinned(union)).min()
     }
 
-    /// All rows within it have the same value, or all NULL. `ty` is the column's.
+    /// Returns whether all rows within the bound have the same value in this column, which may be NULL. `ty`
+    /// is the column's type.
     pub(crate) fn is_single(&self, ty: &FieldType) -> bool {
         let is_one = |comparer: &Comparer| match ty.tp {
-            // A local time may be two moments, a double many large numbers, and the empty name two members.
+            // One operand can match several stored values: a local time may map to two TIMESTAMPs, a double
+            // may equal many large integers, and an empty name may match two ENUM values.
             TypeCode::Timestamp => false,
             TypeCode::LongLong | TypeCode::Bit => *comparer != Comparer::Real,
             TypeCode::Enum => is_exact(comparer, ty),
@@ -105,7 +110,8 @@ impl ColumnBound {
         })
     }
 
-    /// It leaves one value that is not NULL, whatever it is compared with.
+    /// Returns whether the bound is guaranteed to allow at most one non-NULL value, regardless of the
+    /// operand's value.
     pub(crate) fn is_surely_one(&self) -> bool {
         self.all.iter().any(|union| {
             matches!(
@@ -119,7 +125,8 @@ impl ColumnBound {
         })
     }
 
-    /// It leaves single numbers, whatever it is compared with: a double, or a text that is read as one, may equal many.
+    /// Returns whether each operand is guaranteed to match at most one number. That does not hold for a
+    /// comparison as doubles, in which one operand may equal many integers.
     pub(crate) fn is_surely_numbers(&self) -> bool {
         let is_number = |interval: &Interval| match interval {
             Interval::Point { comparer, .. } | Interval::Selected { comparer, .. } => {
@@ -130,7 +137,7 @@ impl ColumnBound {
         self.all.iter().any(|union| union.iter().all(is_number))
     }
 
-    /// It leaves all values.
+    /// Returns a bound that allows every non-NULL value.
     pub(crate) fn not_null(column: usize) -> ColumnBound {
         let all = vec![null_or_not(true).union];
         ColumnBound { column, all }
@@ -144,7 +151,7 @@ impl ColumnBound {
     }
 }
 
-/// How many single values the intervals are, unless one is a range.
+/// Returns the number of single values in a union of intervals, or `None` if any interval is a range.
 pub(crate) fn pinned(union: &[Interval]) -> Option<usize> {
     let counts = union.iter().map(|interval| match interval {
         Interval::Between { .. } | Interval::Prefix { .. } => None,
@@ -154,14 +161,15 @@ pub(crate) fn pinned(union: &[Interval]) -> Option<usize> {
     counts.sum()
 }
 
-/// A condition understood as intervals of one column.
+/// A predicate converted to a union of intervals on one column.
 pub(crate) struct Matched {
     pub union: Vec<Interval>,
-    /// The intervals say all that the condition says.
+    /// Whether the intervals are exactly equivalent to the predicate, so that it need not be rechecked.
     pub exact: bool,
 }
 
-/// What `condition` says of the column in `slot`. `fixed` tells which expressions may bound it.
+/// Converts `condition` to intervals on the column in `slot`, if possible. `fixed` determines which
+/// expressions may be used as endpoints.
 pub(crate) fn match_condition(
     condition: &Expr,
     slot: Slot,
@@ -178,7 +186,7 @@ pub(crate) fn match_condition(
     .matched(condition)
 }
 
-/// The column that conditions are looked at for.
+/// Matches predicates against one column during range analysis.
 struct Column<'c> {
     slot: Slot,
     ty: &'c FieldType,
@@ -259,25 +267,27 @@ impl Column<'_> {
     fn is(&self, expr: &Expr) -> bool {
         match (&expr.op, &expr.args[..]) {
             (Op::Column { slot, .. }, _) => *slot == self.slot,
-            // An ENUM is compared by the names of its members.
+            // An ENUM is compared by member name, through an implicit cast.
             (Op::Cast { implicit: true, .. }, [column]) => self.ty.tp == TypeCode::Enum && self.is(column),
             _ => false,
         }
     }
 
-    /// Are texts that are equal that way equal by the column's own collation, which is another?
+    /// Returns whether `comparer` uses a stricter collation than the column, so that strings equal under
+    /// `comparer` are also equal under the column's collation.
     fn is_stricter(&self, comparer: &Comparer) -> bool {
         let (own, Comparer::Bytes(other)) = (self.ty.collation, comparer) else {
             return false;
         };
-        // Other character sets have other bytes than they are stored with.
+        // Only utf8mb4 qualifies, because the binary form of a string in another character set differs from
+        // its stored bytes.
         let is_utf8 = self.ty.is_string() && own.charset().name == Collation::UTF8MB4_BIN.charset().name;
         is_utf8
             && *other != own
             && (other.is_binary() || (*other == Collation::UTF8MB4_BIN && own.is_pad_space()))
     }
 
-    /// May the value bound the column when the two are compared that way?
+    /// Returns whether `value` can be a range endpoint when it is compared with the column using `comparer`.
     fn usable(&self, value: &Expr, comparer: &Comparer) -> bool {
         (self.fixed)(value) && comparer_fits(comparer, self.ty, value)
     }
@@ -291,14 +301,16 @@ impl Column<'_> {
             return None;
         };
         if op == CmpOp::Eq && self.is_stricter(comparer) {
-            // `name = BINARY 'x'`: among those that the key takes for equal.
+            // For a predicate such as `name = BINARY 'x'`, scan the values that are equal under the key's
+            // collation, and recheck the predicate.
             let as_the_key = self.comparison(op, &Comparer::Bytes(self.ty.collation), column, value)?;
             return Some(Matched {
                 exact: false,
                 ..as_the_key
             });
         }
-        // Keys have an ENUM's members by number, which is not the order of their names.
+        // Keys store ENUM values by member number, which is not the order of their names, so only equality
+        // can use the key.
         let ordered = self.ty.tp != TypeCode::Enum || matches!(op, CmpOp::Eq | CmpOp::NullSafeEq);
         if !ordered || !self.usable(value, comparer) {
             return None;
@@ -323,7 +335,8 @@ impl Column<'_> {
         })
     }
 
-    /// `WHERE active`, `WHERE NOT active`
+    /// Matches an integer column used as a truth value, as in `WHERE active` or `WHERE NOT active`, by
+    /// comparing it with zero.
     fn beside_zero(&self, op: CmpOp, x: &Expr) -> Option<Matched> {
         self.comparison(
             op,
@@ -333,7 +346,7 @@ impl Column<'_> {
         )
     }
 
-    /// Either bound may be one that cannot be used.
+    /// Matches BETWEEN. If only one endpoint is usable, the interval is unbounded on the other side.
     fn between(&self, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<Matched> {
         let edge = |(value, comparer): (&Expr, &Comparer)| {
             let usable = self.usable(value, comparer);
@@ -351,7 +364,8 @@ impl Column<'_> {
         })
     }
 
-    /// `<>` and NOT BETWEEN; not for each row of another table, since they mostly leave nearly all.
+    /// Matches `<>` and NOT BETWEEN with constant operands. These predicates usually match nearly all rows,
+    /// so they are not used for lookups per outer row.
     fn outside(&self, column: &Expr, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<Matched> {
         let mut union = Vec::new();
         for (op, (value, comparer)) in [(CmpOp::Lt, low), (CmpOp::Gt, high)] {
@@ -363,7 +377,7 @@ impl Column<'_> {
         Some(Matched { union, exact: false })
     }
 
-    /// `IN (SELECT …)`, of a subquery of about so many rows.
+    /// Matches `IN (SELECT …)`. `rows` is the subquery's estimated row count.
     fn selected(&self, condition: &Expr, comparers: &[Comparer], rows: usize) -> Option<Matched> {
         let column = condition.args.iter().position(|arg| self.is(arg))?;
         let subquery = Box::new(Expr::new(
@@ -396,7 +410,8 @@ impl Column<'_> {
         Some(Matched { union, exact })
     }
 
-    /// By the pattern of now. A plan that is kept is right for any other, and reads the whole index for one that begins with `%`.
+    /// Matches LIKE if the pattern's current value has a literal prefix. A cached plan remains correct for
+    /// any other pattern, but scans the whole index if the pattern starts with `%`.
     fn like(&self, pattern: &Expr, escape: Option<char>, collation: Collation) -> Option<Matched> {
         let as_the_key = collation == self.ty.collation && self.ty.is_string();
         if !as_the_key || !is_fixed(pattern) || pattern.has_outer() || pattern.may_be_long() {
@@ -413,7 +428,8 @@ impl Column<'_> {
         })
     }
 
-    /// Of each branch any one part bounds it: a point rather than a range, and to a range the others give the end that it lacks.
+    /// Matches an OR as the union of one matching conjunct from each branch, preferring an equality to a
+    /// range. If a chosen range lacks an endpoint, another conjunct of the same branch may supply it.
     fn any_of(&self, branches: &[Expr]) -> Option<Matched> {
         let (mut union, mut exact) = (Vec::new(), true);
         for branch in branches {
@@ -439,7 +455,7 @@ impl Column<'_> {
 }
 
 impl Interval {
-    /// What its values are computed by.
+    /// Collects the expressions from which the interval's endpoints are computed.
     pub(crate) fn exprs<'i>(&'i self, into: &mut Vec<&'i Expr>) {
         match self {
             Interval::Point { value, .. }
@@ -487,7 +503,8 @@ fn null_or_not(negated: bool) -> Matched {
     }
 }
 
-/// What all strings begin with that are like the pattern, or the start of that.
+/// Returns a literal prefix that all strings matching a LIKE pattern share. It may be shorter than the
+/// longest such prefix.
 pub(crate) fn like_prefix(pattern: &Datum, escape: Option<char>) -> String {
     let mut prefix = String::new();
     let Datum::Bytes(pattern) = pattern else {
@@ -505,13 +522,13 @@ pub(crate) fn like_prefix(pattern: &Datum, escape: Option<char>) -> String {
     prefix
 }
 
-/// Does comparing this way order values as the key does?
+/// Returns whether `comparer` orders values in the same way as a key on a column of type `ty`.
 fn comparer_fits(comparer: &Comparer, ty: &FieldType, value: &Expr) -> bool {
     let is_int = ty.is_integer() || matches!(ty.tp, TypeCode::Year | TypeCode::Bit);
     match comparer {
         Comparer::Int | Comparer::IntAndText => is_int,
-        // A string against an integer column compares as doubles, of which many strings are the same number: an
-        // interval finds them all the same, since what is bounded is the column.
+        // An integer column and a string are compared as doubles. Many strings convert to the same number,
+        // but that does not matter, because the range is on the numeric column.
         Comparer::Real => is_int || matches!(ty.tp, TypeCode::Float | TypeCode::Double),
         Comparer::Decimal => is_int || ty.tp == TypeCode::NewDecimal,
         Comparer::Bytes(collation) => {
@@ -524,7 +541,8 @@ fn comparer_fits(comparer: &Comparer, ty: &FieldType, value: &Expr) -> bool {
     }
 }
 
-/// Conversion of a bound to the column's values cannot fail or lose anything.
+/// Returns whether an endpoint that is compared with `comparer` always converts to the column's type without
+/// failure or loss.
 fn is_exact(comparer: &Comparer, ty: &FieldType) -> bool {
     match comparer {
         Comparer::Int => true,

@@ -1,5 +1,5 @@
-//! What a scan reads with: its key ranges, its rows and index entries. Worked out from the table once for a plan, however
-//! often the plan runs.
+//! The key range builder and the row and index decoders of a scan. They are derived from the table schema
+//! once for each plan, and reused by every execution.
 
 use std::sync::Arc;
 
@@ -16,46 +16,48 @@ use ilmenite_expr::{EvalContext, Expr, SubqueryId};
 use ilmenite_table::{Extension, Partitioner};
 use ilmenite_types::Datum;
 
-/// Of one [`TableScan`](crate::TableScan).
+/// The precomputed key builder and decoders of one [`TableScan`](crate::TableScan).
 #[derive(Debug)]
 pub struct Readers {
-    /// Of the scan's path.
+    /// The key range builder for the scan's access path.
     pub keys: KeyBuilder,
-    /// Gives the scan's columns in their order.
+    /// The decoder that extracts the scan's columns from a stored row, in the order of `TableScan::columns`.
     pub rows: RowDecoder,
-    /// Puts the scan's virtual columns into rows before they are decoded.
+    /// The evaluator that adds the scan's virtual generated columns to a stored row before it is decoded.
     pub extension: Extension,
-    /// Decoding in order gives the whole row.
+    /// Whether the decoded columns fill all output slots in order, so that they need no rearranging.
     pub rows_are_whole: bool,
-    /// When the path is an index.
+    /// The index entry decoder, if the access path is an index.
     pub entries: Option<EntryReader>,
-    /// Of the scan's filter.
+    /// The subqueries and other requirements for evaluating the scan's filter.
     pub filter_needs: Needs,
-    /// Those that the path's bounds come from: run before the scan.
+    /// The subqueries that supply the path's bounds. They must run before the scan.
     pub bound_subqueries: Vec<SubqueryId>,
-    /// Bounds for each branch of an OR, if any: no row outside of all of them passes the filters.
+    /// The key bounds for each branch of an OR predicate, or empty. A row outside all of these bounds cannot
+    /// pass the filters.
     pub(crate) branches: Vec<Vec<ColumnBound>>,
 }
 
-/// For those of a scan's columns that an index's entries hold in full.
+/// Decodes the columns of a scan that are stored in full in index entries.
 #[derive(Debug)]
 pub struct EntryReader {
     pub decoder: IndexDecoder,
-    /// Where each column goes.
+    /// The destination slot of each decoded column.
     pub slots: Vec<Slot>,
-    /// Of an index over all partitions.
+    /// The partition filter, if the index is a global index.
     partitions: Option<PartitionsRead>,
 }
 
 #[derive(Debug)]
 struct PartitionsRead {
     partitioner: Arc<Partitioner>,
-    /// By PARTITION (…): no others.
+    /// The partitions named in PARTITION (…), if any. No other partition is read.
     named: Option<Vec<usize>>,
 }
 
 impl EntryReader {
-    /// Is the row of an entry in a partition that is read? One that went with its partition is in none.
+    /// Returns whether an index entry belongs to a partition that the scan reads. Entries left over from a
+    /// removed partition do not.
     #[inline]
     pub fn is_read(&self, key: &[u8], value: &[u8]) -> Result<bool> {
         let Some(read) = &self.partitions else {
@@ -66,12 +68,12 @@ impl EntryReader {
         Ok(place.is_some_and(is_named))
     }
 
-    /// Are there entries to be passed over?
+    /// Returns whether entries must be filtered by partition, which is the case for a global index.
     pub fn selects(&self) -> bool {
         self.partitions.is_some()
     }
 
-    /// The key of the row that an entry is of.
+    /// Returns the key of the row to which an index entry points.
     pub fn row_key(&self, key: &[u8], value: &[u8]) -> Result<Vec<u8>> {
         let handle = self.decoder.decode_handle(key, value)?;
         Ok(self.decoder.row_key(key, value, handle.as_ref())?)
@@ -79,7 +81,8 @@ impl EntryReader {
 }
 
 impl Readers {
-    /// The keys to be read of the path's `bounds`, for one row of what the table is joined to.
+    /// Returns the key ranges to scan for the path's `bounds`. `row` is the current outer row of the join, if
+    /// any.
     pub fn ranges(
         &self,
         bounds: &[ColumnBound],
@@ -95,7 +98,8 @@ impl Readers {
             end,
             point: false,
         };
-        // What is wrong with a branch's values is told by the filter, if a row comes that far.
+        // Ignore errors and warnings from a branch's values here. The filter reports them if a row reaches
+        // it.
         let warnings = eval.warnings.mark();
         let of_branches = self
             .branches
@@ -117,7 +121,8 @@ impl Readers {
         Ok(both.into_iter().map(range).collect())
     }
 
-    /// `named`: the partitions that PARTITION (…) allows.
+    /// Creates the key builder and decoders for a scan. `named` holds the partitions that a PARTITION (…)
+    /// clause allows.
     pub(crate) fn new(
         table: &TableInfo,
         path: &Path,

@@ -1,4 +1,5 @@
-//! WITH RECURSIVE: a CTE whose last queries read the rows that they gave before.
+//! Binds recursive CTEs (WITH RECURSIVE), in which the recursive members read the rows of the previous
+//! iteration.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, SubqueryId, common_type};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
-/// Its queries, in the two kinds there must be.
+/// The anchor query (`seeds`) and the recursive members (`steps`) of a recursive CTE.
 struct Parts<'q> {
     seeds: &'q SetExpr,
     steps: Vec<&'q SetExpr>,
@@ -24,7 +25,8 @@ struct Parts<'q> {
 }
 
 impl Binder<'_> {
-    /// Binds the CTE; those after it are out of reach now.
+    /// Binds a recursive CTE and returns its subquery ID. The caller must have removed later CTEs from the
+    /// scope.
     pub(crate) fn recursive(&mut self, cte: &CteDef) -> Result<SubqueryId> {
         let id = SubqueryId(self.subqueries.len());
         self.subqueries.push(None);
@@ -64,14 +66,15 @@ impl Binder<'_> {
         let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
         for (at, column) in columns.iter_mut().enumerate() {
             if matches!(column.field_type.tp, TypeCode::Enum | TypeCode::Set) {
-                // Steps may give any text, and members of other lists.
+                // Widen ENUM and SET to a string type, because the recursive members may produce any string,
+                // including members of other ENUM or SET types.
                 column.field_type = common_type(&[&column.value(at); 2], "UNION")?.0;
             }
             column.never_null = false;
             let ty = &mut column.field_type;
             ty.flags.set(FieldFlags::NOT_NULL, false);
             if ty.is_integer() {
-                // Steps may count beyond what the first rows' type holds.
+                // Widen to BIGINT, because the recursive members may exceed the range of the anchor's type.
                 ty.tp = TypeCode::LongLong;
             } else if ty.tp == TypeCode::NewDecimal {
                 ty.flen = 65;
@@ -94,7 +97,8 @@ impl Binder<'_> {
             if plan.columns.len() != columns.len() {
                 return Err(Error::different_column_counts());
             }
-            // A cast would make a huge number of a negative one: see `Recursive::unsigned`.
+            // Convert to DECIMAL instead of casting to unsigned, because the cast would wrap a negative value
+            // to a huge number. See `Recursive::unsigned`.
             let mut wanted = columns.to_vec();
             for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
                 if is_unsigned(wanted) && !is_unsigned(given) {
@@ -131,7 +135,7 @@ impl Binder<'_> {
                 .map(|(at, column)| (at, column.name.clone()))
                 .collect(),
         };
-        // How often it goes on nobody knows.
+        // The number of iterations is unknown, so assume 10.
         let rows = recursive.seeds.rows * 10.0;
         let mut root = Node::new(rows, NodeKind::Recursive(Box::new(recursive)));
         if let Some(limit) = tail.limit {
@@ -181,7 +185,8 @@ fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<Parts<'q>> {
     })
 }
 
-/// It must read the CTE once, as one of the tables that it joins: what it gives is then that for each of the CTE's rows alone.
+/// Checks that a recursive member references the CTE exactly once, directly in its FROM clause, and not on
+/// the nullable side of an outer join. Its output then depends on each row of the CTE independently.
 fn check_step(step: &SetExpr, cte: &str) -> Result<()> {
     let mut count = 0;
     let _ = sqlparser::ast::visit_relations(step, |relation: &ObjectName| {
@@ -210,7 +215,8 @@ fn check_step(step: &SetExpr, cte: &str) -> Result<()> {
     }
 }
 
-/// The tables in FROM, and whether rows come without one of theirs.
+/// Returns the tables in FROM, each with a flag that is true if the table is on the nullable side of an outer
+/// join.
 fn tables_of(select: &Select) -> Vec<(&TableFactor, bool)> {
     let mut tables = Vec::new();
     let mut open: Vec<(&TableWithJoins, bool)> = select.from.iter().map(|item| (item, false)).collect();
@@ -236,7 +242,7 @@ fn tables_of(select: &Select) -> Vec<(&TableFactor, bool)> {
     tables
 }
 
-/// Are rows of the query made of several that are read?
+/// Returns whether the query computes aggregates or window functions.
 fn groups(node: &Node) -> bool {
     match &node.kind {
         NodeKind::Aggregate(_) | NodeKind::Window(_) => true,
@@ -250,7 +256,7 @@ fn groups(node: &Node) -> bool {
     }
 }
 
-/// Does the query read from a table of that name?
+/// Returns whether the query references an unqualified table with this name.
 pub(crate) fn refers_to(query: &impl Visit, name: &str) -> bool {
     let mut found = false;
     let _ = visit_relations(query, |relation: &ObjectName| {
@@ -260,7 +266,7 @@ pub(crate) fn refers_to(query: &impl Visit, name: &str) -> bool {
     found
 }
 
-/// Is it that name, of no database?
+/// Returns whether `relation` is `name` without a database qualifier.
 fn is_named(relation: &ObjectName, name: &str) -> bool {
     matches!(&relation.0[..], [one] if one.as_ident().is_some_and(|ident| same_name(&ident.value, name)))
 }

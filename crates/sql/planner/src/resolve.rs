@@ -1,15 +1,17 @@
-//! What names in expressions mean, by MySQL's rules. In the SELECT that a name stands in it is looked for so, first to last:
+//! Name resolution in expressions, following MySQL's rules, and the binding of subqueries. A column name is
+//! first looked up in its own SELECT, in this order:
 //!
-//! | Clause | |
+//! | Clause | Search order |
 //! |---|---|
-//! | select list, ON, WHERE | the tables |
-//! | GROUP BY | the tables, the select list; a name alone that several tables have is the one selected |
-//! | HAVING | the columns of GROUP BY, the select list; no others of the tables |
-//! | ORDER BY | the select list, the tables, for a name alone; within an expression the other way round |
-//! | an aggregate in HAVING or ORDER BY | the tables, the select list |
+//! | Select list, ON, WHERE | The FROM tables |
+//! | GROUP BY | The FROM tables, then the select list. If a bare name is ambiguous among the tables, the select list item is used |
+//! | HAVING | The GROUP BY columns, then the select list. Other table columns are not visible |
+//! | ORDER BY | For a bare name, the select list, then the FROM tables. Inside an expression, the reverse |
+//! | An aggregate in HAVING or ORDER BY | The FROM tables, then the select list |
 //!
-//! Then in the queries around it, from the inside: in the tables, and unless the inner query stands in ON or WHERE, as HAVING
-//! looks.
+//! If the name is not found, the enclosing queries are searched from the innermost outwards. In each, the
+//! FROM tables are searched first. Unless the subquery appears in ON or WHERE, the names visible to HAVING
+//! are searched next.
 
 use sqlparser::ast::{Expr as Ast, Query};
 
@@ -26,10 +28,10 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
 use ilmenite_types::FieldType;
 
-/// In rows. A subquery of less is not worth keeping to be planned again.
+/// The estimated number of processed rows above which a subquery's syntax tree is saved for replanning.
 const MUCH_WORK: f64 = 500.0;
 
-/// An expression that is a name and nothing else.
+/// Returns whether the expression is a bare column name, possibly in parentheses.
 fn is_name(ast: &Ast) -> bool {
     match ast {
         Ast::Nested(inner) => is_name(inner),
@@ -39,7 +41,7 @@ fn is_name(ast: &Ast) -> bool {
 }
 
 impl Binder<'_> {
-    /// Compiles an expression of block `level`.
+    /// Binds an expression that appears in `clause` of block `level`.
     pub(crate) fn expr(&mut self, level: usize, clause: Clause, ast: &Ast) -> Result<Expr> {
         self.env.eval.check_cancelled()?;
         let of_view = self.options_of_view();
@@ -61,7 +63,7 @@ impl Binder<'_> {
         Ok(built)
     }
 
-    /// What a name in block `level` means. `alone`: it is the whole expression.
+    /// Resolves a column name in block `level`. `alone` is true if the name is the whole expression.
     pub(crate) fn named(&mut self, level: usize, name: &ColumnName<'_>, alone: bool) -> Result<Expr> {
         let Block {
             clause, in_aggregate, ..
@@ -102,7 +104,7 @@ impl Binder<'_> {
         }
     }
 
-    /// In the queries around block `level`.
+    /// Resolves a name in the queries that enclose block `level`.
     fn of_around(&mut self, level: usize, name: &ColumnName<'_>, clause: Clause) -> Result<Option<Expr>> {
         let Some(parent) = self.blocks[level].parent else {
             return Ok(None);
@@ -125,8 +127,8 @@ impl Binder<'_> {
         Ok(found.map(|(source, column)| self.blocks[level].column_expr(source, column)))
     }
 
-    /// What is called so in the select list. Of columns there must not be two; of expressions the first counts, before any
-    /// column.
+    /// Resolves a name in the select list. The first computed expression with that name takes precedence over
+    /// plain columns. Two different columns with that name are ambiguous.
     fn selected(&self, level: usize, name: &ColumnName<'_>, clause: Clause) -> Result<Option<Expr>> {
         let mut found: Option<&Expr> = None;
         let named = self.blocks[level].selected.iter();
@@ -139,8 +141,8 @@ impl Binder<'_> {
         Ok(found.cloned())
     }
 
-    /// What there is once rows are grouped: the columns of GROUP BY, and the select list, where a column goes by its own name
-    /// as well, unless something else is called so.
+    /// Resolves a name among the values that exist after grouping: the GROUP BY columns, then the select
+    /// list. An aliased column is also found by its original name, unless another item has that name.
     fn of_groups(&self, level: usize, name: &ColumnName<'_>, clause: Clause) -> Result<Option<Expr>> {
         let block = &self.blocks[level];
         let selected = self.selected(level, name, clause)?;
@@ -159,7 +161,8 @@ impl Binder<'_> {
         Ok(column.cloned())
     }
 
-    /// The column of that name in block `level` itself; an error when several fit.
+    /// Finds the source and column with this name in block `level` only. Returns an error if the name is
+    /// ambiguous.
     pub(crate) fn find_in_block(
         &self,
         level: usize,
@@ -198,7 +201,8 @@ impl Binder<'_> {
         Ok(found)
     }
 
-    /// What stands in block `level` for an expression of its parent.
+    /// Registers an expression of the parent block as an outer reference of block `level`, and returns the
+    /// `Outer` expression that reads it.
     pub(crate) fn outer(&mut self, level: usize, expr: Expr) -> Expr {
         self.outermost_read = self.outermost_read.min(level);
         let outer = &mut self.blocks[level].outer;
@@ -217,7 +221,7 @@ impl Binder<'_> {
         Expr::outer(at, ty, &name).with_coercibility(coercibility)
     }
 
-    /// Binds a subquery of block `level`.
+    /// Binds a subquery that appears in block `level`.
     pub(crate) fn subquery(&mut self, level: usize, query: &Query, wanted: Wanted) -> Result<BoundSubquery> {
         self.enter()?;
         let id = self.subqueries.len();
@@ -235,7 +239,8 @@ impl Binder<'_> {
             conditions: &[],
         };
         let mut plan = self.whole_query(query, Some(block), asked)?;
-        // Its one row counts as what computes it does: `AVG(x) = (SELECT AVG(x) …)`.
+        // A scalar subquery keeps the full precision of its value, so that comparisons such as
+        // `AVG(x) = (SELECT AVG(x) …)` are exact.
         let all_digits = enough.is_some();
         if all_digits {
             keep_digits(&mut plan.root, 0..plan.columns.len());
@@ -257,13 +262,14 @@ impl Binder<'_> {
         self.levels_of_subqueries.insert(id, levels);
         let calls = self.volatile_calls - volatile_before;
         let volatile = calls > self.sampled_calls - sampled_before;
-        // What draws a sample is planned once, so that it is drawn once.
+        // A subquery with volatile calls gets no decorrelated plan, because a second plan would draw a random
+        // sample a second time.
         let keyed = match calls {
             0 => self.keyed(level, query, &plan, &carrier.outer, all_digits),
             _ => None,
         };
         let fixed = !volatile && carrier.outer.is_empty();
-        // A try that fails gives its numbers out again.
+        // Clear stale entries, because subquery IDs are reused after a failed decorrelation attempt.
         self.origins.remove(&id);
         self.as_written.remove(&id);
         self.as_written.extend(forbids_semi_join(query).then_some(id));
@@ -297,7 +303,8 @@ fn has_window(expr: &Expr) -> bool {
     found
 }
 
-/// The one that is meant, with another that is called the same: 1052 unless they are one.
+/// Combines another match for a name with the match found so far. Returns error 1052 (ambiguous column)
+/// unless both are the same expression.
 fn one_of<'e>(
     found: Option<&'e Expr>,
     other: &'e Expr,

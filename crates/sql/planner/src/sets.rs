@@ -1,4 +1,5 @@
-//! UNION, EXCEPT, INTERSECT, and VALUES: rows of several branches, whose columns take types that hold what all branches give.
+//! Plans UNION, EXCEPT, INTERSECT and VALUES. Each result column gets a common type that can hold the values
+//! of all branches.
 
 use sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Values};
 
@@ -11,16 +12,16 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Coercibility, Comparer, Expr, Op, coerced, common_type};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
-/// What a tree of set operations is made of.
+/// One element of a set operation tree in postfix order.
 enum Part<'q> {
     Branch(&'q SetExpr),
-    /// Of the two before it; whether ALL.
+    /// The union of the two preceding operands. The flag is true for UNION ALL.
     Union(bool),
     Operation(SetKind, bool),
 }
 
-/// Set operations that stand in parentheses, and nothing behind them there, are of the whole: its columns hold what all branches
-/// give, theirs too.
+/// Unwraps parenthesized set operations that have no clauses of their own. Their branches then take part in
+/// determining the column types of the whole result.
 fn without_parentheses(mut body: &SetExpr) -> &SetExpr {
     while let SetExpr::Query(query) = body
         && matches!(*query.body, SetExpr::SetOperation { .. } | SetExpr::Query(_))
@@ -37,7 +38,8 @@ fn without_parentheses(mut body: &SetExpr) -> &SetExpr {
     body
 }
 
-/// The tree as a list, operations after what they are of: chains of them are long, and trees as deep.
+/// Flattens a set operation tree into postfix order. This avoids recursion, because a long chain of
+/// operations forms a very deep tree.
 fn parts(body: &SetExpr) -> Result<Vec<Part<'_>>> {
     let mut parts = Vec::new();
     let mut open = vec![body];
@@ -69,11 +71,12 @@ fn parts(body: &SetExpr) -> Result<Vec<Part<'_>>> {
     Ok(parts)
 }
 
-/// Rows of part of a tree: those of the inputs one after another, the first `distinct` of them without repetition.
+/// The plan for a subtree of set operations: a concatenation of `inputs`, of which the first `distinct` are
+/// deduplicated.
 struct Rows {
     inputs: Vec<Node>,
     distinct: usize,
-    /// How many operations stand over each other in it.
+    /// The nesting depth of the operators in this subtree.
     depth: usize,
 }
 
@@ -88,7 +91,7 @@ impl Rows {
 
     fn operation(self, other: Rows, kind: SetKind, all: bool, keys: &[Comparer]) -> Result<Rows> {
         let depth = self.depth.max(other.depth) + 1;
-        // Their operators run within each other.
+        // Limit the depth, because nested operators execute recursively.
         if depth > MAX_QUERY_DEPTH {
             return Err(Error::too_deeply_nested());
         }
@@ -106,7 +109,7 @@ impl Rows {
 
     fn union(mut self, other: Rows, all: bool, keys: &[Comparer]) -> Rows {
         self.depth = self.depth.max(other.depth);
-        // Rows that come once in the end need not do so before.
+        // If this union removes duplicates anyway, the right operand does not need its own deduplication.
         if !all || other.distinct == 0 {
             self.inputs.extend(other.inputs);
         } else {
@@ -159,7 +162,7 @@ impl Binder<'_> {
         let last = parts.iter().rposition(|part| matches!(part, Part::Branch(_)));
         for (at, part) in parts.iter().enumerate() {
             if let Part::Branch(branch) = part {
-                // A lock at the end is the last branch's.
+                // A trailing locking clause applies only to the last branch.
                 let own = Tail {
                     asked,
                     lock: tail.lock.filter(|_| Some(at) == last),
@@ -176,7 +179,8 @@ impl Binder<'_> {
         }
         let calc_found_rows = branches.first().is_some_and(|first| first.calc_found_rows);
         let columns = common_columns(&branches)?;
-        // What has an effect has it for all rows.
+        // Do not push the LIMIT into branches with volatile calls or locks, because their side effects must
+        // apply to all rows.
         let is_pure = self.volatile_calls == volatile_before && !self.locks_within(first_within);
         let is_all = parts
             .iter()
@@ -257,7 +261,8 @@ impl Binder<'_> {
     }
 }
 
-/// The columns of the whole: called as the first branch calls them.
+/// Returns the result columns of a set operation. They have the names of the first branch and the common
+/// types of all branches.
 fn common_columns(branches: &[QueryPlan]) -> Result<Vec<ResultColumn>> {
     let Some(first) = branches.first() else {
         return Err(Error::bug("no branch of a set operation"));
@@ -279,7 +284,7 @@ fn common_columns(branches: &[QueryPlan]) -> Result<Vec<ResultColumn>> {
             given = given.into_iter().map(convert).collect();
         }
         let (ty, coercibility) = common_type(&given.iter().collect::<Vec<_>>(), "UNION")?;
-        // Converting may make NULL of a value.
+        // Conversion to the common type may turn a non-NULL value into NULL.
         let column_has_value = |part: &Expr| matches!(part.op, Op::Column { .. }).then_some(true);
         let never_null = branches.iter().zip(given).all(|(branch, expr)| {
             branch.columns[at].never_null && coerced(expr, &ty).is_never_null(&column_has_value)
@@ -297,7 +302,8 @@ fn is_of_bits(expr: &Expr) -> bool {
     expr.field_type().tp == TypeCode::Bit
 }
 
-/// In a column that has values of other types as well, bits are the number that they mean.
+/// Converts a BIT value to its unsigned integer value, for a result column that also has values of other
+/// types.
 fn bits_as_number(expr: Expr) -> Expr {
     let mut number = FieldType::new(TypeCode::LongLong);
     number.flags.set(FieldFlags::UNSIGNED, true);
@@ -307,7 +313,8 @@ fn bits_as_number(expr: Expr) -> Expr {
     }
 }
 
-/// Beside texts the digits of that number are a binary string, so that the whole column is one.
+/// Converts a BIT value to its decimal digits as a binary string, for a result column that also has strings.
+/// The whole column then becomes a binary string.
 fn bits_as_digits(expr: Expr) -> Expr {
     let mut digits = FieldType::new(TypeCode::VarString);
     (digits.collation, digits.flen) = (Collation::BINARY, 20);
@@ -317,7 +324,7 @@ fn bits_as_digits(expr: Expr) -> Expr {
     }
 }
 
-/// A branch's rows with each column brought to its type in the whole.
+/// Returns a branch's plan with each column converted to the result type of the set operation.
 pub(crate) fn converted(branch: QueryPlan, columns: &[ResultColumn]) -> Node {
     let branch = settled(branch);
     let given = branch

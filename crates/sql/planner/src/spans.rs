@@ -1,6 +1,7 @@
-//! Ranges of one column's encoded values, in order and disjoint.
+//! Operations on sorted, disjoint ranges of one column's encoded values.
 
-/// Encoded bytes of the column from `start` to before `end`.
+/// A half-open range of a column's encoded values, from `start` (inclusive) to `end` (exclusive). An empty
+/// `end` means that there is no upper bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Span {
     pub start: Vec<u8>,
@@ -9,13 +10,14 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// The same values where the key has their bytes inverted.
+    /// Returns the equivalent span for a descending key column, whose bytes are inverted.
     pub(crate) fn inverted(self) -> Span {
         let inverted = |bytes: &[u8]| bytes.iter().map(|byte| !byte).collect::<Vec<u8>>();
         let start = inverted(&self.start);
         Span {
             end: after(&start),
-            // Of a point it is the value's key, to which those of the columns after it are added.
+            // For a point, `start` must be exactly the value's key, because the keys of the following columns
+            // are appended to it.
             start: if self.point {
                 start
             } else {
@@ -26,7 +28,8 @@ impl Span {
     }
 }
 
-/// The least bytes after all that begin with these; empty when there are none.
+/// Returns the smallest byte string greater than all strings that start with `bytes`, or an empty string if
+/// there is none.
 pub(crate) fn after(bytes: &[u8]) -> Vec<u8> {
     ilmenite_codec::prefix_next(bytes)
 }
@@ -35,7 +38,7 @@ fn end_less(a: &[u8], b: &[u8]) -> bool {
     !a.is_empty() && (b.is_empty() || a < b)
 }
 
-/// Joins what overlaps; sorted by start before and after.
+/// Merges overlapping spans. The input must be sorted by start key, and the output is sorted too.
 pub(crate) fn merge(spans: Vec<Span>) -> Vec<Span> {
     if spans.len() < 2 {
         return spans;

@@ -1,4 +1,4 @@
-//! Statements planned: the door of this crate.
+//! The crate's entry points, which turn a parsed statement or expression into a plan.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op};
@@ -15,14 +15,14 @@ use crate::ops::keep_digits;
 use crate::query::Asked;
 use crate::{InsertSource, Node, NodeKind, Path, QueryPlan, ResultColumn, SubqueryPlan};
 
-/// A statement planned.
+/// The plan of a statement, with the information collected while planning it.
 #[derive(Debug)]
 pub struct Planned {
     pub kind: PlannedKind,
     pub variables: UsedVariables,
-    /// Of a statement that is only described: what each `*` stands for.
+    /// The column expansion of each `*`. Recorded only if `PlanMode::describing` is set.
     pub stars: Vec<Star>,
-    /// What the statement asks for and the plan does not do. Each run says so.
+    /// Warnings about parts of the statement that the plan ignores. They are reported on every execution.
     pub warnings: Vec<Error>,
 }
 
@@ -47,14 +47,14 @@ impl Planned {
         }
     }
 
-    /// Whether a query within it locks rows.
+    /// Returns whether any subquery of the statement locks rows.
     pub fn locks_within(&self) -> bool {
         self.subqueries()
             .iter()
             .any(|subquery| subquery.plan.lock.is_some())
     }
 
-    /// At most one key is read for it, once.
+    /// Returns whether the statement performs at most one point read of a single key.
     pub fn reads_one_key(&self) -> bool {
         match &self.kind {
             PlannedKind::Query { plan, subqueries } => {
@@ -64,7 +64,7 @@ impl Planned {
         }
     }
 
-    /// All that is read for it are keys that it locks.
+    /// Returns whether the statement reads only keys that it also locks.
     pub fn reads_what_it_locks(&self) -> bool {
         let (one_row, targets) = match &self.kind {
             PlannedKind::Query { plan, .. } => {
@@ -81,8 +81,9 @@ impl Planned {
         one_row && self.subqueries().is_empty() && tables.all(|table| table.foreign_keys.is_empty())
     }
 
-    /// Whether it is the plan for all values that are compared by `=`, assigned or inserted, and does with parameters just what it does
-    /// with literals: it reads one row by a unique key, or none.
+    /// Returns whether the plan is valid for any values that the statement compares with `=`, assigns or
+    /// inserts, and treats parameters exactly like literals. That holds for INSERT … VALUES and for
+    /// statements that read at most one row by a unique key.
     pub fn suits_any_values(&self) -> bool {
         let rows = match &self.kind {
             _ if !self.subqueries().is_empty() => return false,
@@ -91,7 +92,8 @@ impl Planned {
             PlannedKind::Update(plan) => &plan.rows,
             PlannedKind::Delete(plan) => &plan.rows,
         };
-        // Beside times a literal is judged when it is planned.
+        // Comparisons with temporal values do not qualify, because a temporal literal is validated at
+        // planning time and a parameter is not.
         let is_plain = |condition: &Expr| {
             matches!(
                 condition.op,
@@ -117,12 +119,14 @@ impl Planned {
         suits
     }
 
-    /// It writes rows: values that do not fit are errors where the mode is strict.
+    /// Returns whether the statement writes rows. In strict mode, invalid values are then errors rather than
+    /// warnings.
     pub fn writes(&self) -> bool {
         !matches!(self.kind, PlannedKind::Query { .. })
     }
 
-    /// IGNORE: errors of values and duplicates are warnings.
+    /// Returns whether the statement has IGNORE, which turns invalid-value and duplicate-key errors into
+    /// warnings.
     pub fn ignores(&self) -> bool {
         match &self.kind {
             PlannedKind::Insert(plan) => plan.ignore,
@@ -133,12 +137,13 @@ impl Planned {
     }
 }
 
-/// Plans a SELECT, INSERT, REPLACE, UPDATE or DELETE.
+/// Plans a SELECT, INSERT, REPLACE, UPDATE or DELETE statement.
 pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<Planned> {
     let mut kind = bind(&env, statement)?;
     let mut assigned = env.assigned.take();
     if !assigned.is_empty() {
-        // What was read before the place that assigns to it was taken for a value that stays. Now that is known.
+        // Bind the statement again. In the first pass, a user variable that is read before its assignment was
+        // wrongly treated as a constant.
         assigned.iter_mut().for_each(|(_, ty)| *ty = None);
         env.assigned.replace(assigned);
         kind = bind(&env, statement)?;
@@ -171,8 +176,8 @@ fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedKind> {
     })
 }
 
-/// Plans the one row of the value of an expression that stands alone: in SET, DO, KILL. Columns are unknown to it;
-/// subqueries, functions and variables are not.
+/// Plans a standalone expression, as used in SET, DO and KILL, as a query that returns one row. The
+/// expression may use subqueries, functions and variables, but not columns.
 pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<Planned> {
     let mut binder = Binder::new(&env);
     let level = binder.open_block(None);
@@ -195,7 +200,7 @@ pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<Planned> {
     })
 }
 
-/// Plans LOAD DATA: what becomes of the fields of a record. The variables are those it reads or sets.
+/// Plans a LOAD DATA statement. Also returns the variables that the statement reads or sets.
 pub fn plan_load(env: PlanEnv<'_>, load: &LoadData) -> Result<(LoadPlan, UsedVariables)> {
     let plan = bind_load(&env, load)?;
     let mut variables = env.variables.into_inner();

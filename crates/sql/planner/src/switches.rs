@@ -1,4 +1,5 @@
-//! `optimizer_switch`: optimisations that a session can do without. No answer depends on them, which the oracles try.
+//! The `optimizer_switch` variable, with which a session can disable individual optimizations. No switch may
+//! change a query's result, which the test oracles verify.
 
 use std::fmt;
 
@@ -20,7 +21,7 @@ pub(crate) enum Optimization {
     IndexExtensions,
 }
 
-/// By MySQL's or MariaDB's names where they have the same.
+/// The switch names. They match MySQL's or MariaDB's names where those systems have the same optimization.
 const NAMES: [(Optimization, &str); 14] = [
     (Optimization::DerivedPushdown, "derived_condition_pushdown"),
     (Optimization::DerivedMerge, "derived_merge"),
@@ -38,7 +39,8 @@ const NAMES: [(Optimization, &str); 14] = [
     (Optimization::IndexExtensions, "use_index_extensions"),
 ];
 
-/// Which optimisations are on; by default all. Shown as the variable is.
+/// The set of enabled optimizations. All are enabled by default. `Display` formats the set as a value of
+/// `optimizer_switch`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Switches {
     off: u16,
@@ -49,7 +51,8 @@ impl Switches {
         self.off & (1 << optimization as u16) == 0
     }
 
-    /// With what `name=on,name=off,…` changes, and the names in it that are none of ours. `None`: it is no such list.
+    /// Applies a list of the form `name=on,name=off,…`, and returns the new switches and the unrecognized
+    /// names. Returns `None` if the list is malformed.
     pub fn changed(mut self, text: &str) -> Option<(Switches, Vec<&str>)> {
         let mut unknown = Vec::new();
         for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {

@@ -1,23 +1,24 @@
-//! Expressions as text: for EXPLAIN, and for columns nobody named.
+//! Formats expressions as text, for EXPLAIN and for the names of result columns that have no alias.
 
 use sqlparser::ast::Expr as Ast;
 
 use ilmenite_expr::{ColumnName, Expr};
 
-/// As EXPLAIN shows it.
+/// Formats an expression for EXPLAIN.
 pub(crate) fn expr_text(expr: &Expr) -> String {
     expr.to_string()
 }
 
-/// Several, comma-separated.
+/// Formats expressions as a comma-separated list for EXPLAIN.
 pub(crate) fn list_text<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> String {
     let texts = exprs.into_iter().map(expr_text);
-    // What is passed on as it comes has no name.
+    // Omit pass-through columns, which have no name.
     let texts: Vec<String> = texts.filter(|text| !text.is_empty()).collect();
     texts.join(", ")
 }
 
-/// The name of a column that was given none: its own, without its table's. (The parser names what is no column.)
+/// Returns the result name for a select list item without an alias. For a column, that is its unqualified
+/// name. The parser normally supplies an alias for any other expression.
 pub(crate) fn written(ast: &Ast) -> String {
     match ast {
         Ast::CompoundIdentifier(parts) => parts.last().map(|part| part.value.clone()).unwrap_or_default(),
@@ -26,7 +27,7 @@ pub(crate) fn written(ast: &Ast) -> String {
     }
 }
 
-/// The column that an expression names, if it does nothing else.
+/// Returns the column name if the expression is a plain column reference.
 pub(crate) fn named_column(ast: &Ast) -> Option<ColumnName<'_>> {
     let parts: Vec<&str> = match ast {
         Ast::Nested(inner) => return named_column(inner),

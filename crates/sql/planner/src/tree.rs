@@ -1,10 +1,10 @@
-//! FROM as a tree of joins.
+//! The join tree of a FROM clause.
 
 use ilmenite_expr::Expr;
 
 use crate::JoinKind;
 
-/// The joins of FROM as written, with conditions split at AND.
+/// The joins of a FROM clause as written, with each ON clause split into conjuncts.
 #[derive(Debug, Clone)]
 pub(crate) enum FromTree {
     Source(usize),
@@ -28,7 +28,7 @@ impl FromTree {
         }
     }
 
-    /// All that stands in ON.
+    /// Collects the ON predicates of all joins in the tree.
     pub(crate) fn conditions<'t>(&'t self, into: &mut Vec<&'t Expr>) {
         if let FromTree::Join { left, right, on, .. } = self {
             left.conditions(into);
@@ -37,7 +37,7 @@ impl FromTree {
         }
     }
 
-    /// Takes out all that stands in ON, of a tree of inner joins.
+    /// Moves the ON predicates of all joins to `into`. The tree must contain only inner joins.
     pub(crate) fn take_conditions(&mut self, into: &mut Vec<Expr>) {
         if let FromTree::Join { left, right, on, .. } = self {
             left.take_conditions(into);
@@ -46,7 +46,7 @@ impl FromTree {
         }
     }
 
-    /// SELECT STRAIGHT_JOIN: tables are read in the order in which they stand.
+    /// Fixes the join order to the order in which the tables are written, as for SELECT STRAIGHT_JOIN.
     pub(crate) fn keep_order(&mut self) {
         if let FromTree::Join {
             left,

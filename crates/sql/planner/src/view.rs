@@ -1,5 +1,6 @@
-//! Views in FROM. One whose rows are rows of its tables takes part in the query around it: its tables stand among that
-//! query's sources, hidden from its names, and its conditions among its conditions. Of others the rows are made first.
+//! Expands views in FROM. A view whose rows correspond directly to rows of its tables is merged: its tables
+//! become hidden sources of the outer block, and its predicates are added to that block's predicates. Any
+//! other view is planned as a derived table.
 
 use sqlparser::ast::{
     Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem,
@@ -24,7 +25,7 @@ use crate::text::{named_column, written};
 use crate::{Extent, JoinKind, Privilege};
 
 impl Binder<'_> {
-    /// A view as a part of FROM of block `level`.
+    /// Expands a view in the FROM clause of block `level`.
     pub(crate) fn view(
         &mut self,
         level: usize,
@@ -118,7 +119,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Within a view strings have the collation that they had for who made it. `None`: the session's options hold.
+    /// Returns the expression options for the view being bound, whose string literals use the collation that
+    /// was in effect when the view was created. Returns `None` if the session's options apply.
     pub(crate) fn options_of_view(&self) -> Option<BuildOptions> {
         let collation = Collation::by_name(&self.views.last()?.info.collate)?;
         (collation != self.env.options.collation).then(|| BuildOptions {
@@ -127,7 +129,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Within a view, takes out of `visible` the columns that the table has got since the view was made.
+    /// While a view is being bound, removes from `visible` the columns that were added to the table after the
+    /// view was created.
     pub(crate) fn hide_later_columns(
         &self,
         (database, table): (&str, &str),
@@ -147,8 +150,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// May the view's tables stand where it does? Where an outer join may find no row for it, whatever is computed of that
-    /// would have to be NULL.
+    /// Returns whether the view can be merged into this block. If the block has outer joins, the view must
+    /// select only plain columns, because a computed column would not become NULL in NULL-extended rows.
     fn fits(&self, level: usize, select: &Select) -> bool {
         let is_name = |item: &SelectItem| {
             matches!(
@@ -163,7 +166,7 @@ impl Binder<'_> {
         !self.blocks[level].outer_joins || select.projection.iter().all(is_name)
     }
 
-    /// Binds the view's FROM, WHERE and select list as parts of block `level`, by names of its own.
+    /// Merges a view: binds its FROM, WHERE and select list into block `level`, in a separate name scope.
     fn merge(
         &mut self,
         level: usize,
@@ -191,7 +194,8 @@ impl Binder<'_> {
         if checked {
             let mut checks = conditions.clone();
             block.joined_by(&tree, &mut checks);
-            // The one that is written to is named, whichever asks.
+            // Errors name the outermost view, which the statement writes to, even if the check comes from a
+            // nested view.
             let name = self.views.first().map(|view| view.name.clone());
             let name = name.unwrap_or_default();
             let checks = checks.into_iter().map(|check| (name.clone(), check));
@@ -211,11 +215,13 @@ impl Binder<'_> {
         let env = self.env;
         let block = &mut self.blocks[level];
         (block.parent, block.visible, block.first_operand, block.selected) = around;
-        // The view is the next source. What is within another view is that one's already.
+        // The view itself will be the next source. Sources that already belong to a nested view keep that
+        // owner.
         let view = block.sources.len();
         let own = block.sources[first..].iter_mut();
         for source in own.filter(|source| source.read_for.is_none()) {
-            // Its columns are no business of whoever checks the query around: they are checked by the rights in force here.
+            // Check column privileges now, in the view's security context. The outer query's privilege check
+            // must not apply to these columns.
             if let (Extent::Columns, Some(table)) = (source.readable, source.named_table()) {
                 env.check_columns(Privilege::Select, table, source.columns_used())?;
             }
@@ -225,7 +231,7 @@ impl Binder<'_> {
         Ok(Expanded::Tables(tree, columns))
     }
 
-    /// The view's ORDER BY, which may mean its select list by names and by places.
+    /// Binds the view's ORDER BY, which may refer to the view's select list by name or by position.
     fn order_of_view(
         &mut self,
         level: usize,
@@ -261,7 +267,8 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// A column that is nothing but another takes its slot when it is used.
+    /// Binds one column of a merged view. A plain column reference gets no slot until the outer query uses
+    /// it.
     fn view_column(&mut self, level: usize, ast: &Ast) -> Result<(ViewColumn, FieldType)> {
         if let Some(name) = named_column(ast)
             && let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)?
@@ -282,7 +289,8 @@ impl Binder<'_> {
 }
 
 impl Block {
-    /// What the inner joins of a view ask of its rows; not those of views within it, which say for themselves whether they check.
+    /// Collects the inner join predicates of a view for WITH CHECK OPTION. The joins of nested views are
+    /// skipped, because each view's own check option covers them.
     fn joined_by(&self, tree: &FromTree, conditions: &mut Vec<Expr>) {
         let FromTree::Join {
             kind,
@@ -319,7 +327,8 @@ enum Expanded {
     Tables(FromTree, Vec<(ViewColumn, FieldType)>),
 }
 
-/// The SELECT of a view each of whose rows is one of its tables' rows; `changing`: where order does not matter.
+/// Returns the view's SELECT if the view is mergeable, which means that each view row corresponds to one row
+/// of its FROM clause. `changing` is set for DML, where an ORDER BY in the view does not prevent merging.
 pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: bool) -> Option<&Select> {
     let plain = algorithm != ViewAlgorithm::TempTable
         && query.with.is_none()
@@ -345,12 +354,13 @@ pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: b
     (plain && rows).then_some(select.as_ref())
 }
 
-/// The FROM of a view whose rows may be changed, if one of its tables may.
+/// Returns the view's FROM clause if the form of its query permits updates. The view is then updatable if one
+/// of those tables is.
 pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableWithJoins]> {
     merged_select(query, algorithm, true).map(|select| &select.from[..])
 }
 
-/// Looks for what makes other rows than those of the tables: aggregates, windows, subqueries.
+/// A visitor that stops at constructs that prevent view merging: aggregates, window functions and subqueries.
 struct Grouping;
 
 impl Visitor for Grouping {
@@ -373,7 +383,7 @@ impl Visitor for Grouping {
     }
 }
 
-/// May a join of these find no row for one of them?
+/// Returns whether the FROM list contains an outer join.
 pub(crate) fn has_outer_join(list: &[TableWithJoins]) -> bool {
     list.iter().any(|item| {
         let nested = |factor: &TableFactor| match factor {

@@ -1,4 +1,4 @@
-//! What a window is that is named, or names another.
+//! Resolves named windows and inheritance between window definitions.
 
 use sqlparser::ast::{Ident, NamedWindowDefinition, NamedWindowExpr, WindowSpec, WindowType};
 
@@ -6,7 +6,8 @@ use super::binder::same_name;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UNNAMED_WINDOW;
 
-/// What `over` says, with what the windows say that it names.
+/// Returns the complete window specification for an OVER clause, including the parts inherited from named
+/// windows.
 pub(crate) fn whole_window(named: &[NamedWindowDefinition], over: &WindowType) -> Result<WindowSpec> {
     match over {
         WindowType::NamedWindow(name) => named_window(named, name, 0),

@@ -1,5 +1,6 @@
-//! Intersection of indexes: for `a = 1 AND b = 2` the entries of `b` tell which of the rows that `a` leads to are worth fetching. All
-//! conditions stay among the filters, so whoever runs the plan may do without.
+//! Index intersection. For `a = 1 AND b = 2`, the entries of the index on `b` determine which of the rows
+//! found through the index on `a` need to be fetched. All predicates remain in the scan's filters, so the
+//! executor is free to skip the intersection.
 
 use ilmenite_error::Result;
 
@@ -7,13 +8,15 @@ use super::key::Key;
 use super::{Access, Choice};
 use crate::{Path, Readers, TableScan, TableUse, cost};
 
-/// Beside the one that is read by.
+/// The maximum number of indexes that are intersected with the driving index.
 const MAX_INDEXES: usize = 3;
-/// Fewer rows are fetched in hardly more time than it takes to begin with another index.
+/// The minimum number of rows for which intersection is considered. Fetching fewer rows takes hardly longer
+/// than starting a scan of another index.
 const FEW_ROWS: f64 = 200.0;
 
 impl Access<'_> {
-    /// Adds to the choice of `key` those other indexes that spare more than they cost.
+    /// Adds to `choice`, which reads by `key`, each other index whose intersection saves more in row fetches
+    /// than it costs to scan.
     pub(super) fn intersect(&self, key: &Key<'_>, choice: &mut Choice) {
         let fetches = matches!(
             choice.path,
@@ -23,7 +26,8 @@ impl Access<'_> {
                 ..
             }
         );
-        // Without statistics all indexes look alike. Under a LIMIT the first rows may do.
+        // Without statistics, all indexes appear equally selective. With a LIMIT, the scan may stop after the
+        // first few rows. Intersection is not worthwhile in either case.
         let stops_early = self.request.limit.is_some() && choice.ordered;
         let may_pay = self.estimate.is_some() && choice.scan_rows >= FEW_ROWS && !stops_early;
         let is_hinted = self.source.hints.merges;
@@ -44,7 +48,8 @@ impl Access<'_> {
             }
         }
         others.sort_by(|(a, ..), (b, ..)| a.total_cmp(b));
-        // What is asked of these columns is decided before a row is fetched.
+        // Predicates on these columns are already applied before a row is fetched, so another index on them
+        // would eliminate no rows.
         let mut decided = Vec::from_iter(key.columns.iter().map(|column| column.at));
         let index_filter = choice.index_filter.iter();
         let mut fetched = choice.scan_rows * self.estimate.as_ref().map_or(1.0, |of| of.left(index_filter));
@@ -73,7 +78,7 @@ impl Access<'_> {
     }
 }
 
-/// Reads of an index nothing but which rows its entries are of.
+/// Builds an index scan that returns only the row handles of the matching entries.
 pub(super) fn scan_of_entries(table: &TableUse, alias: &str, path: Path, entries: f64) -> Result<TableScan> {
     Ok(TableScan {
         table: table.info.clone(),

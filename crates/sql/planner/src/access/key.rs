@@ -1,4 +1,4 @@
-//! The keys of a table, and the orders that they give.
+//! The keys by which a table can be read, and the sort orders that they provide.
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
 
@@ -8,20 +8,21 @@ use crate::ranges::ColumnBound;
 use crate::switches::Optimization;
 use crate::{Path, Slot, TableScan};
 
-/// A key that a table can be read by.
+/// A key by which a table can be read: either the clustered key or a secondary index.
 pub(super) struct Key<'k> {
     pub index: Option<&'k IndexInfo>,
     pub columns: Vec<KeyColumn>,
     pub unique: bool,
-    /// Its last column is an unsigned handle, which is in order only within one value of all others: see `keys::unsigned`.
+    /// Whether the last column is an unsigned integer handle. Such a handle can provide an order only if all
+    /// other key columns are fixed to one value. See `keys::unsigned`.
     pub ends_unsigned: bool,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct KeyColumn {
-    /// Position in `TableInfo::columns`.
+    /// The column's position in `TableInfo::columns`.
     pub at: usize,
-    /// No prefix of it.
+    /// Whether the key stores the full column value rather than a prefix.
     pub whole: bool,
     pub descending: bool,
 }
@@ -37,7 +38,8 @@ impl KeyColumn {
 }
 
 impl<'k> Key<'k> {
-    /// The rows themselves, by the clustered primary key if there is one.
+    /// Returns the key of the table's rows. It has the columns of the clustered primary key, or no columns if
+    /// there is no such key.
     pub(super) fn of_rows(info: &TableInfo) -> Self {
         let columns = match (info.handle_column(), info.primary_index()) {
             (Some(column), _) => vec![KeyColumn::ascending(column.offset)],
@@ -52,7 +54,8 @@ impl<'k> Key<'k> {
         }
     }
 
-    /// `extended`: with the handle behind its columns.
+    /// Returns the key of an index. If `extended` is set, the row handle is appended as an extra key column
+    /// (MySQL's index extensions).
     pub(super) fn of_index(info: &TableInfo, index: &'k IndexInfo, extended: bool) -> Self {
         let mut columns = parts(index);
         columns.extend(
@@ -68,7 +71,7 @@ impl<'k> Key<'k> {
         }
     }
 
-    /// No column's prefix is among its columns.
+    /// Returns whether the key has no prefix columns.
     pub(super) fn is_whole(&self) -> bool {
         self.columns.iter().all(|column| column.whole)
     }
@@ -86,7 +89,8 @@ pub(super) fn parts(index: &IndexInfo) -> Vec<KeyColumn> {
         .collect()
 }
 
-/// Do the key's rows come in the order wanted, and read backwards? Where that takes one more of `bounds`, it is added.
+/// Returns whether scanning the key provides the wanted order, and whether the scan must run in reverse. If
+/// ordering by an unsigned handle requires a bound on the handle column, that bound is added to `bounds`.
 pub(super) fn order_given(
     table: &TableInfo,
     key: &Key<'_>,
@@ -103,7 +107,7 @@ pub(super) fn order_given(
     let mut at = 0;
     let mut reverse = None;
     for (column, descending) in wanted {
-        // A column that has one value only sorts nothing.
+        // A key column that is fixed to a single value does not affect the order, so skip it.
         while columns
             .get(at)
             .is_some_and(|c| c.at != *column && c.whole && single(c.at))
@@ -127,7 +131,8 @@ pub(super) fn order_given(
             }
             _ => return (false, false),
         }
-        // All columns of a unique key without NULLs are given: nothing after them matters.
+        // The order now covers all columns of the primary key, which is unique and NOT NULL, so further sort
+        // keys have no effect.
         if at == key.columns.len() && key.unique && key.index.is_none() {
             break;
         }
@@ -137,7 +142,7 @@ pub(super) fn order_given(
 }
 
 impl Binder<'_> {
-    /// Do the rows of a scan that is planned already come sorted by these, ascending?
+    /// Returns whether an already planned scan returns its rows in ascending order of the slots in `by`.
     pub(crate) fn comes_in_order(&self, scan: &TableScan, by: &[Slot]) -> bool {
         let column = |slot: &Slot| Some((scan.columns.iter().find(|(_, at)| at == slot)?.0, false));
         let wanted: Option<Vec<_>> = by.iter().map(column).collect();

@@ -1,5 +1,6 @@
-//! `(a, b) > (?, ?)`, and the OR that it is short for: how one page follows another. By itself it bounds `a` only, and all rows of the
-//! first `a` would be read to find the last one shown. Each of its branches bounds more.
+//! Key ranges for keyset pagination: `(a, b) > (?, ?)` and the equivalent OR expression. The predicate as a
+//! whole bounds only `a`, so the scan would read every row with the first value of `a` to find where the
+//! previous page ended. Each branch of the OR gives tighter bounds.
 
 use ilmenite_expr::{Expr, Op};
 
@@ -12,9 +13,11 @@ const MAX_BRANCHES: usize = 8;
 const MAX_ORS: usize = 2;
 
 impl Access<'_> {
-    /// Bounds on the key for each branch of an OR, where they go further than those of the choice. Empty: there is no such OR.
+    /// Returns the key bounds for each branch of an OR predicate, if some branch bounds more key columns than
+    /// `choice` does. Returns an empty list if there is no such predicate.
     pub(super) fn bounds_of_branches(&self, key: &Key<'_>, choice: &Choice) -> Vec<Vec<ColumnBound>> {
-        // The ranges of an unsigned handle are not in the order of their keys.
+        // Exclude an unsigned handle column, because its values are not ordered in the same way as their
+        // encoded keys.
         let (bound, columns) = (
             choice.path.bounds().len(),
             key.columns.len() - usize::from(key.ends_unsigned),

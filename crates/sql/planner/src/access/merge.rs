@@ -1,5 +1,6 @@
-//! Index merge: `a = 1 OR b = 2` by one key for each branch. Each leaves out the rows of the branches before it, so that no row comes
-//! twice and none has to be remembered.
+//! Index merge (union): evaluates `a = 1 OR b = 2` with a separate key for each branch. Each branch filters
+//! out the rows that match earlier branches, so no row is returned twice and no deduplication state is
+//! needed.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
@@ -9,20 +10,21 @@ use crate::binder::Binder;
 use crate::condition::{all_of, branches_of};
 use crate::cost;
 
-/// Of an OR, and ORs that are tried: each branch carries all other conditions.
+/// Limits on the number of branches in an OR and on the number of ORs tried. They bound planning work,
+/// because each branch gets a copy of all other predicates.
 const MAX_BRANCHES: usize = 16;
 const MAX_ORS: usize = 4;
 
-/// How a table is read.
+/// The chosen way to read a table: a single access path or an index merge.
 pub(crate) struct Paths {
-    /// One, or one for each branch of an OR.
+    /// A single access path, or one access path for each branch of an OR.
     pub choices: Vec<Choice>,
     pub rows: f64,
     pub cost: f64,
 }
 
 impl Binder<'_> {
-    /// The cheapest path for the request, or several.
+    /// Returns the cheapest way to read the table, considering both single access paths and index merge.
     pub(crate) fn choose_paths(&self, request: &Request<'_>) -> Result<Paths> {
         let single = self.choose_path(request)?;
         let mut best = Paths {
@@ -30,11 +32,13 @@ impl Binder<'_> {
             cost: single.cost,
             choices: vec![single],
         };
-        // Joins rely on the order of the table that leads them.
+        // Do not use index merge for the first table of a join with a LIMIT, because the join relies on that
+        // table's row order.
         if request.about || !self.may_merge_indexes(request.level, request.source) {
             return Ok(best);
         }
-        // An OR over one column is several ranges of one path already.
+        // An OR over a single column needs no index merge, because one access path already covers it with
+        // several ranges.
         let is_bounded = !best.choices[0].path.bounds().is_empty();
         let is_ranges = |or: &Expr| {
             let mut columns = Vec::new();

@@ -1,5 +1,5 @@
-//! Loose scans: where one row of each group will do, or its two ends, and a key has the groups one after another, the rest of each is
-//! skipped.
+//! Loose index scan (skip scan). If a query needs only the first or last row of each group, and a key stores
+//! each group contiguously, the scan skips the remaining rows of each group.
 
 use std::sync::Arc;
 
@@ -15,15 +15,18 @@ use crate::ops::one_after_another;
 use crate::switches::Optimization;
 use crate::{Node, NodeKind, Path, Skip, cost};
 
-/// What a query tells a table's rows apart by. Columns are positions in the table.
+/// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions
+/// in the table.
 struct Groups {
-    /// Those of GROUP BY or DISTINCT and of aggregates of different values, then those that only conditions read; each once.
+    /// The grouping columns, without duplicates. The columns of GROUP BY, DISTINCT and DISTINCT aggregates
+    /// come first, followed by the columns that only predicates reference.
     columns: Vec<usize>,
-    /// How many are of the first kind.
+    /// The number of leading entries of `columns` that come from GROUP BY, DISTINCT or DISTINCT aggregates.
     shown: usize,
-    /// One more, of which only MIN and MAX are asked.
+    /// An additional column that is used only as the argument of MIN or MAX.
     extreme: Option<usize>,
-    /// The table is read once for each: backwards, for the last row of each group, or not.
+    /// One entry for each scan of the table: `true` for a reverse scan that finds the last row of each group,
+    /// and `false` for a forward scan that finds the first row.
     ends: Vec<bool>,
 }
 
@@ -36,9 +39,11 @@ impl Groups {
         }
     }
 
-    /// Does the index begin with their columns, and go on with that of MIN and MAX? `extended`: as for [`Key::of_index`].
+    /// Returns whether the index starts with the grouping columns, followed by the MIN/MAX column if there is
+    /// one. `extended` has the same meaning as in [`Key::of_index`].
     fn follow(&self, info: &TableInfo, index: &IndexInfo, extended: bool) -> bool {
-        // Rows have nothing behind their key, and unsigned handles are not in the order of their values.
+        // Index extensions do not apply to the clustered key, which has no appended handle, or to unsigned
+        // handles, which are not stored in value order.
         let extended =
             extended && !info.is_clustered(index) && !Key::of_index(info, index, true).ends_unsigned;
         let key = Key::of_index(info, index, extended);
@@ -58,7 +63,9 @@ impl Groups {
 }
 
 impl Binder<'_> {
-    /// Enough of a table's rows for its groups by `keys` and their aggregates, where that costs less than all, and than `most`.
+    /// Plans a loose index scan that returns enough rows to compute the groups defined by `keys` and their
+    /// aggregates. Returns `None` unless the scan is cheaper than both the best ordinary access path and
+    /// `most`.
     pub(crate) fn skip_scan(
         &mut self,
         request: &Request<'_>,
@@ -91,7 +98,8 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// The first row of each group, or the last, by that index. `None`: it cannot be read so, or not for less than `most`.
+    /// Plans a scan of `index` that returns the first row of each group, or the last row if `reverse` is set.
+    /// Returns `None` if the index cannot be used this way or the cost is not below `most`.
     fn one_of_each(
         &mut self,
         request: &Request<'_>,
@@ -110,7 +118,8 @@ impl Binder<'_> {
         };
         let is_by_it = match choice.path {
             Path::Index { covering, .. } => covering,
-            // The rows also answer for an index that cannot be read.
+            // A table path is also chosen as the fallback for an unreadable index, so check that `index`
+            // really is the clustered primary key.
             Path::Table { .. } => {
                 let primary = table.info.primary_index();
                 table.info.is_common_handle && primary.is_some_and(|key| key.id == index.id)
@@ -124,7 +133,8 @@ impl Binder<'_> {
         else {
             return Ok(None);
         };
-        // However small the ranges are, they may have each value that is asked for.
+        // Even narrow key ranges may contain every distinct value of the grouping columns, so `shown` is a
+        // lower bound on the estimate.
         let count = shown.max(all * (choice.scan_rows / table.rows.max(1.0)).min(1.0));
         if !is_by_it || choice.path.is_point() || cost::skipped(count) >= most {
             return Ok(None);
@@ -140,7 +150,8 @@ impl Binder<'_> {
         Ok(Some(Node::new(rows, NodeKind::Table(Arc::new(scan)))))
     }
 
-    /// `None`: each row counts, or there is but one group.
+    /// Analyzes the grouping of the query for a loose index scan. Returns `None` if the result depends on
+    /// every row, or if there is only one group.
     fn groups_of(&self, request: &Request<'_>, keys: &[&Expr]) -> Option<Groups> {
         let block = &self.blocks[request.level];
         let column_of = |expr: &Expr| match expr.op {
@@ -162,7 +173,8 @@ impl Binder<'_> {
                     extremes.push((*columns.first()?, call.kind == AggregateKind::Max));
                 }
                 AggregateKind::Count if call.distinct => groups.add(columns),
-                // Texts that are equal may be different numbers.
+                // Strings that are equal under their collation may convert to different numbers, so they do
+                // not qualify.
                 AggregateKind::Sum | AggregateKind::Avg
                     if call.distinct && call.args.iter().all(keeps_groups) =>
                 {
@@ -188,7 +200,8 @@ impl Binder<'_> {
             Some(_) => extremes.iter().map(|(_, is_last)| *is_last).collect(),
             None => vec![false],
         };
-        // No second column has its ends where the first has, and what else is selected would come from other rows than without this.
+        // The query must use no other columns. A second MIN/MAX column has its extremes in other rows, and
+        // any other selected column would take its value from a different row than with an ordinary scan.
         let is_known =
             |(column, _): &(usize, usize)| groups.columns.contains(column) || groups.extreme == Some(*column);
         let is_all = block.used_columns(request.source).iter().all(is_known);

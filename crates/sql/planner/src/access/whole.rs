@@ -1,27 +1,30 @@
-//! A table that is joined by a key, read whole after all: where the rows that ask turn out to be many.
+//! Support for adaptive joins: replaces the lookups of an index join with a full table scan when the outer
+//! side turns out to have many rows.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
 
 use crate::{EntryReader, Path, Readers, TableScan};
 
-/// To find a row far from the one before takes as long as to pass so many in columns, about.
+/// The approximate cost of one random row lookup, in rows of a vectorized sequential scan.
 const FAR_ROW: f64 = 32.0;
 
 impl TableScan {
-    /// Of a table that is joined by it: how many rows could be read one after another in the time of so many lookups.
+    /// Returns how many rows a sequential scan could read in the time that `lookups` lookups take, where this
+    /// scan is the inner side of an index join.
     pub fn rows_for_lookups(&self, lookups: usize) -> f64 {
         let of_one = match self.path {
             Path::Table { .. } => FAR_ROW + self.scan_rows,
-            // Entries lie close together.
+            // Lookups in a covering index count as free, because index entries are stored close together.
             Path::Index { covering: true, .. } => 0.0,
             Path::Index { .. } => FAR_ROW * self.scan_rows,
         };
         of_one * lookups as f64
     }
 
-    /// The column of the other side and its own, of each equality that it is looked up by. `None`: there is more to its path than
-    /// that, or a scan of the table would give the rows of one lookup in another order.
+    /// Returns the outer column, the inner column and the comparer of each equality that drives the lookup.
+    /// Returns `None` if the access path involves more than such equalities, or if a table scan would return
+    /// the rows of one lookup in a different order.
     pub fn equalities(&self) -> Option<Vec<(Expr, Expr, Comparer)>> {
         let bounds = self.path.bounds();
         if let Path::Index { index, .. } = &self.path {
@@ -48,7 +51,8 @@ impl TableScan {
         Some(equalities)
     }
 
-    /// Without its bounds, of a table that has [`TableScan::equalities`] and so many rows.
+    /// Returns a full table scan to use in place of this lookup. [`TableScan::equalities`] must be `Some`,
+    /// and `rows` is the table's row count.
     pub fn whole(&self, rows: f64) -> Result<TableScan> {
         let path = Path::Table {
             bounds: Vec::new(),

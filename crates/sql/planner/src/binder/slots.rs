@@ -1,4 +1,5 @@
-//! The slots of a block's rows: given to columns as they are used, and found again.
+//! Slot allocation for a query block. A slot is a position in the block's rows, and is assigned to a column
+//! when the column is first referenced.
 
 use ilmenite_expr::{ColumnName, Expr, Op};
 use ilmenite_types::FieldType;
@@ -7,7 +8,7 @@ use super::{Block, SourceKind, ViewColumn};
 use crate::Slot;
 
 impl Block {
-    /// The slot of a column, given to it at its first use.
+    /// Returns the slot of a column, allocating the slot on first use.
     pub(crate) fn slot(&mut self, source: usize, column: usize) -> Slot {
         if let Some(slot) = self.sources[source].slot_of(column) {
             return slot;
@@ -28,7 +29,7 @@ impl Block {
         slot
     }
 
-    /// The slot of a table's row keys.
+    /// Returns the slot that holds the storage key of a table's row, allocating the slot on first use.
     pub(crate) fn key_slot(&mut self, source: usize) -> Slot {
         if let Some(slot) = self.sources[source].key_slot {
             return slot;
@@ -38,7 +39,7 @@ impl Block {
         slot
     }
 
-    /// The slot of a table's rows as stored.
+    /// Returns the slot that holds the encoded value of a table's row, allocating the slot on first use.
     pub(crate) fn raw_slot(&mut self, source: usize) -> Slot {
         if let Some(slot) = self.sources[source].raw_slot {
             return slot;
@@ -48,11 +49,11 @@ impl Block {
         slot
     }
 
-    /// The column as an expression.
+    /// Returns an expression that reads the column, and marks the column as used.
     pub(crate) fn column_expr(&mut self, source: usize, column: usize) -> Expr {
         if let SourceKind::View { columns } = &self.sources[source].kind {
             let stands_for = columns[column].0.clone();
-            // It has no slot of its own, but is read.
+            // A view column has no slot of its own. Store a placeholder to mark the column as used.
             self.sources[source].slots[column] = Some(usize::MAX);
             return match stands_for {
                 ViewColumn::Column(source, column) => self.column_expr(source, column),
@@ -76,7 +77,8 @@ impl Block {
         }
     }
 
-    /// What the query calls a column: that of a view, where the column's own table is there for it.
+    /// Maps a column of a merged view's underlying table to the view column through which the query sees it.
+    /// Other columns are returned unchanged.
     pub(crate) fn as_named(&self, source: usize, column: usize) -> (usize, usize) {
         let view = self.sources[source].read_for;
         let Some((view, SourceKind::View { columns })) = view.map(|view| (view, &self.sources[view].kind))
@@ -90,7 +92,8 @@ impl Block {
         }
     }
 
-    /// The table's own column, where one of a view is nothing else.
+    /// Resolves a view column to the underlying table column, if the view column is a plain column reference.
+    /// Other columns are returned unchanged.
     pub(crate) fn behind(&self, source: usize, column: usize) -> (usize, usize) {
         match &self.sources[source].kind {
             SourceKind::View { columns } => match columns[column].0 {
@@ -101,7 +104,8 @@ impl Block {
         }
     }
 
-    /// Is the source what another stands for, or read for it?
+    /// Returns whether `source` is `other`, or is an underlying source of the merged view `other` at any
+    /// depth.
     pub(crate) fn belongs_to(&self, source: usize, other: usize) -> bool {
         source == other
             || self.sources[source]
@@ -109,13 +113,13 @@ impl Block {
                 .is_some_and(|view| self.belongs_to(view, other))
     }
 
-    /// Source and column that a slot was given to.
+    /// Returns the source index and column index to which `slot` is assigned.
     pub(crate) fn owner(&self, slot: Slot) -> Option<(usize, usize)> {
         let source = *self.owners.get(slot)?;
         Some((source, self.sources[source].column_at(slot)?))
     }
 
-    /// Is it a column that the name may mean?
+    /// Returns whether `expr` is a column to which `name` can refer.
     pub(crate) fn is_called(&self, expr: &Expr, name: &ColumnName<'_>) -> bool {
         let sources = self.sources.iter().enumerate();
         sources
@@ -124,7 +128,8 @@ impl Block {
             .any(|(source, column)| self.stands_for(source, column, expr))
     }
 
-    /// Is the expression what the column stands for? Several columns of a view may stand for one.
+    /// Returns whether the given column resolves to `expr`. Several columns of a view may resolve to the same
+    /// expression.
     fn stands_for(&self, source: usize, column: usize, expr: &Expr) -> bool {
         let (source, column) = self.behind(source, column);
         match (&self.sources[source].kind, &expr.op) {
@@ -136,14 +141,14 @@ impl Block {
         }
     }
 
-    /// All slots of a source.
+    /// Returns all slots that a source fills.
     pub(crate) fn slots_of(&self, source: usize) -> Vec<Slot> {
         (0..self.width)
             .filter(|slot| self.owners[*slot] == source)
             .collect()
     }
 
-    /// (column, slot) of the columns of a source that are used.
+    /// Returns the position and slot of each column of a source that the query uses.
     pub(crate) fn used_columns(&self, source: usize) -> Vec<(usize, Slot)> {
         let slots = self.sources[source].slots.iter().enumerate();
         slots

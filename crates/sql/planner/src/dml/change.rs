@@ -1,4 +1,4 @@
-//! UPDATE and DELETE: which rows of which tables, and what becomes of them.
+//! Binds and plans UPDATE and DELETE: their target tables, row selection and assignments.
 
 use sqlparser::ast::{
     Delete, Expr as Ast, FromTable, ObjectName, OptimizerHint, OrderByExpr, SqliteOnConflict, TableFactor,
@@ -19,7 +19,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_parser::{is_delete_ignore, with_before};
 
-/// FROM of an UPDATE or DELETE; what may be done to its tables is checked by `make_target` and `check_reads`.
+/// Binds the table references of an UPDATE or DELETE. Privileges are checked separately: write privileges
+/// when the targets are resolved, and SELECT privileges by `check_reads`.
 fn bind_targets(
     binder: &mut Binder<'_>,
     level: usize,
@@ -36,7 +37,7 @@ fn bind_targets(
     Ok(tree)
 }
 
-/// The table that is a source; whether it may be changed is the caller's to check.
+/// Builds the write target for a source. The caller must check that the user may modify the table.
 fn make_target(binder: &mut Binder<'_>, level: usize, source: usize) -> Result<TargetTable> {
     let block = &mut binder.blocks[level];
     let table = block.sources[source].table().cloned();
@@ -49,7 +50,8 @@ fn make_target(binder: &mut Binder<'_>, level: usize, source: usize) -> Result<T
     })
 }
 
-/// SELECT takes whatever is read: tables that are no `targets`, and those of which a column is used.
+/// Checks the SELECT privilege on every table that the statement reads: tables that are not in `targets`, and
+/// targets whose columns are referenced.
 fn check_reads(binder: &Binder<'_>, level: usize, targets: &[usize]) -> Result<()> {
     let block = &binder.blocks[level];
     let named = block.sources.iter().enumerate();
@@ -65,7 +67,7 @@ fn check_reads(binder: &Binder<'_>, level: usize, targets: &[usize]) -> Result<(
     Ok(())
 }
 
-/// Rows of FROM with WHERE, ORDER BY and LIMIT.
+/// Plans the query that selects the rows to update or delete, applying WHERE, ORDER BY and LIMIT.
 fn target_rows(
     binder: &mut Binder<'_>,
     level: usize,
@@ -80,7 +82,8 @@ fn target_rows(
         split_where(&binder.blocks[level], condition, &mut conditions)?;
     }
     for item in order_by {
-        // There is no list of columns that it could count in.
+        // Reject ORDER BY with a column position, because UPDATE and DELETE have no select list that it could
+        // refer to.
         if let Ast::Value(position) = &item.expr
             && let Value::Number(digits, _) = &position.value
             && digits.parse::<u64>().is_ok()
@@ -96,7 +99,8 @@ fn target_rows(
     if order.is_empty() && limit.is_some() {
         order = std::mem::take(&mut binder.blocks[level].view_order);
     }
-    // Without a LIMIT all rows are read, and are best sorted afterwards.
+    // Request index order only if there is a LIMIT. Otherwise all rows are read anyway, and it is better to
+    // sort them afterwards.
     let wanted = binder.wanted_order(level, &order).filter(|_| limit.is_some());
     binder.blocks[level].may_lose_rows = limit.as_ref().is_some_and(|limit| limit.varies);
     let pushed = limit
@@ -207,7 +211,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
     })
 }
 
-/// What the views ask of the rows of the targets after they are changed.
+/// Returns the WITH CHECK OPTION checks that the updated rows of the targets must pass.
 fn checks_of_views(binder: &mut Binder<'_>, level: usize, targets: &[usize]) -> Vec<RowCheck> {
     let mut checks = Vec::new();
     for (view, condition) in std::mem::take(&mut binder.blocks[level].view_checks) {
@@ -229,7 +233,8 @@ fn checks_of_views(binder: &mut Binder<'_>, level: usize, targets: &[usize]) -> 
     checks
 }
 
-/// 1706: rows that are changed under two names of their table stay where they are.
+/// Returns error 1706 if a table is updated under two aliases and an assignment changes its clustered key,
+/// which would move the row.
 fn refuse_moving_twice(
     binder: &Binder<'_>,
     level: usize,
@@ -260,7 +265,7 @@ fn refuse_moving_twice(
 }
 
 impl Binder<'_> {
-    /// The column an UPDATE assigns to.
+    /// Resolves the target column of an UPDATE assignment to a source index and column index.
     fn assigned_column(&mut self, level: usize, name: &ObjectName) -> Result<(usize, usize)> {
         let parts: Vec<&str> = name
             .0
@@ -294,14 +299,14 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
     let level = binder.open_block(None);
     let hints = &delete.optimizer_hints;
     let (tree, names): (FromTree, Vec<ObjectName>) = if let Some(using) = &delete.using {
-        // DELETE FROM t1, t2 USING …
+        // The syntax is `DELETE FROM t1, t2 USING …`.
         let names = listed
             .iter()
             .map(|item| table_name(&item.relation))
             .collect::<Result<_>>()?;
         (bind_targets(&mut binder, level, using, hints)?, names)
     } else if !delete.tables.is_empty() {
-        // DELETE t1, t2 FROM …
+        // The syntax is `DELETE t1, t2 FROM …`.
         (
             bind_targets(&mut binder, level, listed, hints)?,
             delete.tables.clone(),
@@ -349,7 +354,7 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
     })
 }
 
-/// The source a DELETE of several tables names.
+/// Resolves a target table name of a multi-table DELETE to a source index.
 fn named_target(binder: &Binder<'_>, level: usize, name: &ObjectName) -> Result<usize> {
     let (database, table) = split_name(name)?;
     let mut sources = binder.blocks[level].sources.iter();

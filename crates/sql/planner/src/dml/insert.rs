@@ -1,4 +1,4 @@
-//! INSERT and REPLACE.
+//! Binds and plans INSERT and REPLACE.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
         replace,
     )?;
     if replace && destination.hides_rows {
-        // It must not delete what the view does not show.
+        // REPLACE could delete a conflicting row that the view's WHERE clause hides, so it is rejected.
         return Err(Error::not_supported_yet("REPLACE into a view with WHERE"));
     }
     let table = &destination.named;
@@ -125,7 +125,8 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
     })
 }
 
-/// INSERT INTO t PARTITION (…): its rows may go to no others.
+/// Returns the IDs of the partitions named in `INSERT INTO t PARTITION (…)`. Rows may be inserted only into
+/// these partitions.
 fn partitions_of(insert: &Insert, table: &TableUse) -> Result<Option<Arc<[TableId]>>> {
     let Some(names) = &insert.partitioned else {
         return Ok(None);
@@ -139,7 +140,7 @@ fn partitions_of(insert: &Insert, table: &TableUse) -> Result<Option<Arc<[TableI
     Ok(ids_of(&table.info, &Some(named)))
 }
 
-/// The columns that are named, by a list or by SET.
+/// Resolves the columns named in the column list or SET clause of an INSERT, and rejects duplicates.
 fn given_columns(names: &[&ObjectName], table: &TableUse, alias: &str) -> Result<Vec<usize>> {
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
@@ -153,17 +154,17 @@ fn given_columns(names: &[&ObjectName], table: &TableUse, alias: &str) -> Result
     Ok(columns)
 }
 
-/// What is to be inserted into.
+/// The target table and columns of an INSERT.
 struct NewRow<'i> {
     table: &'i TableUse,
     alias: &'i str,
     columns: &'i [usize],
-    /// The columns were named.
+    /// Whether the statement lists its target columns explicitly.
     explicit: bool,
 }
 
 impl NewRow<'_> {
-    /// INSERT … SET
+    /// Binds the single row of an `INSERT … SET` statement.
     fn assigned(&self, binder: &mut Binder<'_>, assignments: &[Assignment]) -> Result<InsertSource> {
         let level = row_block(binder, self.table, self.alias)?;
         let row = self.values(
@@ -192,7 +193,9 @@ impl NewRow<'_> {
                 }
                 let types = plan.columns[self.columns.len()..].iter();
                 read.types = types.map(|column| column.field_type.clone()).collect();
-                // A column of just the digits that are shown gets the same either way, and rounding there would be a note for each row.
+                // Skip the extra precision if the target is a DECIMAL column with exactly the displayed
+                // scale. The stored value is the same either way, and rounding on assignment would raise a
+                // note for every row.
                 let takes_other_digits = |at: &usize| {
                     let to = &self.table.info.columns[self.columns[*at]].field_type;
                     to.tp != TypeCode::NewDecimal || to.decimal != plan.columns[*at].field_type.decimal
@@ -207,7 +210,8 @@ impl NewRow<'_> {
         let level = row_block(binder, self.table, self.alias)?;
         let mut rows = Vec::with_capacity(values.rows.len());
         let mut literals = None;
-        // `()`: all defaults. The first row says how many values each has.
+        // `VALUES ()` uses the default for every column. The first row determines how many values each row
+        // must have.
         let are_empty = !self.explicit && values.rows.first().is_some_and(|row| row.is_empty());
         let width = if are_empty { 0 } else { self.columns.len() };
         for (at, row) in values.rows.iter().enumerate() {
@@ -240,7 +244,7 @@ impl NewRow<'_> {
     }
 }
 
-/// The rows, if the query is nothing else, in however many parentheses.
+/// Returns the VALUES list if the query consists of nothing else, ignoring any enclosing parentheses.
 fn bare_values(query: &Query) -> Option<&Values> {
     if query.order_by.is_some() || query.limit_clause.is_some() || query.with.is_some() {
         return None;
@@ -252,7 +256,8 @@ fn bare_values(query: &Query) -> Option<&Values> {
     }
 }
 
-/// With the values that they have as expressions.
+/// Converts rows of literals, which the parser stores in compact form, to the values that they would have if
+/// they were bound as expressions.
 fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collation) -> LiteralRows {
     let charset = collation.charset();
     let value = |literal| match literal {
@@ -274,10 +279,11 @@ fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collat
     }
 }
 
-/// The name of the row that was to be inserted, and those of the table's columns in it when it has its own.
+/// Returns the row alias of `INSERT … AS alias` and, if column aliases are given, the alias of each table
+/// column.
 fn new_row_names(insert: &Insert, row: &NewRow<'_>) -> Result<(String, Option<Vec<String>>)> {
     let Some(aliases) = &insert.insert_alias else {
-        // No name can be empty: only VALUES() reaches it.
+        // Use an empty alias, which no identifier matches, so that only VALUES() can access the new row.
         return Ok((String::new(), None));
     };
     let (_, row_alias) = split_name(&aliases.row_alias)?;

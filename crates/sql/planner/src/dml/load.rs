@@ -1,4 +1,4 @@
-//! LOAD DATA: what becomes of the fields of a record.
+//! Binds LOAD DATA: maps the fields of each input record to columns and user variables.
 
 use super::plan::{AssignmentPlan, LoadItem, LoadPlan};
 use super::row::{find_column, row_block, target, value_or_default};
@@ -63,7 +63,8 @@ pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> 
         let assigned = assignments.iter().map(|assignment| assignment.column);
         env.check_columns(Privilege::Insert, table, fields.chain(assigned))?;
     }
-    // A file on the client cannot be stopped in the middle of a row that fails: such rows are left out, with a warning.
+    // With LOCAL, the client's file transfer cannot be stopped when a row fails, so failing rows are skipped
+    // with a warning.
     let ignore = load.on_duplicate == OnDuplicate::Ignore || (load.local && !replace);
     let named = match load.partitions.is_empty() {
         true => None,

@@ -1,6 +1,7 @@
-//! INSERT, REPLACE, UPDATE, DELETE and LOAD DATA: what is written where, from which rows.
+//! Binds and plans INSERT, REPLACE, UPDATE, DELETE and LOAD DATA.
 //!
-//! `plan` is what comes of it; `row` what all of them do: columns by name, and the values assigned to them.
+//! `plan` defines the resulting plan types. `row` contains the shared code that resolves target columns and
+//! binds the values assigned to them.
 
 mod change;
 mod insert;

@@ -1,4 +1,4 @@
-//! What INSERT, REPLACE, UPDATE, DELETE and LOAD DATA are planned as.
+//! The plan types for INSERT, REPLACE, UPDATE, DELETE and LOAD DATA.
 
 use std::sync::Arc;
 
@@ -10,60 +10,65 @@ use ilmenite_types::{Datum, FieldType};
 use crate::context::TableUse;
 use crate::{Node, QueryPlan, Slot, SubqueryPlan};
 
-/// A table written to, and where its rows stand in those the plan reads.
+/// A table that an UPDATE or DELETE modifies, with the slots that hold the key and encoded value of its rows
+/// in the plan's output.
 #[derive(Debug)]
 pub struct TargetTable {
     pub table: TableUse,
     pub key_slot: Slot,
     pub raw_slot: Slot,
-    /// Its rows may go to no other partitions.
+    /// The only partitions into which rows may be written, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
 }
 
-/// `column = value`.
+/// An assignment of the form `column = value`.
 #[derive(Debug)]
 pub struct AssignmentPlan {
-    /// Of the targets.
+    /// The index of the assigned table in the statement's list of targets.
     pub target: usize,
-    /// Position in `TableInfo::columns`.
+    /// The column's position in `TableInfo::columns`.
     pub column: usize,
-    /// Where the row read has the column, for assignments that come after.
+    /// The column's slot in the input row, if it has one. The new value is stored there so that later
+    /// assignments see it.
     pub slot: Option<Slot>,
     pub value: Expr,
-    /// ON UPDATE CURRENT_TIMESTAMP: only when something else changes.
+    /// Whether this is an implicit ON UPDATE CURRENT_TIMESTAMP assignment, which applies only if another
+    /// column changes.
     pub automatic: bool,
 }
 
-/// What a view WITH CHECK OPTION asks of a row that is written through it.
+/// A WITH CHECK OPTION predicate that a row written through a view must satisfy.
 #[derive(Debug)]
 pub struct RowCheck {
-    /// Of the targets.
+    /// The index of the checked table in the statement's list of targets.
     pub target: usize,
-    /// Over the row that assignments change; for INSERT over the new row.
+    /// The predicate. It is evaluated on the row after the assignments, or on the new row for INSERT.
     pub condition: Expr,
-    /// Generated columns of the target that this row has, and where.
+    /// The position and slot of each generated column of the target that is present in the checked row.
     pub generated: Vec<(usize, Slot)>,
     pub view: String,
 }
 
 #[derive(Debug)]
 pub enum InsertSource {
-    /// Over the row being made; `None` for DEFAULT. And the rows behind them.
+    /// The rows of a VALUES list, followed by any trailing rows that contain only literals. The expressions
+    /// may reference the row being built, and `None` means DEFAULT.
     Values(Vec<Vec<Option<Expr>>>, Option<Box<LiteralRows>>),
     Query(Box<QueryPlan>),
 }
 
-/// Rows of nothing but literals.
+/// Rows of a VALUES list that contain only literals.
 #[derive(Debug)]
 pub struct LiteralRows {
-    /// One row after another.
+    /// The values of all rows, in row-major order.
     pub values: Vec<Datum>,
-    /// Of the texts among them.
+    /// The type of the string literals in `values`.
     pub text_type: FieldType,
 }
 
-/// ON DUPLICATE KEY UPDATE: expressions over the existing row's columns, then those of the row that was to be inserted, and
-/// then what a query has beyond the columns that are given.
+/// The plan for ON DUPLICATE KEY UPDATE. Its expressions are evaluated on a row that holds the existing row's
+/// columns, then the columns of the row that was to be inserted, and then any extra columns of the source
+/// query.
 #[derive(Debug)]
 pub struct OnDuplicatePlan {
     pub assignments: Vec<AssignmentPlan>,
@@ -74,16 +79,16 @@ pub struct OnDuplicatePlan {
 #[derive(Debug)]
 pub struct InsertPlan {
     pub table: TableUse,
-    /// Rows may go to no other partitions.
+    /// The only partitions into which rows may be inserted, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
-    /// Positions of the columns that are given.
+    /// The positions of the columns for which the statement supplies values.
     pub columns: Vec<usize>,
     pub source: InsertSource,
     pub checks: Arc<[RowCheck]>,
     pub on_duplicate: Option<OnDuplicatePlan>,
     pub ignore: bool,
     pub replace: bool,
-    /// The default of each public column; `None` where there is none and NULL is not allowed.
+    /// The default of each public column, or `None` for a NOT NULL column that has no default.
     pub defaults: Vec<Option<Expr>>,
     pub subqueries: Vec<SubqueryPlan>,
 }
@@ -115,15 +120,15 @@ pub enum LoadItem {
 #[derive(Debug)]
 pub struct LoadPlan {
     pub table: TableUse,
-    /// Rows may go to no other partitions.
+    /// The only partitions into which rows may be loaded, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
     pub items: Vec<LoadItem>,
-    /// Over the row being made.
+    /// The assignments of the SET clause. They are evaluated on the row being built.
     pub assignments: Vec<AssignmentPlan>,
     pub defaults: Vec<Option<Expr>>,
-    /// That of the file.
+    /// The character set of the input file.
     pub charset: &'static Charset,
-    /// Of what is read into variables.
+    /// The collation of the fields that are read into user variables.
     pub collation: Collation,
     pub replace: bool,
     pub ignore: bool,

@@ -1,4 +1,4 @@
-//! A table's columns by name, and the values assigned to them.
+//! Shared helpers for DML statements: resolves target columns by name and binds the values assigned to them.
 
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{AssignmentTarget, Expr as Ast, ObjectName};
@@ -11,7 +11,8 @@ use crate::{Extent, Privilege, Slot};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 
-/// The table rows go into, and how much of it the user may fill. `replace`: rows may go from it, too.
+/// Looks up the target table of an insert, and returns it with the extent of the user's INSERT privilege. If
+/// `replace` is set, the DELETE privilege is required as well.
 pub(super) fn target<'e>(
     env: &'e PlanEnv<'_>,
     database: &str,
@@ -37,7 +38,8 @@ pub(super) fn find_column(table: &TableUse, name: &str) -> Result<usize> {
         .ok_or_else(|| Error::unknown_column(name, Clause::Fields.as_str()))
 }
 
-/// The last part of a column's name, after checking that what is before it names the table.
+/// Resolves a possibly qualified column name to its position in the table. A qualifier must be the table's
+/// name or alias.
 pub(super) fn own_column(table: &TableUse, alias: &str, name: &ObjectName) -> Result<usize> {
     let parts: Vec<&str> = name
         .0
@@ -62,12 +64,13 @@ pub(super) fn assignment_column(target: &AssignmentTarget) -> Result<&ObjectName
     }
 }
 
-/// `DEFAULT` alone, as a value.
+/// Returns whether the expression is the bare keyword `DEFAULT`.
 fn is_default(ast: &Ast) -> bool {
     matches!(ast, Ast::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }
 
-/// A block whose slots are the columns of the row being made.
+/// Opens a block for binding expressions over the row being built. Each slot number equals the column's
+/// position in the table.
 pub(super) fn row_block(binder: &mut Binder<'_>, table: &TableUse, alias: &str) -> Result<usize> {
     let level = binder.open_block(None);
     let public = table.info.public_columns().count();
@@ -78,7 +81,7 @@ pub(super) fn row_block(binder: &mut Binder<'_>, table: &TableUse, alias: &str) 
     Ok(level)
 }
 
-/// The table itself as the only source there is.
+/// Creates a source that represents the statement's target table.
 pub(super) fn own_source(table: &TableUse, alias: &str, kind: SourceKind) -> Source {
     Source {
         alias: alias.to_owned(),
@@ -95,7 +98,7 @@ pub(super) fn own_source(table: &TableUse, alias: &str, kind: SourceKind) -> Sou
     }
 }
 
-/// The value assigned to a column; `None` for DEFAULT.
+/// Binds the value assigned to a column. Returns `None` for DEFAULT.
 pub(super) fn value(
     binder: &mut Binder<'_>,
     level: usize,
@@ -114,7 +117,7 @@ pub(super) fn value(
     Ok(Some(expr.into_assignment(&table.info.columns[column].field_type)))
 }
 
-/// 3105 for a column that gives itself its values.
+/// Returns error 3105 if the column is generated, because a generated column cannot be assigned a value.
 pub(super) fn refuse_generated(table: &TableUse, column: usize) -> Result<()> {
     let info = &table.info;
     match &info.columns[column] {
@@ -123,7 +126,7 @@ pub(super) fn refuse_generated(table: &TableUse, column: usize) -> Result<()> {
     }
 }
 
-/// The value assigned to a column, DEFAULT too.
+/// Binds the value assigned to a column, replacing DEFAULT with the column's default expression.
 pub(super) fn value_or_default(
     binder: &mut Binder<'_>,
     level: usize,
@@ -133,13 +136,14 @@ pub(super) fn value_or_default(
 ) -> Result<Expr> {
     match value(binder, level, table, column, ast)? {
         Some(value) => Ok(value),
-        // It keeps being computed.
+        // A generated column is recomputed anyway, so NULL serves as a placeholder.
         None if table.info.columns[column].is_generated() => Ok(Expr::null()),
         None => default_expr(binder.env, &table.info.columns[column]),
     }
 }
 
-/// ON UPDATE CURRENT_TIMESTAMP of columns that are not assigned.
+/// Adds an implicit assignment for each ON UPDATE CURRENT_TIMESTAMP column that the statement does not
+/// assign.
 pub(super) fn add_on_update(
     env: &PlanEnv<'_>,
     table: &TableUse,

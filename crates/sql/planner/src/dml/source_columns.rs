@@ -1,5 +1,5 @@
-//! `INSERT … SELECT … ON DUPLICATE KEY UPDATE a = s.b`: columns of the query's tables. The query gives them too, behind those
-//! that are inserted.
+//! Supports references to the source query's tables in `INSERT … SELECT … ON DUPLICATE KEY UPDATE a = s.b`.
+//! The referenced columns are appended to the query's select list, after the inserted columns.
 
 use std::ops::ControlFlow;
 
@@ -14,17 +14,18 @@ use super::row::own_source;
 use crate::binder::{Binder, DerivedColumn, SourceKind, VisibleColumn, same_name};
 use crate::context::TableUse;
 
-/// The columns that are read so.
+/// The columns of the source query's tables that ON DUPLICATE KEY UPDATE references.
 #[derive(Default)]
 pub(super) struct SourceColumns {
-    /// As they are written, each once.
+    /// The column names as written in the statement, without duplicates.
     pub names: Vec<Vec<Ident>>,
     pub types: Vec<FieldType>,
 }
 
 impl SourceColumns {
-    /// The query with the columns that `updates` read of its tables; `None` when there are none. `own`: what names the table
-    /// that is written to, and the row that would have been inserted.
+    /// Returns a copy of `query` that also selects the source columns referenced in `updates`, or `None` if
+    /// there are no such columns. `own` lists the qualifiers that refer to the target table or to the row
+    /// that would have been inserted.
     pub(super) fn add_to(
         &mut self,
         query: &Query,
@@ -39,13 +40,14 @@ impl SourceColumns {
             &query.order_by,
             &query.limit_clause,
         ) {
-            // In parentheses.
+            // Unwrap a parenthesized query.
             query = inner;
         }
         let SetExpr::Select(select) = query.body.as_ref() else {
             return None;
         };
-        // A row of several, or one that stands for others like it, has no such columns.
+        // With GROUP BY or DISTINCT, a result row represents several source rows, so source columns cannot be
+        // referenced.
         let grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         if select.from.is_empty() || select.distinct.is_some() || grouped {
             return None;
@@ -74,7 +76,7 @@ impl SourceColumns {
         Some(query)
     }
 
-    /// Each as a table of one column, behind the sources there are.
+    /// Appends each referenced column to the block as a separate single-column source.
     pub(super) fn add_sources(
         &self,
         binder: &mut Binder<'_>,
@@ -112,13 +114,14 @@ impl SourceColumns {
     }
 }
 
-/// Gathers names that are neither of the table that is written to nor of the new row.
+/// A visitor that collects the column names that belong neither to the target table nor to the new row.
 struct Names<'n> {
     table: &'n TableUse,
     own: &'n [&'n str],
-    /// So many subqueries deep, where names are first of all theirs.
+    /// The current subquery depth. Names inside a subquery are not collected, because they resolve to the
+    /// subquery's tables first.
     depth: usize,
-    /// Arguments that are still to be met and are no columns, by where they lie.
+    /// The addresses of function arguments, not yet visited, that are keywords rather than column names.
     words: Vec<*const Ast>,
     names: &'n mut Vec<Vec<Ident>>,
 }

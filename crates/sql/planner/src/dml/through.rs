@@ -1,5 +1,5 @@
-//! Tables changed through views: which table and column a view's stands for, by whose rights, and what WITH CHECK OPTION asks of
-//! the rows.
+//! DML on updatable views: maps view columns to base table columns, checks privileges in each view's security
+//! context, and builds the WITH CHECK OPTION checks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use ilmenite_expr::{Expr, Op};
 use ilmenite_types::{FieldFlags, TypeCode};
 
 impl Binder<'_> {
-    /// Runs `f` with the rights that count within a view.
+    /// Runs `f` in the security context of `view`.
     fn within<T>(&self, view: &TableUse, f: impl FnOnce() -> Result<T>) -> Result<T> {
         let rights = view.view.as_ref().and_then(|view| view.rights.clone());
         self.env.acting.borrow_mut().push(rights);
@@ -26,8 +26,9 @@ impl Binder<'_> {
         result
     }
 
-    /// The table's column that is changed where `column` of a source is; the caller checks the rights on a table that is named
-    /// itself.
+    /// Resolves an assigned column of a source to the base table's source index and column index, checking
+    /// privileges through any views. If the statement names the base table directly, the caller must check
+    /// the privilege.
     pub(super) fn changed_column(
         &self,
         level: usize,
@@ -53,7 +54,8 @@ impl Binder<'_> {
         Ok((source, column))
     }
 
-    /// The source whose rows go where those of a source are deleted.
+    /// Returns the base table source from which rows are removed by a DELETE on `source`, and checks the
+    /// DELETE privilege through any views.
     pub(super) fn deleted_source(&self, level: usize, source: usize) -> Result<usize> {
         let sources = &self.blocks[level].sources;
         let found = &sources[source];
@@ -80,16 +82,17 @@ fn name_of(view: &TableUse) -> String {
     format!("{}.{}", view.database, view.info.name)
 }
 
-/// Where rows are inserted.
+/// The target of an INSERT, after any view has been resolved to its base table.
 pub(super) struct Destination {
-    /// The table.
+    /// The base table that receives the rows.
     pub table: TableUse,
-    /// The same, with its columns called as the statement calls them. Those that a view does not have are called nothing.
+    /// The base table with its columns renamed to the names that the statement uses. Columns that the view
+    /// does not expose have empty names.
     pub named: TableUse,
-    /// Those that are given where none is named.
+    /// The target columns to use if the statement has no column list.
     pub columns: Vec<usize>,
     pub checks: Vec<RowCheck>,
-    /// There may be rows that the statement does not see.
+    /// Whether the view has a WHERE clause, and may therefore hide rows of the base table.
     pub hides_rows: bool,
 }
 
@@ -115,7 +118,8 @@ impl Destination {
     }
 }
 
-/// Rows inserted into a view: they go into one of its tables, whose columns are called as the view calls them.
+/// Resolves an INSERT into a view to the single base table that receives the rows. The table's columns are
+/// given the view's column names.
 fn through(
     binder: &mut Binder<'_>,
     view: &TableUse,
@@ -163,7 +167,8 @@ fn through(
     let block = &binder.blocks[level];
     let base = base.ok_or_else(not_insertable)?;
     let table = block.sources[base].table().ok_or_else(not_insertable)?.clone();
-    // Each column is another of some table, and none is there twice.
+    // For the view to be insertable, each of its columns must be a plain table column, and no column of the
+    // target table may appear twice.
     let mut columns = Vec::with_capacity(all);
     let mut info = (*table.info).clone();
     info.name = view.info.name.clone();
@@ -199,7 +204,8 @@ fn through(
     })
 }
 
-/// What the views in block `level` ask of a row of table `base`, over that row alone.
+/// Returns the WITH CHECK OPTION checks of the views in block `level`, rewritten to be evaluated on a single
+/// row of the source `base`.
 fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<Vec<RowCheck>> {
     let asked = std::mem::take(&mut binder.blocks[level].view_checks);
     let owners: Vec<Option<(usize, usize)>> = (0..binder.blocks[level].width)
@@ -212,7 +218,8 @@ fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<V
     let mut done = BTreeSet::new();
     let mut checks = Vec::new();
     for (view, condition) in asked {
-        // What joins the table to another is not the row's business.
+        // Skip predicates that reference other tables, such as join predicates, because they cannot be
+        // checked on the new row alone.
         if binder.sources_of(level, &condition) & !(1 << base) != 0 {
             continue;
         }
@@ -233,7 +240,9 @@ fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<V
     Ok(checks)
 }
 
-/// 1423 where the table below needs a value that the view cannot give; a warning where a laxer mode finds one.
+/// Returns error 1423 if the base table has a NOT NULL column without a default for which the INSERT through
+/// the view supplies no value. In non-strict mode or with IGNORE, the insert proceeds with an implicit
+/// default and a warning.
 pub(super) fn check_given(
     binder: &Binder<'_>,
     view: &TableUse,

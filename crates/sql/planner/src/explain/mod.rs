@@ -1,6 +1,6 @@
-//! A plan as rows of EXPLAIN, with the names TiDB gives its operators.
+//! Formats a plan as EXPLAIN rows, using TiDB's operator names.
 //!
-//! Here the rows and the tree of operators; `scan` is how the reading of one table is shown.
+//! This module formats the operator tree. `scan` formats the access path of a single table.
 
 mod scan;
 
@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Debug, Clone)]
 pub struct ExplainRow {
-    /// The operator whose rows come out here.
+    /// The plan node whose output this row describes.
     pub node: Option<NodeId>,
     pub id: String,
     pub rows: String,
@@ -27,9 +27,9 @@ pub struct ExplainRow {
     pub candidates: Vec<Candidate>,
 }
 
-/// The rows EXPLAIN shows of a planned statement.
+/// Returns the EXPLAIN rows for a planned statement.
 pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
-    // What is done with the rows of the input.
+    // A DML statement has a root operator, such as `Insert`, above the plan that produces its input rows.
     let (statement, input) = match &planned.kind {
         PlannedKind::Query { plan, .. } => (None, Some(&plan.root)),
         PlannedKind::Insert(plan) => match &plan.source {
@@ -69,7 +69,7 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
     writer.rows
 }
 
-/// Where in the tree an operator stands: what is drawn before its name.
+/// The tree-drawing prefixes for an operator's own row and for the rows below it.
 #[derive(Clone, Default)]
 struct Place {
     own: String,
@@ -77,7 +77,7 @@ struct Place {
 }
 
 impl Place {
-    /// Of an input: `last` when none comes after it.
+    /// Returns the prefixes for an input of this operator. `last` is true for the last input.
     fn input(&self, last: bool) -> Place {
         let (own, below) = if last {
             ("└─", "  ")
@@ -91,7 +91,7 @@ impl Place {
     }
 }
 
-/// One row of EXPLAIN in the making.
+/// An EXPLAIN row under construction.
 struct Operator<'n> {
     name: &'n str,
     rows: Option<f64>,
@@ -101,7 +101,7 @@ struct Operator<'n> {
 }
 
 impl<'n> Operator<'n> {
-    /// `rows`: expected of it, where that means something.
+    /// Creates an operator row. `rows` is the estimated row count, or `None` if an estimate does not apply.
     fn new(name: &'n str, rows: impl Into<Option<f64>>) -> Self {
         Operator {
             name,
@@ -112,7 +112,7 @@ impl<'n> Operator<'n> {
         }
     }
 
-    /// Done where the rows are.
+    /// Marks the operator as a storage-layer task, which is shown as `cop[tikv]`.
     fn in_store(mut self) -> Self {
         self.task = "cop[tikv]";
         self
@@ -134,9 +134,11 @@ struct Writer<'a> {
     next: usize,
     eval: &'a EvalContext,
     subqueries: &'a [SubqueryPlan],
-    /// The CTEs met that are read in several places, in the order they were met: their plans stand after the statement's.
+    /// The materialized CTEs encountered so far, in order. Their plans are printed after the statement's
+    /// plan.
     ctes: Vec<usize>,
-    /// Likewise the subqueries in expressions.
+    /// The subqueries encountered in expressions so far, in order. Their plans are also printed after the
+    /// statement's plan.
     in_exprs: Vec<usize>,
 }
 
@@ -156,13 +158,14 @@ impl Writer<'_> {
         });
     }
 
-    /// An operator with one input; where that goes.
+    /// Writes an operator that has one input, and returns the tree position for that input.
     fn parent(&mut self, place: &Place, operator: Operator<'_>) -> Place {
         self.leaf(place, operator);
         place.input(true)
     }
 
-    /// A Selection, if there are conditions; where its input goes.
+    /// Writes a `Selection` operator if there are any predicates, and returns the tree position for its
+    /// input.
     fn selection(&mut self, place: &Place, conditions: &[Expr], rows: f64) -> Place {
         if conditions.is_empty() {
             return place.clone();
@@ -185,7 +188,7 @@ impl Writer<'_> {
         self.meet(node.exprs());
         let first = self.rows.len();
         self.operator(node, place);
-        // Of one that is not shown its input's row says what it gives.
+        // If the node has no row of its own, the row of its input represents the node's output.
         if let Some(row) = self.rows.get_mut(first) {
             row.node = Some(node.id());
             row.candidates.extend_from_slice(&node.candidates);
@@ -248,7 +251,7 @@ impl Writer<'_> {
                 let info = sort_text(keys, limit.as_ref());
                 self.over(Operator::new(name, rows).info(info), input, place);
             }
-            // TopN says it already.
+            // Omit the limit, because the `TopN` row already shows it.
             NodeKind::Limit { input, .. } if matches!(input.kind, NodeKind::Sort { limit: Some(_), .. }) => {
                 self.node(input, place);
             }
@@ -316,7 +319,8 @@ impl Writer<'_> {
         self.leaf(place, operator);
     }
 
-    /// The plans of the CTEs and subqueries met, and of those met in them.
+    /// Writes the plans of the CTEs and subqueries encountered so far, including any that are nested in those
+    /// plans.
     fn apart(&mut self) {
         let (mut ctes, mut subqueries) = (0, 0);
         loop {

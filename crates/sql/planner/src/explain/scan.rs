@@ -1,4 +1,5 @@
-//! How reading one table is shown: by its rows, by an index alone, or by an index and the rows it leads to.
+//! Formats table access for EXPLAIN: table scans, covering index scans, and index scans followed by row
+//! lookups.
 
 use std::fmt::Write;
 
@@ -64,7 +65,8 @@ impl Writer<'_> {
         self.leaf(&below, scanned);
     }
 
-    /// Entries of an index first, then the rows of those that are left.
+    /// Writes an index lookup: the index scan (build side), followed by the fetch of the matching rows (probe
+    /// side).
     fn lookup(&mut self, scan: &TableScan, scanned: Operator<'_>, table: String, rows: f64, place: &Place) {
         let operator = match scan.intersected.is_empty() {
             true => Operator::new("IndexLookUp", rows),
@@ -104,7 +106,7 @@ impl Writer<'_> {
         self.leaf(&below, fetch.info("keep order:false"));
     }
 
-    /// Ranges, and whether their order matters.
+    /// Returns the operator info for a scan: its key ranges and its `keep order` setting.
     fn details(&self, scan: &TableScan) -> String {
         let order = match (scan.keep_order, scan.reverse) {
             (true, true) => "keep order:true, desc",
@@ -117,7 +119,8 @@ impl Writer<'_> {
         }
     }
 
-    /// The bounds, as the values they come to or as the expressions they are.
+    /// Formats a scan's key ranges, as values if they are constant, and otherwise as the expressions that
+    /// determine them.
     fn ranges(&self, scan: &TableScan) -> String {
         let bounds = scan.path.bounds();
         if bounds.is_empty() {
@@ -135,7 +138,7 @@ impl Writer<'_> {
     }
 }
 
-/// The table, and the index that it is read by.
+/// Returns the access object text for an index scan: the table, the index and the index's columns.
 fn by_index(scan: &TableScan, table: &str) -> String {
     let index = match scan.path {
         Path::Index { index, .. } => scan.table.index_by_id(index),

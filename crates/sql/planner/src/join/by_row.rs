@@ -1,5 +1,5 @@
-//! Queries that read much, and of which few rows are asked for: the subquery of an IN, and one in FROM that is joined. Each is
-//! planned again for the values of one row, and runs for each.
+//! Join predicate pushdown into IN subqueries and joined derived tables. If such a query is expensive and few
+//! of its rows are needed, it is replanned as a correlated subquery that runs once for each outer row.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
@@ -15,28 +15,31 @@ use crate::from::FromTree;
 use crate::guard::work;
 use crate::{SubqueryPlan, Wanted, cost};
 
-/// Runs must be thought so many times cheaper than the whole: there may be more rows than is thought.
+/// The factor by which per-row execution must be estimated to be cheaper than running the whole query. The
+/// margin protects against underestimated outer row counts.
 const MARGIN: f64 = 4.0;
 
-/// A column of a query's result, what it is compared with in the rows around, and how.
+/// An equality between a result column of the inner query and a value from the outer row.
 struct Tie {
     op: Op,
     column: Expr,
     value: Expr,
 }
 
-/// A query among inner joins, as a subquery for each row of another input.
+/// An alternative plan for a derived table in an inner join: a correlated subquery that runs for each row of
+/// another join input.
 pub(super) struct Runs {
     pub unit: Unit,
     pub subquery: usize,
-    /// That input's bit.
+    /// The bit of the join input that supplies the outer rows.
     pub behind: u64,
-    /// Of one run.
+    /// The cost of one execution, multiplied by `MARGIN`.
     pub cost: f64,
 }
 
 impl Binder<'_> {
-    /// The subquery that gives the right side's rows for one of the left, if that is a query in FROM and runs cost less.
+    /// Replans the right side of a join as a subquery that runs for each left row, and returns the subquery's
+    /// ID. Returns `None` unless the right side is a derived table and per-row execution is cheaper.
     pub(super) fn derived_by_row(
         &mut self,
         level: usize,
@@ -54,7 +57,8 @@ impl Binder<'_> {
         }
     }
 
-    /// What all rows of the unit cost, if it is a query in FROM that is still to be planned.
+    /// Returns the cost of computing all rows of the unit, if the unit is a derived table whose plan has not
+    /// been consumed yet.
     pub(super) fn whole_work(&self, level: usize, unit: &Unit) -> Option<f64> {
         let FromTree::Source(at) = unit.tree else {
             return None;
@@ -65,8 +69,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Of such a unit, which is the input `at`: runs for the rows of the smallest input that it is tied to. Whether those are few when
-    /// it comes to them, the order of the joins will tell; they may be, if any input or the `limit` has few.
+    /// Plans per-row execution of the derived table at input `at`, driven by the smallest input that has an
+    /// equality with it. The outer row count depends on the join order, which is not known yet. It is
+    /// therefore estimated optimistically, as the minimum of `limit` and the row counts of the other inputs.
     pub(super) fn runs_of(
         &mut self,
         level: usize,
@@ -98,7 +103,9 @@ impl Binder<'_> {
         }))
     }
 
-    /// `on` ties it to the sources `left_set`, and still has to hold of its rows. `costs`: as for `for_each`.
+    /// Replans a derived table as a subquery correlated by the equalities in `on` with the sources in
+    /// `left_set`. The caller must still apply `on` to the result. `costs` holds the number of executions and
+    /// the cost of the whole query.
     fn query_by_row(
         &mut self,
         level: usize,
@@ -123,7 +130,8 @@ impl Binder<'_> {
         let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind else {
             return Ok(None);
         };
-        // One that may read rows around it has other values under the numbers that these would get.
+        // Skip a derived table that may already have outer references, because their slot numbers would
+        // conflict with those of the new references.
         let Some(mut taken) = origin.take_if(|origin| origin.around.is_none()) else {
             return Ok(None);
         };
@@ -141,8 +149,9 @@ impl Binder<'_> {
         Ok(subquery)
     }
 
-    /// Within ANDs and ORs of WHERE it is all one whether `x IN (SELECT …)` is false or NULL: the rows that equal `x` decide it.
-    /// `plain`: the conditions without subqueries.
+    /// Replans an `x IN (SELECT …)` predicate to look up only the rows equal to `x`, if that is cheaper. This
+    /// is valid under AND and OR in a WHERE clause, where false and NULL have the same effect. `plain` holds
+    /// the predicates that have no subqueries.
     pub(super) fn members_by_row(
         &mut self,
         level: usize,
@@ -195,7 +204,7 @@ impl Binder<'_> {
         let Some(mut origin) = self.origins.remove(&id.0) else {
             return Ok(());
         };
-        // As a subquery, which it was, with nothing around it.
+        // Bind the query as a subquery again, under a carrier block that has no parent.
         let carrier = self.open_block(None);
         (self.blocks[carrier].carrier, origin.around) = (true, Some(carrier));
         let by_row = self.for_each(
@@ -205,14 +214,16 @@ impl Binder<'_> {
             (rows, whole),
         )?;
         self.close_block()?;
-        // Under another number: copies of the condition may stand elsewhere.
+        // Use a new subquery ID, because copies of the predicate elsewhere may still refer to the original
+        // subquery.
         if let Some(by_row) = by_row {
             (*id, *fixed) = (SubqueryId(by_row), false);
         }
         Ok(())
     }
 
-    /// The query as a subquery for one row, where so many runs cost less than the whole.
+    /// Replans a query as a subquery correlated by `ties`, and returns its ID. Returns `None` unless `runs`
+    /// executions are cheaper, by `MARGIN`, than `whole`, the cost of the uncorrelated query.
     fn for_each(
         &mut self,
         origin: &mut Origin,
@@ -246,7 +257,8 @@ impl Binder<'_> {
 }
 
 impl Tie {
-    /// Within the subquery, where the value is the so manieth of the row around.
+    /// Builds the equality as a predicate inside the subquery, where the outer value is outer reference
+    /// number `at`.
     fn condition(&self, at: usize) -> Expr {
         let value = Expr::outer(at, self.value.field_type().clone(), &self.value.to_string());
         Expr::new(

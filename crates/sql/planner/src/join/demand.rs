@@ -1,5 +1,6 @@
-//! `x IN (SELECT … WHERE costly)`: where running the subqueries of its last conditions for all of its rows costs more than all that the
-//! query around it reads, they are run only for the rows that equal an `x`.
+//! Lazy evaluation of IN subqueries. In `x IN (SELECT … WHERE costly)`, the final filter may itself run
+//! subqueries. If running them for all inner rows costs more than the outer query's reads, they are run only
+//! for the inner rows that equal a probed value of `x`.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
@@ -11,9 +12,11 @@ use crate::switches::Optimization;
 use crate::{KeyOfRows, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted, cost};
 
 impl Binder<'_> {
-    /// `conditions` are those of WHERE, to which it is all one whether IN is false or NULL.
+    /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,
+    /// for which false and NULL have the same effect.
     pub(super) fn members_on_demand(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
-        // Within a subquery the tables are read in every run, and the members made but once.
+        // Skip blocks inside a subquery. Their tables are read on every execution, whereas the IN set is
+        // built only once, so the cost comparison does not hold.
         let runs_once = self.blocks[level].groups && !self.blocks.iter().any(|block| block.carrier);
         if !runs_once || !self.env.may(Optimization::SemiJoin) {
             return Ok(());
@@ -25,7 +28,8 @@ impl Binder<'_> {
             if self.cost_of_asking(level, conditions)? < of_runs
                 && let Op::Subquery { id, fixed, .. } = &mut conditions[at].op
             {
-                // Under another number: copies of the condition may stand elsewhere.
+                // Use a new subquery ID, because copies of the predicate elsewhere may still refer to the
+                // original subquery.
                 (*id, *fixed) = (SubqueryId(self.subqueries.len()), false);
                 self.subqueries.push(Some(subquery));
             }
@@ -33,7 +37,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// What would stand for the condition's subquery, and what its last conditions cost for all rows.
+    /// Returns the lazy replacement for the predicate's subquery, and the cost of evaluating the subquery's
+    /// final filter on all of its rows.
     fn on_demand(&self, condition: &Expr) -> Option<(SubqueryPlan, f64)> {
         let Op::Subquery {
             id,
@@ -70,7 +75,8 @@ impl Binder<'_> {
         (matches!(x.op, Op::Column { .. }) && of_runs > 0.0).then_some((subquery, of_runs))
     }
 
-    /// Reading each table by itself, and asking for each row: no member leads to them any more.
+    /// Returns the cost of the lazy plan: reading each outer table independently and probing the subquery for
+    /// each row. In that plan, the subquery's values cannot drive index lookups.
     fn cost_of_asking(&self, level: usize, conditions: &[Expr]) -> Result<f64> {
         let mut sum = 0.0;
         for (at, source) in self.blocks[level].sources.iter().enumerate() {

@@ -1,5 +1,6 @@
-//! `EXISTS (… WHERE inner = outer)` that is no join, as `outer IN (SELECT inner …)`: where the subquery has few rows at all, the table
-//! around it is read by them. So it is for an UPDATE or a DELETE, and for a subquery that groups or has others in it.
+//! Rewrites `EXISTS (… WHERE inner = outer)` to `outer IN (SELECT inner …)`. If the subquery has few rows,
+//! its values can then drive index lookups on the outer table. This applies where EXISTS cannot become a
+//! join: in UPDATE and DELETE, and for subqueries with grouping or nested subqueries.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +18,13 @@ use crate::switches::Optimization;
 use crate::tree::FromTree;
 use crate::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted, cost};
 
-/// Of the subquery, in rows: its values are kept in memory, which runs by row can do without.
+/// The maximum estimated number of rows that the subquery may process. The IN form holds the subquery's
+/// values in memory, which per-row execution does not need.
 const MAX_WORK: f64 = 1_000_000.0;
 
 impl Binder<'_> {
-    /// `conditions` are those of WHERE, to which it is all one whether IN is false or NULL. `limit`: so many rows are enough.
+    /// Rewrites EXISTS predicates to IN where that is cheaper. `conditions` must be WHERE conjuncts, for
+    /// which false and NULL have the same effect. `limit` is the number of rows that the query needs.
     pub(super) fn exists_as_members(
         &mut self,
         level: usize,
@@ -46,12 +49,12 @@ impl Binder<'_> {
             let alone = self.choose_path(&Request::alone(level, source, &asked))?;
             asked.push(members.clone());
             let led = self.choose_path(&Request::alone(level, source, &asked))?;
-            // Under a LIMIT the table is read until so many of its rows have passed.
+            // With a LIMIT, the original plan stops reading the table as soon as enough rows have matched.
             let passing = (led.rows / alone.rows.max(1.0)).clamp(f64::MIN_POSITIVE, 1.0);
             let following = limit.map_or(alone.cost, |limit| {
                 alone.cost.min(limit as f64 / passing * cost::RUN)
             });
-            // A subquery's rows are often many more than is thought.
+            // Require a factor of 2, because a subquery's row count is often badly underestimated.
             if 2.0 * (of_subquery + led.cost) < following
                 && let Some(subquery) = self.take_members(exists)
             {
@@ -62,7 +65,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Of such an EXISTS its number, the IN over the subquery that is to be the next, and what that costs.
+    /// For a convertible EXISTS predicate, returns its subquery ID, the equivalent IN predicate and the cost
+    /// of the uncorrelated subquery. The IN predicate refers to the next free subquery ID.
     fn as_members(&self, condition: &Expr) -> Option<(usize, Expr, f64)> {
         let Op::Subquery {
             id,
@@ -78,11 +82,13 @@ impl Binder<'_> {
             .as_ref()
             .filter(|_| !self.as_written.contains(&id.0))?;
         let of_subquery = work(&keyed.plan.root);
-        // Aggregates of no rows are a row too.
+        // An aggregate without GROUP BY returns a row even for empty input, so that EXISTS is not equivalent
+        // to IN.
         if keyed.groups_all || !keyed.conditions.is_empty() || of_subquery > MAX_WORK {
             return None;
         }
-        // All its rows would be computed: also those that no row around asks for, whose errors are not to be seen.
+        // The IN form evaluates all of the subquery's rows, including those that match no outer row. Such
+        // rows must not raise errors or warnings.
         if !self.is_quiet(&keyed.plan.root) {
             return None;
         }
@@ -118,11 +124,12 @@ impl Binder<'_> {
         Some((id.0, Expr::new(op, columns, ty.clone()), of_subquery))
     }
 
-    /// Whether no row can make the plan, or a subquery in it, fail or warn.
+    /// Returns whether the plan, including its subqueries, cannot raise an error or warning for any row.
     fn is_quiet(&self, root: &Node) -> bool {
         let (mut open, mut seen) = (vec![root], BTreeSet::new());
         while let Some(root) = open.pop() {
-            // With whether a second row of it is an error.
+            // The nested subqueries, each with a flag that is true if returning more than one row is an
+            // error.
             let mut within: Vec<(usize, bool)> = Vec::new();
             let mut quiet = true;
             visit(root, &mut |node| {
@@ -157,7 +164,8 @@ impl Binder<'_> {
         true
     }
 
-    /// The keys of all its rows. Copies of the condition that stand elsewhere go on by row.
+    /// Takes the decorrelated plan of an EXISTS subquery and turns it into an IN subquery that returns the
+    /// correlation keys. Copies of the EXISTS predicate elsewhere continue to run per row.
     fn take_members(&mut self, exists: usize) -> Option<SubqueryPlan> {
         let keyed = *self.subqueries.get_mut(exists)?.as_mut()?.keyed.take()?;
         let (plan, keys) = (keyed.plan, keyed.keys);
@@ -177,7 +185,7 @@ impl Binder<'_> {
     }
 }
 
-/// Apart from its `exprs` and its inputs.
+/// Returns whether the operator itself cannot raise an error or warning, ignoring its `exprs` and its inputs.
 fn is_quiet_operator(node: &Node) -> bool {
     match &node.kind {
         NodeKind::Cte(_) | NodeKind::JsonTable { .. } | NodeKind::Values { .. } | NodeKind::Window(_) => {
@@ -192,7 +200,9 @@ fn is_quiet_operator(node: &Node) -> bool {
     }
 }
 
-/// Apart from its operands. Only what compares is known to be, unless it reads a text as something else.
+/// Returns whether the expression node cannot raise an error or warning, ignoring its operands. Of the
+/// operations that depend on a row, only comparisons and logical operators qualify, and only if they do not
+/// convert a string to another type.
 fn is_quiet_step(expr: &Expr) -> bool {
     let has_text = expr.args.iter().any(is_text_of_rows);
     let fits = |comparer: &Comparer| !has_text || matches!(comparer, Comparer::Bytes(_));

@@ -1,8 +1,11 @@
-//! What ties the inputs of inner joins together, and how many rows that leaves of them.
+//! The join graph: the predicates that connect the inputs of inner joins, and join cardinality estimation.
 //!
-//! Columns that must all be equal are a class: any two of them join the sides they are on, whether the query says so or not,
-//! and a constant that one equals the others equal as well. The rows of a set of inputs do not depend on the order in which
-//! they are joined: each class, each further condition counts once.
+//! Columns that are transitively equal form an equivalence class. Any two members of a class can serve as a
+//! join predicate, even if the query does not compare them directly. If one member equals a constant, all
+//! members do.
+//!
+//! The estimated cardinality of a set of inputs does not depend on the join order, because each class and
+//! each other predicate is counted exactly once.
 
 use super::unit::Unit;
 use crate::access::Request;
@@ -15,16 +18,17 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_types::{FieldType, TypeCode};
 
-/// What is known of an input.
+/// The estimates and unique keys of one join input.
 pub(super) struct Input {
-    /// A set of bits; none of a condition.
+    /// A bit set of the input's sources. It is empty if the input represents a subquery predicate.
     pub sources: u64,
-    /// Rows that its own conditions leave, and what reading them costs. Of a condition: how much it leaves.
+    /// The estimated number of rows after the input's own filters, and the cost of reading them. For a
+    /// subquery predicate, `rows` is the predicate's selectivity.
     pub rows: f64,
     pub cost: f64,
-    /// Rows without conditions.
+    /// The estimated number of rows before filtering.
     pub whole: f64,
-    /// Columns that tell its rows apart.
+    /// The unique keys of the input, each as a list of slots.
     pub keys: Vec<Vec<Slot>>,
 }
 
@@ -39,7 +43,7 @@ impl Input {
         }
     }
 
-    /// How many combinations of values these columns have, if a key is among them.
+    /// Returns the number of distinct value combinations of `columns`, if they include a unique key.
     fn rows_by<'e>(&self, columns: impl Iterator<Item = &'e Expr> + Clone) -> Option<f64> {
         let has = |slot: &Slot| {
             let mut columns = columns.clone();
@@ -56,44 +60,45 @@ pub(super) struct Graph {
     pub inputs: Vec<Input>,
     classes: Vec<Class>,
     others: Vec<Other>,
-    /// Two inputs that are tied by several columns which belong together, and how many times as many rows that makes as if each
-    /// column were one by itself.
+    /// Correction factors for pairs of inputs that are joined on several correlated columns. Each factor
+    /// multiplies the estimate that assumes independent columns.
     tied: Vec<(u64, f64)>,
 }
 
-/// Columns that are equal in every row of the join.
+/// An equivalence class: a set of columns that are equal in every row of the join result.
 pub(super) struct Class {
     columns: Vec<Expr>,
-    /// How they are compared.
+    /// The equality operator that compares the columns.
     op: Op,
     members: Vec<Member>,
-    /// The bits of their inputs.
+    /// A bit set of the inputs that have a column in this class.
     inputs: u64,
 }
 
-/// A column of a class, one for each input.
+/// The column that represents one input in an equivalence class.
 #[derive(Clone)]
 struct Member {
     column: Expr,
-    /// The input's bit.
+    /// The bit of the input to which the column belongs.
     input: u64,
-    /// How many values it has, about, and how much of the rows has one.
+    /// The column's estimated number of distinct values, and the fraction of rows in which it is not NULL.
     values: f64,
     not_null: f64,
 }
 
-/// A condition that no class says.
+/// A join predicate that is not represented by an equivalence class.
 struct Other {
     condition: Expr,
-    /// The inputs it reads.
+    /// A bit set of the inputs that the predicate references.
     inputs: u64,
-    /// Where it says that something of some inputs equals something of others.
+    /// If the predicate is an equality between disjoint sets of inputs, the inputs that each operand
+    /// references.
     sides: Option<(u64, u64)>,
-    /// How much it leaves.
+    /// The predicate's selectivity.
     part: f64,
 }
 
-/// Takes the equalities of columns out of `conditions`.
+/// Removes the column equalities from `conditions` and groups their columns into equivalence classes.
 pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<Class> {
     let mut classes: Vec<Class> = Vec::new();
     conditions.retain(|(condition, _)| {
@@ -112,7 +117,7 @@ pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<Class> {
         for class in classes.extract_if(.., joins) {
             let more = class.columns.into_iter();
             let more: Vec<Expr> = more.filter(|column| !all.columns.contains(column)).collect();
-            // As they were met.
+            // Keep the columns in order of first appearance.
             all.columns.splice(0..0, more);
         }
         classes.push(all);
@@ -121,7 +126,8 @@ pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<Class> {
     classes
 }
 
-/// Both sides of `column = column`, where what equals one of them equals the other.
+/// Returns both operands of `column = column`, if their types are similar enough for equality to be
+/// transitive.
 fn equal_columns(condition: &Expr) -> Option<&[Expr; 2]> {
     if !matches!(
         condition.op,
@@ -145,7 +151,7 @@ impl Class {
         Expr::new(self.op.clone(), vec![a.clone(), b.clone()], ty)
     }
 
-    /// What one of the columns equals, if that is the same in all rows.
+    /// Returns the constant to which one of `conditions` equates a column of this class, if any.
     fn constant(&self, conditions: &[Expr]) -> Option<Expr> {
         conditions.iter().find_map(|condition| {
             let [a, b] = &condition.args[..] else { return None };
@@ -155,7 +161,8 @@ impl Class {
         })
     }
 
-    /// Of those whose inputs are in the set, one for each.
+    /// Returns the members of the class that belong to the given set of inputs. There is at most one member
+    /// for each input.
     fn of(&self, inputs: u64) -> impl Iterator<Item = &Member> {
         self.members
             .iter()
@@ -168,7 +175,9 @@ impl Class {
 }
 
 impl Binder<'_> {
-    /// Gives each unit what classes say of its columns alone. Classes that have one value tie nothing together any more.
+    /// Equality propagation: adds to each unit the predicates that the equivalence classes imply for its own
+    /// columns. A class that equals a constant is removed, because it is no longer needed as a join
+    /// predicate.
     pub(super) fn spread(&self, level: usize, classes: &mut Vec<Class>, units: &mut [Unit]) {
         classes.retain(|class| {
             let constant = units.iter().find_map(|unit| class.constant(&unit.conditions));
@@ -194,7 +203,8 @@ impl Binder<'_> {
         });
     }
 
-    /// A query in FROM has no index to be looked up in, but can be planned for the list that an integer of its class is among.
+    /// Propagates constant IN lists on integer columns through equivalence classes to derived tables. A
+    /// derived table has no index for lookups, but it can be replanned with the list pushed down.
     pub(super) fn carry_lists(&self, level: usize, classes: &[Class], units: &mut [Unit]) {
         let sources = &self.blocks[level].sources;
         let is_query = |at: usize| matches!(sources[at].kind, SourceKind::Derived { .. });
@@ -222,7 +232,8 @@ impl Binder<'_> {
         }
     }
 
-    /// `others`: conditions over several inputs, with the sources each reads.
+    /// Builds the join graph. `others` holds the join predicates that belong to no equivalence class, each
+    /// with the set of sources that it references.
     pub(super) fn graph(
         &mut self,
         level: usize,
@@ -252,7 +263,8 @@ impl Binder<'_> {
         graph
     }
 
-    /// A table, or one that reads those before it; `None` for what is planned by itself.
+    /// Returns the estimates for a unit that is a base table or a lateral table. Returns `None` for any other
+    /// unit, which must be planned separately.
     pub(super) fn input(&self, level: usize, unit: &Unit) -> Result<Option<Input>> {
         let (FromTree::Source(at), []) = (&unit.tree, &unit.distinct[..]) else {
             return Ok(None);
@@ -269,7 +281,8 @@ impl Binder<'_> {
             }
             _ => return Ok(None),
         };
-        // What is guessed of small tables must not make them nothing.
+        // Assume at least one row, because default selectivities can reduce the estimate for a small table to
+        // almost zero.
         let rows = rows.max(1.0);
         let slots = |key: Vec<usize>| key.into_iter().map(|column| source.slot_of(column)).collect();
         Ok(Some(Input {
@@ -285,7 +298,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// Do its conditions name one row of a table, by a unique key?
+    /// Returns whether the unit's predicates select at most one row of a table through a unique key.
     pub(super) fn has_one_row(&self, level: usize, unit: &Unit) -> Result<bool> {
         let source = unit.sources.trailing_zeros() as usize;
         if self.blocks[level].sources[source].table().is_none() {
@@ -297,7 +310,7 @@ impl Binder<'_> {
         Ok(path.is_point() && path.bounds().iter().all(ColumnBound::is_surely_one))
     }
 
-    /// What is planned already.
+    /// Returns the estimates for a join input that has already been planned.
     pub(super) fn input_of(&self, sources: u64, node: &Node) -> Input {
         Input {
             sources,
@@ -308,8 +321,10 @@ impl Binder<'_> {
         }
     }
 
-    /// A column of which nothing is known has as many values as the keys it refers to, or as the smallest input has rows, but
-    /// no fewer than are guessed of any.
+    /// Estimates the number of distinct values of each member of the class. A column without statistics is
+    /// assumed to have the highest count known for another member, such as the key that it references. If no
+    /// count is known, the row count of the smallest input is used, but at least `cost::VALUES`. An assumed
+    /// count never exceeds the row count of the column's table.
     fn count_values(&mut self, level: usize, class: &mut Class, inputs: &[Input]) {
         let mut found: Vec<(Member, Option<f64>, f64)> = Vec::new();
         for column in &class.columns {
@@ -353,7 +368,8 @@ impl Binder<'_> {
         block.sources[block.owner(*slot)?.0].table()
     }
 
-    /// How many values something of an input has, where that is known.
+    /// Returns the number of distinct values in a column of a join input, if statistics or a unique key
+    /// provide it.
     fn values_of(&self, level: usize, input: &Input, column: &Expr) -> Option<f64> {
         let Op::Column { slot, .. } = &column.op else {
             return None;
@@ -378,7 +394,8 @@ impl Binder<'_> {
         keys.iter().any(|key| key[..] == [at]).then_some(rows)
     }
 
-    /// Columns that equal a key of the rows around this query have as many values as there are such rows, at most.
+    /// Records distinct value counts inferred from correlation predicates. A column that is equated with a
+    /// unique key of an outer table is assumed to have at most as many values as that table has rows.
     pub(super) fn count_values_around(&mut self, level: usize, conditions: &[Expr]) {
         for condition in conditions {
             let (Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _), [a, b]) =
@@ -400,8 +417,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Finds pairs of inputs that several classes tie: of a key's columns, and of those that statistics know together, there are fewer
-    /// combinations than could be.
+    /// Computes correction factors for pairs of inputs that are joined by several equivalence classes. If the
+    /// join columns form a unique key or have multi-column statistics, they may have fewer value combinations
+    /// than independent columns would.
     fn find_tied(&self, level: usize, graph: &mut Graph) {
         for (at, input) in graph.inputs.iter().enumerate() {
             for other in at + 1..graph.inputs.len() {
@@ -426,17 +444,20 @@ impl Binder<'_> {
         }
     }
 
-    /// The query that a subquery stands in is the one around the block that carries its columns.
+    /// Returns the number of distinct values of an outer reference, if it is a unique key of an outer table.
+    /// The outer query is the parent of the subquery's carrier block.
     fn values_around(&self, level: usize, slot: Slot) -> Option<f64> {
         let carrier = &self.blocks[self.blocks[level].parent?];
         let column = carrier.outer.get(slot).filter(|_| carrier.carrier)?;
         self.values_of_table(carrier.parent?, column)
     }
 
-    /// Of an equality the inputs of both sides; and how much of all pairs the condition leaves.
+    /// Returns the inputs that each operand references, if the predicate is a join equality, and the
+    /// predicate's join selectivity.
     fn sides_of(&self, level: usize, graph: &Graph, condition: &Expr) -> (Option<(u64, u64)>, f64) {
         if matches!(condition.op, Op::Or) {
-            // Where each branch has an equality of inputs, no more pairs are left than these leave together.
+            // If every branch contains a join equality, the sum of their selectivities is an upper bound for
+            // the OR.
             let of_branch = |branch: &Vec<Expr>| {
                 let parts = branch.iter().map(|part| self.sides_of(level, graph, part));
                 parts
@@ -458,7 +479,7 @@ impl Binder<'_> {
         if sides.0 == 0 || sides.1 == 0 || sides.0 & sides.1 != 0 {
             return (None, cost::selectivity([condition]));
         }
-        // Two columns count as those of a class do.
+        // An equality of two columns is estimated in the same way as an equivalence class.
         let of_column = |side: &Expr| {
             let at = graph.members(inputs_of(side)).next()?;
             self.values_of(level, &graph.inputs[at], side)
@@ -473,7 +494,8 @@ impl Binder<'_> {
             let values = inputs.map(|input| self.values_of(level, input, side).unwrap_or(input.whole));
             values.fold(1.0, f64::max)
         });
-        // By a key each row finds one.
+        // If a subquery yields a unique key value, each outer row matches one row, so use the larger distinct
+        // count.
         let of_both = if self.is_key_by_subquery(level, condition) {
             f64::max
         } else {
@@ -484,7 +506,7 @@ impl Binder<'_> {
 }
 
 impl Graph {
-    /// The inputs that have any of the sources.
+    /// Returns a bit set of the inputs that contain any of `sources`.
     pub(super) fn inputs_of(&self, sources: u64) -> u64 {
         let inputs = self.inputs.iter().enumerate();
         let read = inputs.filter(|(_, input)| input.sources & sources != 0);
@@ -492,7 +514,7 @@ impl Graph {
     }
 
     pub(super) fn members(&self, set: u64) -> impl Iterator<Item = usize> {
-        // From bit to bit: this is asked for each of thousands of pairs of sets.
+        // Visit only the set bits, because join enumeration calls this for thousands of pairs of sets.
         let rests = std::iter::successors(Some(set), |rest| Some(rest & rest.wrapping_sub(1)));
         let lowest = rests.map(|rest| rest.trailing_zeros() as usize);
         lowest.take_while(|at| *at < self.inputs.len())
@@ -503,7 +525,8 @@ impl Graph {
             .fold(0, |sources, at| sources | self.inputs[at].sources)
     }
 
-    /// Rows of the inputs joined, in whatever order.
+    /// Returns the estimated cardinality of the join of the inputs in `set`, which is independent of the join
+    /// order.
     pub(super) fn rows(&self, set: u64) -> f64 {
         let mut rows: f64 = self.members(set).map(|at| self.inputs[at].rows).product();
         for class in &self.classes {
@@ -522,8 +545,8 @@ impl Graph {
         rows * others.map(|other| other.part).product::<f64>() * tied.map(|(_, times)| times).product::<f64>()
     }
 
-    /// Which classes and conditions decide about pairs of two sets: bits, the same for all that decide the same. (Those beyond
-    /// the width share one.)
+    /// Returns a bit set of the equivalence classes and predicates that connect two sets of inputs, for use
+    /// as a cache key. Entries numbered 63 and above share the last bit.
     pub(super) fn ties(&self, left: u64, right: u64) -> u64 {
         let bit = |at: usize| 1 << at.min(63);
         let classes = self.classes.iter().enumerate();
@@ -540,7 +563,7 @@ impl Graph {
             .fold(0, |set, at| set | bit(at))
     }
 
-    /// Is something of one set equal to something of the other?
+    /// Returns whether an equality connects the two sets of inputs.
     pub(super) fn are_equal(&self, left: u64, right: u64) -> bool {
         let in_order = |(a, b): (u64, u64)| a & !left == 0 && b & !right == 0;
         let mut classes = self.classes.iter();
@@ -552,7 +575,7 @@ impl Graph {
                 .any(|(a, b)| in_order((a, b)) || in_order((b, a)))
     }
 
-    /// The conditions that joining two sets has to see to.
+    /// Returns the predicates that a join of the two sets of inputs must evaluate.
     pub(super) fn between(&self, left: u64, right: u64) -> Vec<Expr> {
         let of_classes = self.classes.iter().filter_map(|class| {
             let (left, right) = (class.of(left).next()?, class.of(right).next()?);

@@ -1,4 +1,5 @@
-//! Conditions with subqueries: what they cost, and how rows are held against them.
+//! Predicates that contain subqueries: their cost, their placement in the plan, and the operators that
+//! evaluate them.
 
 use super::method::has_subquery;
 use super::unit::Unit;
@@ -13,8 +14,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 
 impl Binder<'_> {
-    /// Is the condition better left until rows are few? That a subquery reads nothing of the row, and gives a value, is as good
-    /// as a constant.
+    /// Returns whether the predicate is expensive enough to defer until the row count has been reduced. An
+    /// uncorrelated scalar subquery is not deferred, because it acts as a constant.
     pub(super) fn is_late(&self, condition: &Expr) -> bool {
         self.is_semi_join(condition)
             || self
@@ -22,7 +23,7 @@ impl Binder<'_> {
                 .any(|subquery| !subquery.outer.is_empty())
     }
 
-    /// `x IN (SELECT …)` that does not depend on the row around it.
+    /// Returns whether the predicate is an uncorrelated `x [NOT] IN (SELECT …)`.
     pub(super) fn is_semi_join(&self, condition: &Expr) -> bool {
         let is_in = matches!(
             condition.op,
@@ -38,7 +39,8 @@ impl Binder<'_> {
                 .all(|subquery| subquery.outer.is_empty())
     }
 
-    /// Is it such a one, by whose values the unit's table is best read?
+    /// Returns whether the predicate is an uncorrelated IN subquery whose values supply the key ranges of the
+    /// best access path for the unit's table.
     pub(super) fn finds_rows(&self, level: usize, unit: &Unit, condition: &Expr) -> Result<bool> {
         let FromTree::Source(source) = unit.tree else {
             return Ok(false);
@@ -62,7 +64,8 @@ impl Binder<'_> {
         ids.filter_map(|id| self.subqueries.get(id.0)?.as_ref())
     }
 
-    /// Holding so many rows against a condition. What a subquery costs once, whenever that is, is not counted.
+    /// Returns the cost of evaluating a subquery predicate on `rows` rows. The one-time cost of an
+    /// uncorrelated subquery is excluded, because it does not depend on the predicate's placement.
     pub(super) fn cost_of_runs(&self, condition: &Expr, rows: f64) -> f64 {
         let of_one = |subquery: &SubqueryPlan| {
             if subquery.outer.is_empty() {
@@ -78,7 +81,8 @@ impl Binder<'_> {
         self.subqueries_in(condition).map(of_one).sum()
     }
 
-    /// The rows that fulfil all of the conditions.
+    /// Applies `conditions` to `input`: plain filters first, then hash semi-joins for uncorrelated IN
+    /// subqueries, then the remaining subquery filters.
     pub(super) fn kept(&mut self, input: Node, conditions: Vec<Expr>) -> Result<Node> {
         let (semi, plain): (Vec<Expr>, Vec<Expr>) = conditions
             .into_iter()

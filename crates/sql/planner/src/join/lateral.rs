@@ -1,4 +1,5 @@
-//! LATERAL: derived tables that read the tables before them, and so are joined after these, a run for each row.
+//! Lateral derived tables. A lateral table references preceding tables, so it is joined after them and runs
+//! once for each of their rows.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 
 impl Binder<'_> {
-    /// `None`: it reads nothing of them, and is a derived table like others.
+    /// Binds a LATERAL derived table. Returns `None` if it has no outer references, in which case it is an
+    /// ordinary derived table.
     pub(crate) fn lateral(
         &mut self,
         level: usize,
@@ -51,7 +53,7 @@ impl Binder<'_> {
             .any(|kind| matches!(kind, SourceKind::Lateral { .. }))
     }
 
-    /// A column that one of these reads of a table that is not among them.
+    /// Returns the name of a column outside `tree` that a lateral table within `tree` references, if any.
     fn reads_before(&self, level: usize, tree: &FromTree) -> Option<Arc<str>> {
         let mut sources = Vec::new();
         tree.sources(&mut sources);
@@ -74,7 +76,8 @@ impl Binder<'_> {
         found
     }
 
-    /// 1054 where one of these reads a table that is not among them.
+    /// Returns error 1054 (unknown column) if a lateral table within `tree` references a table outside
+    /// `tree`.
     pub(crate) fn check_is_first(&self, level: usize, tree: &FromTree) -> Result<()> {
         match self.reads_before(level, tree) {
             Some(name) => Err(Error::unknown_column(name, "where clause")),
@@ -82,7 +85,8 @@ impl Binder<'_> {
         }
     }
 
-    /// What is joined as a whole runs no query for each row of what comes before it.
+    /// Rejects a nested outer join that contains a lateral reference to a table outside it. Such a join is
+    /// planned as one unit and cannot be rerun for each outer row.
     pub(super) fn check_is_whole(&self, level: usize, unit: &Unit) -> Result<()> {
         let joins = unit.is_outer_join().then(|| self.reads_before(level, &unit.tree));
         match joins.flatten() {
@@ -93,7 +97,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Such a table with none before it.
+    /// Plans a lateral table that has no preceding table, by running its subquery once.
     pub(super) fn by_one_run(&self, level: usize, source: usize, conditions: Vec<Expr>) -> Result<Node> {
         let width = self.blocks[level].width;
         let sides = Sides {
@@ -115,7 +119,7 @@ impl Binder<'_> {
         Ok(self.by_run(level, sides, unit, subquery))
     }
 
-    /// Joins one source, whose rows the subquery gives for each row of the left side.
+    /// Builds an apply join, which runs `subquery` for each left row to produce the rows of the right source.
     pub(super) fn by_run(&self, level: usize, sides: Sides, right: Unit, subquery: usize) -> Node {
         let (block, source) = (&self.blocks[level], right.sources.trailing_zeros() as usize);
         let of_run = self.rows_of_run(subquery);
@@ -135,7 +139,7 @@ impl Binder<'_> {
         Node::new(rows, NodeKind::Join(Box::new(join)))
     }
 
-    /// Of such a table by itself.
+    /// Returns the subquery ID if the unit is a single lateral table.
     pub(super) fn query_of(&self, level: usize, unit: &Unit) -> Option<usize> {
         let FromTree::Source(source) = unit.tree else {
             return None;
@@ -146,7 +150,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Rows that one run of the subquery gives.
+    /// Returns the estimated number of rows that one execution of the subquery produces.
     pub(super) fn rows_of_run(&self, subquery: usize) -> f64 {
         let bound = self
             .subqueries

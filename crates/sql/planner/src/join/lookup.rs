@@ -1,4 +1,5 @@
-//! Reading a side of a join for each row of the other: a table by its keys, or tables that are joined to each other, one after another.
+//! Index nested loop joins. For each outer row, the inner side is read by key lookups. The inner side is a
+//! single table, or a chain of inner-joined tables that are looked up one after another.
 
 use std::sync::Arc;
 
@@ -13,21 +14,23 @@ use crate::condition::equal_sides;
 use crate::from::FromTree;
 use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 
-/// Of more tables than these the order is not looked for.
+/// The maximum number of tables on the inner side of an index join. No lookup order is searched for more
+/// tables.
 pub(super) const MAX_TABLES: usize = 8;
 
-/// How a side is read for one row of the other.
+/// The plan for reading the inner side of an index join for one outer row.
 pub(super) struct Lookup {
-    /// Its tables in their order, each by source.
+    /// The source index and access paths of each table, in lookup order.
     steps: Vec<(usize, Paths)>,
-    /// What is asked of the joined rows besides.
+    /// The residual predicates, which are evaluated on the joined rows.
     later: Vec<Expr>,
     pub cost: f64,
     pub rows: f64,
 }
 
 impl Lookup {
-    /// Do the rows come in the order that was asked for? Those of single keys are fetched together, in any.
+    /// Returns whether the lookup provides the requested order. Point lookups do not, because they are
+    /// fetched in batches in arbitrary order.
     pub(super) fn is_ordered(&self) -> bool {
         let mut choices = self.steps.iter().flat_map(|(_, paths)| &paths.choices);
         choices.all(|choice| choice.ordered && !choice.path.is_point())
@@ -35,8 +38,9 @@ impl Lookup {
 }
 
 impl Binder<'_> {
-    /// How `unit` is read for each row of the sources `available`, if it is tables that keys lead to. `first`: about so many rows
-    /// are wanted, in that order.
+    /// Plans the lookup of `unit` for each row of the sources in `available`. Returns `None` unless the unit
+    /// consists of tables that can all be reached through keys. `first` optionally gives a required order and
+    /// the approximate number of rows needed.
     pub(super) fn lookup(
         &self,
         level: usize,
@@ -107,8 +111,9 @@ impl Binder<'_> {
         values.into_iter().any(|value| self.sources_of(level, value) != 0)
     }
 
-    /// `o.id = (SELECT … u.id …)`, the newest order of each user: the subquery runs once for each row of the tables it reads, and
-    /// tells the key of a row of another.
+    /// Returns whether the predicate equates a unique key with a scalar subquery that is correlated to other
+    /// tables. An example is `o.id = (SELECT … u.id …)`, which finds each user's newest order. The subquery
+    /// can run once for each outer row and supply the lookup key.
     pub(super) fn is_key_by_subquery(&self, level: usize, condition: &Expr) -> bool {
         let block = &self.blocks[level];
         equal_sides(condition).any(|(column, value)| {
@@ -173,7 +178,8 @@ impl Binder<'_> {
     }
 }
 
-/// The rows of one table, by one path or by several that have none in common.
+/// Combines scans that return disjoint rows of one table into an index merge. A single scan is returned
+/// unchanged.
 pub(super) fn index_merge(mut inputs: Vec<Node>, rows: f64) -> Node {
     if inputs.len() == 1 {
         return inputs.remove(0);

@@ -1,5 +1,6 @@
-//! A query in FROM that is tables and conditions, and of which only columns are read, gives way to its tables: they take over its slots,
-//! and are joined, looked up in and ordered like any other.
+//! Derived table merging (view merging). A derived table that has only tables and predicates, and from which
+//! only plain columns are read, is replaced by its tables. They take over its slots, and then take part in
+//! join reordering and index selection like any other table.
 
 use ilmenite_expr::{Expr, Op};
 
@@ -9,7 +10,8 @@ use crate::tree::FromTree;
 use crate::{JoinKind, Slot};
 
 impl Block {
-    /// What the queries asked of their rows is added to `conditions`, or to the ON that decides whether there are any.
+    /// Merges the eligible derived tables in `tree`. Their predicates are added to `conditions`, or to the ON
+    /// clause if the derived table is on the right side of an outer join.
     pub(crate) fn merge_derived(&mut self, tree: &mut FromTree, conditions: &mut Vec<Expr>) {
         match tree {
             FromTree::Source(source) => {
@@ -41,7 +43,8 @@ impl Block {
             let Op::Column { slot: inner, .. } = joinable.selected.get(column)?.op else {
                 return None;
             };
-            // A table's column has one slot.
+            // A table column can have only one slot, so merging is impossible if two columns that are read
+            // map to the same table column.
             if read.iter().any(|(known, _)| *known == joinable.owners[inner]) {
                 return None;
             }
@@ -65,7 +68,8 @@ impl Block {
             owners: joinable.owners,
             outer: None,
         };
-        // Before those around, which must not meet the rows that these leave out.
+        // Put the derived table's predicates first, because the outer predicates must not be evaluated on
+        // rows that the derived table excludes.
         let own = joinable
             .conditions
             .into_iter()

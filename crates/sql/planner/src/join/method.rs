@@ -1,4 +1,5 @@
-//! How two sides are joined: by an index for each left row, by a hash table, side by side (`sorted`), or every pair.
+//! Join method selection: index nested loop join, hash join, merge join (see `join::sorted`) or plain nested
+//! loop join.
 
 use super::graph::{Input, classes};
 use super::unit::Unit;
@@ -12,22 +13,22 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-/// Two sides about to be joined.
+/// The description of a join whose left input is planned and whose method is still to be chosen.
 pub(super) struct Sides {
     pub kind: JoinKind,
     pub left: Node,
-    /// The sources of each side.
+    /// Bit sets of the sources on each side of the join.
     pub left_set: u64,
     pub right_set: u64,
     pub on: Vec<Expr>,
-    /// Expected of the join.
+    /// The estimated number of output rows.
     pub rows: f64,
-    /// Somebody relies on the order of the left rows.
+    /// Whether the join must preserve the order of the left rows.
     pub keeps_order: bool,
 }
 
 impl Binder<'_> {
-    /// Joins what may have no row for one of the left, or is only to have some or none.
+    /// Plans a left outer join, semi-join or anti-join, and chooses its join method.
     pub(super) fn outer_join(
         &mut self,
         level: usize,
@@ -54,7 +55,8 @@ impl Binder<'_> {
         }
         self.check_is_whole(level, &right)?;
         let left = self.input_of(left_set, &sides.left);
-        // What is no table is planned now. Inner joins may be optional as a whole.
+        // Plan the right side now unless it is a single table. The right side may itself be a tree of inner
+        // joins.
         let (input, planned) = match self.input(level, &right)? {
             Some(input) => (input, None),
             None => {
@@ -102,7 +104,7 @@ impl Binder<'_> {
         Ok(node.among(candidates))
     }
 
-    /// `IndexJoin of a, b with c`, by the sources of each side.
+    /// Describes a join candidate by its method and table aliases, for example `IndexJoin of a, b with c`.
     pub(super) fn join_in_words(&self, level: usize, by_index: bool, left: u64, right: u64) -> String {
         let names = |set: u64| {
             let sources = self.blocks[level].sources.iter().enumerate();
@@ -119,7 +121,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What is expected of an outer join of the two.
+    /// Estimates the cardinality of the join according to its kind, and stores it in `sides.rows`.
     fn count_rows(&mut self, level: usize, sides: &mut Sides, inputs: [Input; 2]) {
         let both = sides.left_set | sides.right_set;
         let mut on = sides.on.iter().map(|on| (on.clone(), both)).collect();
@@ -141,7 +143,8 @@ impl Binder<'_> {
         }
     }
 
-    /// By what is equal on both sides, or every pair.
+    /// Builds a join that uses no index lookups: a merge join or hash join if there are equality predicates,
+    /// and a nested loop join otherwise.
     pub(super) fn by_rows(&self, level: usize, mut sides: Sides, mut right: Node) -> Node {
         let merged = self.merged(level, &mut sides, &mut right);
         let (mut keys, mut conditions) = (Vec::new(), Vec::new());
@@ -185,7 +188,8 @@ impl Binder<'_> {
     }
 }
 
-/// Of `l <=> r` between two of a kind: a key in which NULL is one value more. The condition still has to tell them apart.
+/// Derives a hash join key from `l <=> r` on columns of similar types, by mapping NULL to a substitute value.
+/// The predicate must still be evaluated, to distinguish NULL from a real occurrence of that value.
 fn null_safe_keys(
     condition: &Expr,
     left: u64,
@@ -211,7 +215,8 @@ fn null_safe_keys(
     (of_a_kind && is_column(l) && is_column(r)).then(|| (filled(l), filled(r), comparer))
 }
 
-/// Such a condition needs the whole row, and is not for choosing a path by.
+/// Returns whether the predicate contains a subquery. Such a predicate needs the whole row and is normally
+/// excluded from access path selection.
 pub(super) fn has_subquery(condition: &Expr) -> bool {
     let mut found = false;
     walk(condition, &mut |node| {

@@ -1,9 +1,26 @@
-//! FROM and WHERE as a plan: outer joins made inner where that is the same, and conditions pushed to where they can be decided.
+//! Plans the FROM and WHERE clauses: predicate pushdown, outer join simplification, subquery unnesting, join
+//! reordering and join method selection.
 //!
-//! Inner joins come apart into units (`unit`), each a source (`source` reads it) or an outer join. `graph` is what ties them
-//! together (`subquery`: those that subqueries read as well; `nested`: and those within them), `order` the order they are joined in, and `method` how each of them is (`lookup`: by keys; `sorted`: side by side; `semi`: from a subquery's rows; `sieve`: which of several semi and anti joins is first); `late` are conditions with subqueries, `by_row` queries that are run for each of few rows,
-//! `demand` subqueries that are finished only for the values asked for, `exists` those that are no joins and lead all the same, `lateral` the tables that can only come after others. Before all that, `merge` takes plain queries in FROM apart, and `unused`
-//! leaves out what no row depends on.
+//! Logical rewrites:
+//! - `join::merge` merges simple derived tables into the outer query, and `join::unused` removes outer joins
+//!   that cannot affect the result. Both run before the rest of join planning.
+//! - `join::subquery` converts EXISTS and IN subqueries to joins, and `join::nested` flattens the subqueries
+//!   nested within them.
+//! - `join::exists` converts an EXISTS that cannot become a join to IN, so that the subquery can drive an
+//!   index lookup.
+//! - `join::by_row` pushes join predicates into derived tables and IN subqueries.
+//! - `join::demand` defers the expensive filters of an IN subquery until a value is probed.
+//!
+//! Join planning:
+//! - `join::unit` flattens inner joins into units. Each unit is a single source, which `join::source` plans,
+//!   or a whole outer join.
+//! - `join::graph` builds the join graph and estimates cardinalities, and `join::order` searches for the
+//!   cheapest join order.
+//! - `join::method` chooses each join's method. `join::lookup` plans index joins, `join::sorted` plans merge
+//!   joins, and `join::lateral` plans lateral joins.
+//! - `join::semi` lets the subquery of a semi-join drive the join, and `join::sieve` reorders consecutive
+//!   semi-joins and anti-joins.
+//! - `join::late` costs and applies the predicates that contain subqueries.
 
 mod by_row;
 mod demand;
@@ -38,12 +55,13 @@ use ilmenite_expr::{Expr, Op};
 use method::has_subquery;
 use unit::{Joined, Unit, flatten, mask};
 
-/// Under a LIMIT, so many rows are reckoned with for each that a join or a filter above it lets pass. Where it is more, lookups cost some
-/// times what a hash table would; where it is fewer, they save nearly all.
+/// The assumed number of input rows per output row when a join or filter below a LIMIT discards rows. If the
+/// true ratio is higher, the index lookups chosen under this assumption cost a few times as much as a hash
+/// join. If it is lower, they save nearly the whole cost.
 const LEFT_OUT: u64 = 20;
 
 impl Binder<'_> {
-    /// Plans FROM and WHERE of block `level`.
+    /// Plans the FROM and WHERE clauses of block `level`.
     pub(crate) fn plan_from(
         &mut self,
         level: usize,
@@ -52,11 +70,13 @@ impl Binder<'_> {
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<Joined> {
-        // Those with an effect see a row when all else has let it pass, and the one before has gone on its way.
+        // Predicates with side effects are evaluated last. They must see only rows that pass all other
+        // predicates, and must see each row only after the previous row has been returned.
         let (last, conditions): (Vec<Expr>, _) = conditions.into_iter().partition(Expr::has_effect);
         self.blocks[level].may_lose_rows |= !last.is_empty();
         let mut conditions = self.settled(conditions);
-        // A join with a subquery would come behind the lateral table, whose input the subquery is to choose.
+        // Do not convert subqueries to joins if there is a lateral table. The new join would run after the
+        // lateral table, whereas the subquery should filter the lateral table's input.
         let mut tree = match self.is_lateral(level, &tree) {
             true => tree,
             false => self.join_subqueries(level, tree, &mut conditions)?,
@@ -96,7 +116,8 @@ impl Binder<'_> {
         Ok(Joined { node, ordered })
     }
 
-    /// An outer join whose NULL-extended rows a condition above throws away is an inner join.
+    /// Outer join simplification: converts an outer join to an inner join if a predicate above it rejects the
+    /// NULL-extended rows.
     fn inner_where_same(&self, level: usize, tree: FromTree, above: &[Expr]) -> FromTree {
         let FromTree::Join {
             kind,
@@ -118,7 +139,8 @@ impl Binder<'_> {
                 kind = JoinKind::Inner;
             }
         }
-        // What an inner or a semi join asks holds for all below it as well; an outer join's ON only for its right side.
+        // The predicates of an inner join or semi-join constrain both of its inputs. The ON clause of an
+        // outer join constrains only its right input.
         let both: Vec<Expr>;
         let (for_left, for_right): (&[Expr], &[Expr]) = if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
             both = above.iter().chain(&on).cloned().collect();
@@ -137,8 +159,8 @@ impl Binder<'_> {
         }
     }
 
-    /// `(a LEFT JOIN b) JOIN c` is `(a JOIN c) LEFT JOIN b` where the inner join reads nothing of `b`: inner joins are ordered freely,
-    /// and an outer join is a whole to them.
+    /// Rewrites `(a LEFT JOIN b) JOIN c` to `(a JOIN c) LEFT JOIN b` if the inner join does not reference
+    /// `b`. This allows more join orders, because join reordering treats an outer join as a single input.
     fn inner_first(&self, level: usize, tree: &mut FromTree) {
         if let FromTree::Join { left, right, .. } = tree {
             self.inner_first(level, left);
@@ -148,8 +170,9 @@ impl Binder<'_> {
         }
     }
 
-    /// `a LEFT JOIN (b LEFT JOIN c)` is `(a LEFT JOIN b) LEFT JOIN c` where the first join reads nothing of `c`, and the second finds
-    /// nothing for a `b` that is missing: so both can be looked up for the rows of `a`.
+    /// Rewrites `a LEFT JOIN (b LEFT JOIN c)` to `(a LEFT JOIN b) LEFT JOIN c`, so that both `b` and `c` can
+    /// be read by index lookups for the rows of `a`. This is valid if the first join does not reference `c`
+    /// and the second join's predicate is null-rejecting on `b`.
     fn unnest(&self, level: usize, tree: &mut FromTree) {
         let FromTree::Join {
             kind: JoinKind::Left,
@@ -172,7 +195,8 @@ impl Binder<'_> {
         };
         let (middle, last) = (mask(middle), mask(last));
         let sources = |expr: &Expr| self.sources_of(level, expr);
-        // Without an equality each of more rows would be held against all of `c`.
+        // Require an equality between `b` and `c`. Otherwise the rewrite could increase the number of rows
+        // that are compared with every row of `c`.
         let ties = |condition: &Expr| {
             equality(condition, middle, last, sources).is_some()
                 && rejects_null(&self.blocks[level], condition, middle)
@@ -193,7 +217,7 @@ impl Binder<'_> {
         *tree = outer;
     }
 
-    /// Moves an inner join below the outer joins that are its sides.
+    /// Pushes an inner join below the outer joins that are its inputs.
     fn sink(&self, level: usize, tree: &mut FromTree) {
         let FromTree::Join {
             kind: JoinKind::Inner,
@@ -230,7 +254,7 @@ impl Binder<'_> {
         self.plan_with(level, (tree, None), conditions, order, limit)
     }
 
-    /// The tree, and one more unit that is joined to it.
+    /// Plans the join tree, with the optional extra unit `more` inner-joined to it.
     fn plan_with(
         &mut self,
         level: usize,
@@ -241,15 +265,18 @@ impl Binder<'_> {
     ) -> Result<Joined> {
         let mut units = Vec::from_iter(more);
         let fixed_order = flatten(tree, &mut units, &mut pending);
-        // Conditions that read no table decide about all rows at once; those of one unit go into it. What runs a subquery for each
-        // row waits until they are few, unless nothing makes them fewer.
+        // Predicate pushdown. A predicate that references no table is applied on top of the joins, and a
+        // predicate on one unit is pushed into that unit. A predicate that runs a subquery for each row is
+        // deferred until other operators have reduced the row count, unless there are no such operators.
         let alone = units.len() == 1;
         let all_waits = !alone || pending.iter().any(|condition| self.is_semi_join(condition));
-        // JSON_TABLE fails for what is no JSON: rows that are not wanted must not come to it.
+        // Do not defer predicates past a lateral table. JSON_TABLE fails on invalid JSON, so rows that the
+        // query rejects must not reach it.
         let all_waits = all_waits && (alone || !units.iter().any(|unit| self.is_lateral(level, &unit.tree)));
         let mut constants = Vec::new();
         let (mut between, mut late) = (Vec::new(), Vec::new());
-        // Whether a subquery finds a table's rows depends on what else is asked of them.
+        // Process IN subqueries last, because whether one can drive the access to a table depends on the
+        // table's other predicates.
         pending.sort_by_key(|condition| self.is_semi_join(condition));
         let here = units.iter().fold(0, |here, unit| here | unit.sources);
         for condition in pending {
@@ -263,7 +290,8 @@ impl Binder<'_> {
                 continue;
             }
             match units.iter_mut().find(|unit| set & !unit.sources == 0) {
-                // An outer join may hold part of its rows against it.
+                // A lone outer join also receives the deferred predicates, because it may be able to push
+                // them into its left input.
                 Some(unit) if !is_late || (alone && unit.is_outer_join()) => unit.conditions.push(condition),
                 Some(unit) if self.finds_rows(level, unit, &condition)? => unit.conditions.push(condition),
                 None if self.is_key_by_subquery(level, &condition) => between.push((condition, set)),
@@ -303,8 +331,9 @@ impl Binder<'_> {
         Ok(joined)
     }
 
-    /// ON of an outer join with a query or a join, and what `of_left` asks of the integers that it equates: these have no index to be
-    /// looked up in, but can be planned for those.
+    /// Returns the ON predicates of an outer join, extended by transitivity. A predicate in `of_left` on an
+    /// integer join column is copied to the matching right column. This applies only if the right side is a
+    /// derived table or a join, which has no index for lookups but can be planned with the extra predicates.
     fn with_carried(&self, level: usize, mut on: Vec<Expr>, of_left: &[Expr], right: &FromTree) -> Vec<Expr> {
         if matches!(*right, FromTree::Source(source) if self.blocks[level].sources[source].table().is_some())
         {
@@ -334,7 +363,7 @@ impl Binder<'_> {
         on
     }
 
-    /// A source, or an outer join.
+    /// Plans one unit, which is a single source or a whole outer join, semi-join or anti-join.
     fn plan_unit(
         &mut self,
         level: usize,
@@ -357,7 +386,7 @@ impl Binder<'_> {
                 ..
             } => {
                 let (left_set, right_set) = (mask(&left), mask(&right));
-                // WHERE on the left side alone may go below the join.
+                // WHERE predicates that reference only the left side can be pushed below the join.
                 let (below, above): (Vec<_>, Vec<_>) = unit
                     .conditions
                     .into_iter()
@@ -382,7 +411,8 @@ impl Binder<'_> {
                         limit,
                     );
                 }
-                // Each row of the left side comes at least once; or else there is no telling how many it takes.
+                // An unfiltered left join returns each left row at least once, so the LIMIT applies to its
+                // left input too. Otherwise the number of left rows needed is unknown and must be guessed.
                 let keeps_all = kind == JoinKind::Left && above.is_empty();
                 let enough = limit.map(|limit| {
                     if keeps_all {

@@ -1,5 +1,6 @@
-//! `EXISTS (… b WHERE EXISTS (… c …))` is `EXISTS (… b, c …)`: how often a row comes is nothing to EXISTS and IN. So a subquery with
-//! such ones in it is tables and conditions as well, which the query around it may join.
+//! Flattening of nested subqueries. `EXISTS (… b WHERE EXISTS (… c …))` is equivalent to `EXISTS (… b, c …)`,
+//! because duplicate rows do not affect EXISTS or IN. The flattened subquery has only tables and predicates,
+//! so the outer query can convert it to a join.
 
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
 
@@ -11,7 +12,8 @@ use crate::condition::{equal_sides, is_fixed};
 use crate::tree::FromTree;
 
 impl Binder<'_> {
-    /// The query of block `level` with the tables of its subqueries among its own. `None`: one of them is no such join.
+    /// Returns the query of block `level` with the tables of its subqueries flattened into it. Returns `None`
+    /// if any of the subqueries cannot be flattened.
     pub(crate) fn joinable_with_nested(
         &self,
         level: usize,
@@ -26,7 +28,8 @@ impl Binder<'_> {
         }
         let (nested, plain): (Vec<Expr>, Vec<Expr>) = conditions.iter().cloned().partition(is_subquery);
         let own = Joinable::of(&self.blocks[level], tree, &plain, Vec::new(), true)?;
-        // A block apart: the query's own plan stays as it is, for whoever does not join it.
+        // Work in a separate block, so that the query's own plan remains usable if the outer query does not
+        // convert it to a join.
         let (mut block, mut all) = (Block::default(), Vec::new());
         let (mut tree, mut around) = own.copy_to(&mut block, None, &mut all);
         for condition in &nested {
@@ -63,7 +66,8 @@ impl Binder<'_> {
         Joinable::of(&block, &tree, &all, vec![selected], true)
     }
 
-    /// May the tables joined have more rows than any of them? Not where unique keys lead from a row of one to those of all others.
+    /// Returns whether the join of the block's tables may have more rows than any one of them. It cannot if a
+    /// row of one table determines the rows of all other tables through unique keys.
     fn may_multiply(&self, block: &Block, conditions: &[Expr]) -> bool {
         let owner = |expr: &Expr| match expr.op {
             Op::Column { slot, .. } => block.owner(slot),
@@ -92,7 +96,7 @@ impl Binder<'_> {
 }
 
 impl Joinable {
-    /// Adds its tables to the block, and all that it asks of them to `conditions`.
+    /// Adds the subquery's tables to `block`, and its WHERE and ON predicates to `conditions`.
     fn copy_to(
         &self,
         block: &mut Block,

@@ -1,7 +1,9 @@
-//! The order of inner joins. Up to so many inputs every way to join them is weighed, from the smallest sets of them to all;
-//! beyond that, what makes the fewest rows for the least work is joined next.
+//! Cost-based join reordering for inner joins. Up to `ALL_WAYS` inputs are ordered by dynamic programming
+//! over all subsets. With more inputs, a greedy search repeatedly picks the join with the lowest sum of cost
+//! and output rows.
 //!
-//! Conditions with subqueries are inputs as well: they come after those that they read, wherever that costs least.
+//! Predicates with subqueries are treated as join inputs too. Each is placed at the cheapest position after
+//! the tables that it references.
 
 mod first;
 
@@ -24,40 +26,42 @@ use first::Leading;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 
-/// Inputs that are joined in every way: three times the work for each more.
+/// The maximum number of inputs for exhaustive join enumeration. Each additional input triples the work.
 const ALL_WAYS: usize = 10;
 
-/// What is joined, and how its rows come.
+/// An input to join reordering.
 enum Side {
-    /// A table, or one that reads those before it: how it is read depends on what it is joined to.
+    /// A base table or lateral table, whose access path depends on the inputs that it is joined to.
     Unit(Unit),
-    /// Of a query in FROM there may be runs for the rows of another input instead.
+    /// An input that is already planned. A derived table may also have an alternative plan that runs for each
+    /// row of another input.
     Rows(Box<Node>, Option<Runs>),
-    /// A condition with a subquery, and the sources it reads.
+    /// A predicate that contains a subquery, and the set of sources that it references.
     Condition(Expr, u64),
 }
 
-/// How a set of inputs is joined.
+/// A plan for joining a set of inputs, with its estimated cost and cardinality.
 #[derive(Debug, Clone, Copy)]
 struct Way {
     cost: f64,
     rows: f64,
-    /// What of the cost there is before the first row.
+    /// The startup cost, which is the part of `cost` incurred before the first row is returned.
     before: f64,
-    /// Of the two sets that it comes from; none of a single input.
+    /// The set of inputs on the left side of the topmost join, or 0 for a single input.
     left: u64,
-    /// The right one is a table that is read by an index, or a query that is run, for each row of the left.
+    /// Whether the right side is evaluated for each left row, by an index lookup or a correlated subquery.
     by_index: bool,
 }
 
-/// What a search has found, by sets of inputs.
+/// The result of join enumeration: the best plan for each set of inputs.
 struct Found {
     ways: AHashMap<u64, Way>,
-    /// Of the sets that all is joined from, where the plan is to tell.
+    /// The alternatives compared for each set of inputs in the final plan. Empty unless `PlanMode::weighs` is
+    /// set.
     candidates: BTreeMap<u64, Vec<Candidate>>,
 }
 
-/// A condition, and the sources it reads.
+/// A predicate and the bit set of sources that it references.
 type Tied = (Expr, u64);
 
 struct Search<'s, 'a> {
@@ -66,19 +70,22 @@ struct Search<'s, 'a> {
     sides: &'s [Side],
     graph: &'s Graph,
     ways: AHashMap<u64, Way>,
-    /// How much of the rows is wanted.
+    /// The fraction of the result rows that the query needs. It is below 1 only with a LIMIT.
     part: f64,
-    /// The source whose rows the joined ones are to come in the order of, as a bit; none: no order.
+    /// A bit set of the sources that must stay leftmost because they determine the output order. It is 0 if
+    /// no order is required.
     leading: u64,
-    /// Until nothing can be joined as hints ask for it.
+    /// Whether the search obeys join hints. It is cleared if no plan satisfies them.
     goes_by_hints: bool,
-    /// What reading a table by an index costs for each row of a left side, by what ties the two.
+    /// A cache of the lookup cost per outer row, keyed by the inner input and the set of connecting
+    /// predicates.
     lookups: BTreeMap<(usize, u64), Option<f64>>,
 }
 
 impl Binder<'_> {
-    /// Joins all units. `between` are the conditions over several of them, `late` those with subqueries, each with the
-    /// sources it reads. `limit`: so many rows are enough when they come in that order.
+    /// Chooses the join order for `units` and builds the plan. `between` holds the join predicates and `late`
+    /// holds the subquery predicates, each with the sources that it references. `limit` is the number of rows
+    /// needed if they are produced in `order`.
     pub(super) fn order_joins(
         &mut self,
         level: usize,
@@ -88,11 +95,12 @@ impl Binder<'_> {
         (order, limit): (&WantedOrder, Option<u64>),
     ) -> Result<Joined> {
         if !self.env.assigned.borrow().is_empty() {
-            // `(SELECT @x := 1) AS start` comes before the rows that read it: what stands on the right is made first.
+            // A derived table such as `(SELECT @x := 1) AS start` must run before the rows that read the
+            // variable. Move it to the right, because the right side of a join is evaluated first.
             units.sort_by_key(|unit| self.is_without_tables(level, unit));
             fixed_order = true;
         }
-        // What sets of 64 bits have no room for is asked of the joined rows.
+        // Input sets are 64-bit masks. Subquery predicates that do not fit are applied after all joins.
         let room = (u64::BITS as usize).saturating_sub(units.len());
         let rest = late.split_off(late.len().min(room));
         let mut classes = classes(&mut between);
@@ -101,7 +109,8 @@ impl Binder<'_> {
         let (mut sides, mut inputs, mut queries) =
             (Vec::<Side>::new(), Vec::new(), Vec::<(usize, Unit)>::new());
         for unit in units {
-            // One that runs later would find other values in the variables.
+            // Do not consider per-row execution if the statement assigns user variables, because a derived
+            // table that runs later would see different values.
             if self.whole_work(level, &unit).is_some() && self.env.assigned.borrow().is_empty() {
                 queries.push((sides.len(), unit.clone()));
             }
@@ -160,7 +169,8 @@ impl Binder<'_> {
         }
     }
 
-    /// A unit that is no table is planned now, since there is but one way to read it.
+    /// Converts a unit to a join input. A unit that is not a table is planned immediately, because its plan
+    /// does not depend on the join order.
     fn side(&mut self, level: usize, unit: Unit) -> Result<(Side, Input)> {
         if let Some(input) = self.input(level, &unit)? {
             return Ok((Side::Unit(unit), input));
@@ -172,7 +182,7 @@ impl Binder<'_> {
         Ok((Side::Rows(Box::new(node), None), input))
     }
 
-    /// The node of a set, whose inputs it takes.
+    /// Builds the operator tree for the chosen plan of `set`, consuming its inputs from `sides`.
     fn joined(
         &mut self,
         level: usize,
@@ -205,7 +215,8 @@ impl Binder<'_> {
         } else {
             None
         };
-        // The table that gives the order is on the right of this join, or further left.
+        // The table that provides the order is either the right side of this join or part of its left
+        // subtree.
         let ordered = leading.filter(|leading| leading.behind == way.left);
         let left = self.joined(
             level,
@@ -237,7 +248,8 @@ impl Binder<'_> {
                     sides,
                     lookup.ok_or_else(|| Error::bug("no key to join by"))?,
                 )?;
-                // Only by row does it keep the order.
+                // Mark the join to return its rows incrementally, because only the row-at-a-time index join
+                // preserves the order.
                 first.iter().for_each(|_| few_wanted(&mut node));
                 node
             }
@@ -263,7 +275,7 @@ impl Binder<'_> {
 }
 
 impl Way {
-    /// What so much of the rows costs.
+    /// Returns the cost of producing the fraction `part` of the rows, including the full startup cost.
     fn price(&self, part: f64) -> f64 {
         self.before + (self.cost - self.before) * part
     }
@@ -274,7 +286,8 @@ impl Search<'_, '_> {
         way.price(self.part)
     }
 
-    /// The search is over. What else could have been done is weighed once more, for the few sets that it comes to.
+    /// Finishes the search. If candidates are to be recorded, the alternatives are costed again, but only for
+    /// the few sets in the final plan.
     fn found(mut self, all: u64) -> Result<Found> {
         let (binder, graph) = (self.binder, self.graph);
         let (mut candidates, mut open) = (
@@ -308,7 +321,7 @@ impl Search<'_, '_> {
         Ok(Found { ways, candidates })
     }
 
-    /// Each input that can be read by itself.
+    /// Initializes the search with a plan for each input that can be read independently.
     fn alone(&mut self) {
         for (at, input) in self
             .graph
@@ -317,7 +330,8 @@ impl Search<'_, '_> {
             .enumerate()
             .filter(|(_, input)| input.sources != 0)
         {
-            // Rows that are there already, or are all made before the first.
+            // An input that is not a table is assumed to compute all rows before it returns the first, so its
+            // whole cost is startup cost.
             let is_table = matches!(self.sides[at], Side::Unit(_));
             let way = Way {
                 cost: input.cost,
@@ -330,7 +344,7 @@ impl Search<'_, '_> {
         }
     }
 
-    /// Finds a way to join all, whose set it gives.
+    /// Searches for a plan that joins all inputs, and returns the set of all inputs.
     fn find(&mut self, fixed_order: bool) -> Result<u64> {
         let hints = &self.binder.blocks[self.level].hints;
         let has_hints = !hints.first.is_empty() || hints.by_index != 0;
@@ -350,7 +364,7 @@ impl Search<'_, '_> {
         u64::MAX >> (u64::BITS as usize - self.sides.len())
     }
 
-    /// The cheapest way to join two sets, or the one that is hinted at.
+    /// Returns the cheapest method for joining two sets of inputs, or the method that a hint requires.
     fn join(&mut self, left: u64, right: u64, rows: f64) -> Result<Option<Way>> {
         let [Some(by_rows), by_index] = self.ways_to_join(left, right, rows)? else {
             return Ok(None);
@@ -364,7 +378,8 @@ impl Search<'_, '_> {
         Ok(Some(by_index.filter(wanted).unwrap_or(by_rows)))
     }
 
-    /// With the right set kept; and looked up in, for each row of the left.
+    /// Returns two candidate plans for joining the sets. The first buffers the right side (hash or nested
+    /// loop join), and the second looks up the right side for each left row.
     fn ways_to_join(&mut self, left: u64, right: u64, rows: f64) -> Result<[Option<Way>; 2]> {
         let Some(outer) = self.ways.get(&left).copied() else {
             return Ok([None; 2]);
@@ -430,7 +445,7 @@ impl Search<'_, '_> {
     fn keep(&mut self, set: u64, way: Option<Way>) {
         let Some(way) = way else { return };
         let best = self.ways.entry(set).or_insert(way);
-        // Of ways that cost the same the one as written: one input after another.
+        // Break ties in favour of a left-deep plan in the order in which the tables are written.
         let rank = |way: &Way| {
             let right = set & !way.left;
             (right.count_ones(), u64::MAX - right)
@@ -441,10 +456,12 @@ impl Search<'_, '_> {
         }
     }
 
-    /// No way to join two sets has a lower price: for most of them that is more than a way that is known already.
+    /// Returns a lower bound on the cost of joining two sets. It prunes most pairs, because it usually
+    /// exceeds the cost of the best plan found so far.
     fn least_price(&self, left: u64, right: u64) -> f64 {
         let outer = self.ways.get(&left).map_or(0.0, |way| self.price(way));
-        // A single input may be looked up in instead.
+        // Count the right side's cost only if it has several inputs, because a single input may be read more
+        // cheaply by lookups.
         let kept = self.ways.get(&right).filter(|_| !right.is_power_of_two());
         outer + kept.map_or(0.0, |way| way.cost)
     }
@@ -453,7 +470,7 @@ impl Search<'_, '_> {
         let all = self.all();
         for set in 1..=all {
             let rows = self.graph.rows(set);
-            // All parts of it but itself and none.
+            // Enumerate all non-empty proper subsets of `set`.
             let (mut left, mut best) = ((set - 1) & set, f64::INFINITY);
             while left != 0 {
                 if self.least_price(left, set & !left) <= best {
@@ -485,7 +502,7 @@ impl Search<'_, '_> {
                 }
             }
             let Some((_, set, way)) = best else {
-                // What hints ask for cannot be had.
+                // No remaining join satisfies the hints.
                 break;
             };
             open.retain(|side| side & set == 0);

@@ -1,5 +1,5 @@
-//! A semi join that begins with its subquery: where that has few rows, its distinct values are joined like a table, and the rows
-//! around are looked up by them.
+//! Converts a semi-join to an inner join with the deduplicated subquery. If the subquery has few rows, its
+//! distinct values can then drive index lookups on the outer table.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
@@ -13,8 +13,9 @@ use crate::ops::project;
 use crate::{Node, NodeKind, cost};
 
 impl Binder<'_> {
-    /// The right side as a unit of inner joins, where that costs less than reading the table of `left` that it is tied to.
-    /// `below`: what is asked of the left side. `limit`: so many of the joined rows are enough.
+    /// Returns the right side of a semi-join as a deduplicated inner join unit, if driving the join from it
+    /// is cheaper than scanning the matching table of `left`. `below` holds the predicates on the left side,
+    /// and `limit` is the number of joined rows needed.
     pub(super) fn as_leading(
         &mut self,
         level: usize,
@@ -30,7 +31,8 @@ impl Binder<'_> {
             let sides = equality(condition, !right.sources, right.sources, |side| {
                 self.sources_of(level, side)
             });
-            // Two values that are distinct must not both equal a third.
+            // The comparison must agree with DISTINCT. If two distinct inner values could equal the same
+            // outer value, the outer row would be duplicated.
             match sides.filter(|(_, own)| {
                 matches!(own.op, Op::Column { .. }) && is_compared_as_itself(condition, own)
             }) {
@@ -67,19 +69,20 @@ impl Binder<'_> {
             .plan_tree(level, right.tree.clone(), right.conditions.clone(), &[], None)?
             .node;
         let leading = work(&subquery) + cost::looked_up(subquery.rows, lookup.cost);
-        // Under a LIMIT the table is read until so many of its rows have passed.
+        // With a LIMIT, the original plan stops reading the table as soon as enough rows have matched.
         let passing = (subquery.rows * lookup.rows / alone.rows).clamp(f64::MIN_POSITIVE, 1.0);
         let following = limit.map_or(alone.cost, |limit| {
             alone.cost.min(limit as f64 / passing * cost::RUN)
         });
-        // A subquery's rows are often many more than is thought.
+        // Require a factor of 2, because a subquery's row count is often badly underestimated.
         Ok((2.0 * leading < following).then(|| Unit {
             distinct,
             ..right.clone()
         }))
     }
 
-    /// Of such a unit one row for each combination of values, with nothing else in it.
+    /// Plans a deduplicated unit. It returns one row for each combination of the `distinct` columns, with
+    /// NULL in all other slots.
     pub(super) fn plan_distinct(&mut self, level: usize, unit: Unit) -> Result<Joined> {
         let input = self.plan_tree(level, unit.tree, unit.conditions, &[], None)?.node;
         let mut row = vec![Expr::null(); self.blocks[level].width];

@@ -1,11 +1,13 @@
-//! Semi and anti joins over each other only take rows away, in whatever order: the one that does so for less comes first.
+//! Reorders consecutive semi-joins and anti-joins. They only remove rows, so any order gives the same result,
+//! and the join with the lowest cost per removed row should run first.
 
 use crate::{JoinKind, JoinMethod, Node, NodeKind, cost};
 
-/// How much of the rows passes is little more than a guess: the order as written gives way only to one that is so much better.
+/// The factor by which a new order must beat the written order. The margin is needed because the
+/// selectivities are rough guesses.
 const BETTER: f64 = 2.0;
 
-/// Moves the join below those of its left side that cost more for each row they take away.
+/// Pushes a semi-join or anti-join below those on its left side that cost more per removed row.
 pub(super) fn sink(node: &mut Node) {
     let Some((cost, taken)) = sieve(node) else {
         return;
@@ -28,7 +30,8 @@ pub(super) fn sink(node: &mut Node) {
     *node = lower;
 }
 
-/// Of a semi or an anti join that looks up in one table: what a left row costs, and how much of them it takes away.
+/// For a semi-join or anti-join that uses index lookups on one table, returns the cost per left row and the
+/// fraction of left rows removed.
 fn sieve(node: &Node) -> Option<(f64, f64)> {
     let NodeKind::Join(join) = &node.kind else {
         return None;

@@ -1,7 +1,10 @@
-//! Merge joins: both sides in the order of what is equal in them, so that only the right rows of one key are kept at a time.
+//! Merge join planning. Both inputs are sorted by the join keys, so only the right rows with the current key
+//! value are buffered.
 //!
-//! A hash table, which runs in columns, is faster for as long as it fits the memory. So sides are merged where they come in that order
-//! anyway, are very large, and the right one has one row of each key: those of a key cannot go to disk; and they are sorted for it only where a hint asks for that.
+//! A vectorized hash join is faster as long as its hash table fits in memory. Without a hint, a merge join is
+//! therefore chosen only if both inputs are very large and already sorted, and the right input is unique on
+//! the join keys. Uniqueness is required because the buffered rows of one key cannot spill to disk. Inputs
+//! are sorted for a merge join only if a hint requests it.
 
 use std::sync::Arc;
 
@@ -15,14 +18,15 @@ use crate::ops::sort;
 use crate::text::expr_text;
 use crate::{JoinMethod, Node, NodeKind, Slot, SortKey};
 
-/// Rows of which a hash table takes about the memory that a statement has by default.
+/// The number of rows at which a hash table roughly fills a statement's default memory quota.
 const MANY_ROWS: f64 = 10_000_000.0;
 
-/// (left, right)
+/// The left and right sort keys of one join equality.
 type Pair = (SortKey, SortKey);
 
 impl Binder<'_> {
-    /// The keys, if the sides are to be merged: their conditions are then taken out of `sides`, and both come in that order.
+    /// Returns the merge keys if a merge join should be used. In that case, the key equalities are removed
+    /// from `sides.on`, and both inputs are made to return rows in key order.
     pub(super) fn merged(&self, level: usize, sides: &mut Sides, right: &mut Node) -> Option<Vec<Pair>> {
         let hinted = self.blocks[level].hints.by_merge;
         let is_hinted = sides.left_set & !hinted == 0 || sides.right_set & !hinted == 0;
@@ -35,7 +39,8 @@ impl Binder<'_> {
         for condition in &sides.on {
             let sources = |expr: &Expr| self.sources_of(level, expr);
             match equality(condition, sides.left_set, sides.right_set, sources) {
-                // All pairs of rows that the other keys leave would be tried.
+                // Give up if any equality cannot be a merge key, because the join would then have to compare
+                // all pairs of rows that match on the other keys.
                 Some((left, right)) => pairs.push(pair_of(condition, left, right)?),
                 None => others.push(condition.clone()),
             }
@@ -71,7 +76,7 @@ impl Binder<'_> {
         Some(pairs)
     }
 
-    /// Brings the pairs into an order in which the node's rows are sorted by them, if there is one.
+    /// Reorders `pairs` to match the sort order of the node's rows. Returns whether such an order exists.
     fn arrange(&self, node: &Node, pairs: &mut [Pair], key: fn(&Pair) -> &SortKey) -> bool {
         (0..pairs.len()).all(|done| {
             (done..pairs.len()).any(|next| {
@@ -113,7 +118,8 @@ fn slots(pairs: &[Pair], key: fn(&Pair) -> &SortKey) -> Vec<Slot> {
     pairs.iter().map(|pair| key(pair).slot).collect()
 }
 
-/// Where both are columns, and are compared as each of them is sorted.
+/// Returns the merge key for an equality, if both operands are columns and the comparison agrees with the
+/// sort order of each column.
 fn pair_of(condition: &Expr, left: &Expr, right: &Expr) -> Option<Pair> {
     let comparer = match &condition.op {
         Op::Compare(CmpOp::Eq, comparer) => comparer.clone(),
@@ -123,7 +129,8 @@ fn pair_of(condition: &Expr, left: &Expr, right: &Expr) -> Option<Pair> {
         let (Op::Column { slot, .. }, ty) = (&side.op, side.field_type()) else {
             return None;
         };
-        // Keys have a TIMESTAMP in UTC, and rows by a clock that is sometimes set back.
+        // TIMESTAMP is excluded because keys are ordered by UTC, whereas rows hold local time, which moves
+        // backwards when daylight saving time ends.
         let is_plain = !matches!(
             ty.tp,
             TypeCode::Timestamp | TypeCode::Enum | TypeCode::Set | TypeCode::Json

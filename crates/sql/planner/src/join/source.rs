@@ -1,4 +1,4 @@
-//! Reading one source by itself: a table by some path, a virtual table, or a query in FROM.
+//! Plans the scan of a single source: a base table, a virtual table or a derived table.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ impl Binder<'_> {
     ) -> Result<Joined> {
         let node = match &self.blocks[level].sources[source].kind {
             SourceKind::Table(_) => {
-                // In another table's order there is none to stop in.
+                // If ORDER BY refers to another table, this scan can neither provide the order nor stop at
+                // the LIMIT.
                 let is_ordered =
                     order.is_empty() || self.blocks[level].ordered_by.is_none_or(|at| at == source);
                 let joined = self.plan_table(&Request {
@@ -41,7 +42,8 @@ impl Binder<'_> {
                 self.plan_virtual(level, source, table, conditions)
             }
             SourceKind::Derived { .. } => self.plan_derived(level, source, conditions)?,
-            // All that it reads is of the queries around.
+            // This lateral table has no preceding table, so all of its outer references are to enclosing
+            // queries.
             SourceKind::Lateral { .. } => self.by_one_run(level, source, conditions)?,
             SourceKind::View { .. } => {
                 return Err(Error::bug("a view is read by its tables"));
@@ -147,7 +149,8 @@ impl Binder<'_> {
     }
 }
 
-/// What nobody reads of a query's rows is not computed, nor are its errors met.
+/// Column pruning: replaces the unused output expressions of a query with NULL, so that they are not computed
+/// and cannot raise errors.
 pub(super) fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
     match &mut node.kind {
         NodeKind::Project { exprs, .. } => {
@@ -157,7 +160,7 @@ pub(super) fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
                 }
             }
         }
-        // Rows that are only counted need no order.
+        // If no column is used, only the row count matters, so remove the sort.
         NodeKind::Sort { input, .. } if wanted.is_empty() => {
             *node = std::mem::replace(&mut **input, Node::new(0.0, NodeKind::Empty));
             forget_others(node, wanted);
@@ -171,11 +174,12 @@ pub(super) fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
     }
 }
 
-/// The values a column must be one of, by this condition.
+/// Returns the constants to which the predicate restricts the column in `slot`, if it is an equality or an IN
+/// list.
 fn values_of(condition: &Expr, slot: Slot) -> Option<Vec<Expr>> {
     let is_column = |expr: &Expr| {
         let mut expr = expr;
-        // A name or a text cast for comparing is still the column.
+        // Ignore implicit casts that were added for the comparison.
         while let (Op::Cast { implicit: true, .. }, [inner]) = (&expr.op, &expr.args[..]) {
             expr = inner;
         }

@@ -1,8 +1,12 @@
-//! Subqueries whose tables join those of the query around them: EXISTS as a semi join, NOT EXISTS as an anti join; EXISTS and IN as an
-//! inner join where a unique key finds the row; any other IN as EXISTS, where few rows ask.
+//! Subquery unnesting: converts EXISTS and IN subqueries to joins.
 //!
-//! Such a subquery is a SELECT of tables and conditions and nothing more. It is kept as it was bound (`Joinable`), and where the
-//! query around it is planned its tables become sources there, which no name reaches.
+//! - EXISTS becomes a semi-join, and NOT EXISTS becomes an anti-join.
+//! - EXISTS and IN become inner joins if a unique key guarantees at most one match.
+//! - Any other IN is treated as EXISTS if it is correlated or there are few outer rows.
+//!
+//! The subquery must be a SELECT with only tables and predicates. Its bound form is saved as a `Joinable`.
+//! When the outer query is planned, the subquery's tables become sources of the outer block that no name can
+//! refer to.
 
 use crate::access::Request;
 use crate::binder::{Binder, Block, IndexHints, Joinable, Source, SourceKind};
@@ -15,11 +19,12 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
 use ilmenite_types::FieldFlags;
 
-/// The tables in a query cannot be more.
+/// The maximum number of tables in one query block, as in MySQL.
 pub(super) const MAX_SOURCES: usize = 61;
 
 impl Joinable {
-    /// `None`: there is more to it than tables and conditions.
+    /// Captures a bound query for conversion to a join. Returns `None` if the query involves more than base
+    /// tables, inner joins and simple predicates.
     pub(crate) fn of(
         block: &Block,
         tree: &FromTree,
@@ -40,7 +45,8 @@ impl Joinable {
         }
         let tables = block.sources.iter().map(|source| {
             let table = source.table()?;
-            // What indexes have computed is looked for in a query's own conditions only.
+            // Exclude tables with hidden columns, because expression indexes are matched only against a
+            // query's own predicates.
             let plain = table.info.columns.len() == source.slots.len() && source.read_for.is_none();
             let named = (
                 source.alias.clone(),
@@ -62,7 +68,8 @@ impl Joinable {
         })
     }
 
-    /// Do its conditions name one row of its table, by a unique key?
+    /// Returns whether the subquery's predicates select at most one row of its only table through a unique
+    /// key.
     fn has_one_row(&self, binder: &Binder<'_>, sources: &[Source]) -> bool {
         let is_given = |column: &usize| {
             self.conditions.iter().any(|condition| {
@@ -76,7 +83,7 @@ impl Joinable {
         matches!(sources, [only] if binder.keys_of_source(only).iter().any(|key| key.iter().all(is_given)))
     }
 
-    /// Is the first column different in each row?
+    /// Returns whether the first selected column is a unique key of the subquery's only table.
     fn selects_key(&self, binder: &Binder<'_>, sources: &[Source]) -> bool {
         let Op::Column { slot, .. } = &self.selected[0].op else {
             return false;
@@ -91,7 +98,8 @@ impl Joinable {
 }
 
 impl Binder<'_> {
-    /// Takes out of `conditions` those whose subqueries are joins.
+    /// Converts eligible subquery predicates to joins, removes them from `conditions`, and returns the
+    /// extended join tree.
     pub(super) fn join_subqueries(
         &mut self,
         level: usize,
@@ -165,7 +173,8 @@ impl Binder<'_> {
                 .into_iter()
                 .map(|condition| moving.expr(block, condition))
                 .collect();
-            // They may read the rows around, which only this join sees.
+            // Move the subquery's ON predicates up to the new join, because they may reference outer columns
+            // that are available only there.
             right.take_conditions(&mut on);
             if let [x] = &condition.args[..] {
                 let selected = moving.expr(block, joinable.selected[0].clone());
@@ -182,7 +191,8 @@ impl Binder<'_> {
         Ok(tree)
     }
 
-    /// Is `x [NOT] IN (SELECT selected …)` true just where `[NOT] EXISTS (… AND x = selected)` is?
+    /// Returns whether `x [NOT] IN (SELECT selected …)` is true exactly when
+    /// `[NOT] EXISTS (… AND x = selected)` is true.
     fn is_as_exists(&self, level: usize, x: &Expr, selected: &Expr, negated: bool) -> bool {
         let is_fit = |expr: &Expr| {
             matches!(expr.op, Op::Column { .. })
@@ -196,7 +206,8 @@ impl Binder<'_> {
             && (!negated || block.optional & source == 0)
     }
 
-    /// Do `conditions` leave so few rows of the column's table that a search for each costs less than the whole subquery?
+    /// Returns whether `conditions` leave so few rows in the table of `x` that a lookup for each row is
+    /// cheaper than running the whole subquery.
     fn is_asked_seldom(&self, level: usize, x: &Expr, conditions: &[Expr], subquery: usize) -> Result<bool> {
         let (rows, whole) = (
             self.rows_that_ask(level, x, conditions)?,
@@ -207,7 +218,8 @@ impl Binder<'_> {
             .is_some_and(|(rows, whole)| rows * cost::RUN < work(&whole.plan.root)))
     }
 
-    /// Rows of the table of `x` that `conditions` leave, if that is a column of one.
+    /// Estimates how many rows of the table of `x` satisfy `conditions`. Returns `None` if `x` is not a base
+    /// table column.
     pub(super) fn rows_that_ask(&self, level: usize, x: &Expr, conditions: &[Expr]) -> Result<Option<f64>> {
         let block = &self.blocks[level];
         let source = match x.op {
@@ -243,12 +255,14 @@ pub(super) fn source_of(
     }
 }
 
-/// What a subquery reads, moved to the block around it.
+/// Remaps the expressions and join tree of a subquery to the slots and sources of the block into which it is
+/// merged.
 pub(super) struct Moving {
-    /// Its first source there.
+    /// The index of the subquery's first source in the destination block.
     pub first: usize,
     pub owners: Vec<(usize, usize)>,
-    /// What it reads of the rows around it; `None`: what that block reads of them.
+    /// The replacement expressions for the subquery's outer references. With `None`, they remain outer
+    /// references of the destination block.
     pub outer: Option<Vec<Expr>>,
 }
 

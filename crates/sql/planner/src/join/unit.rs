@@ -1,4 +1,4 @@
-//! What inner joins are made of.
+//! Flattens a tree of inner joins into the units that join reordering works with.
 
 use ilmenite_expr::Expr;
 
@@ -6,21 +6,23 @@ use crate::condition::split_and;
 use crate::from::FromTree;
 use crate::{JoinKind, Node};
 
-/// Rows of a block before grouping, and whether they come in the order that was asked for.
+/// The plan for a block's FROM and WHERE clauses, and whether it returns rows in the requested order.
 pub(crate) struct Joined {
     pub node: Node,
     pub ordered: bool,
 }
 
-/// One side of inner joins: a source, or an outer join as a whole.
+/// An operand of an inner join that is reordered as a whole: a single source, or an outer join, semi-join or
+/// anti-join.
 #[derive(Clone)]
 pub(super) struct Unit {
     pub tree: FromTree,
-    /// A set of bits.
+    /// A bit set of the unit's sources.
     pub sources: u64,
-    /// What reads no other source.
+    /// The predicates that reference only this unit's sources.
     pub conditions: Vec<Expr>,
-    /// Of the subquery of a semi join (see `semi`): only these columns, each combination once.
+    /// The columns to deduplicate on, if the unit is the subquery of a converted semi-join (see
+    /// `join::semi`). The unit then returns only these columns.
     pub distinct: Vec<Expr>,
 }
 
@@ -39,7 +41,8 @@ impl Unit {
     }
 }
 
-/// Inner joins as units and conditions; whether their order is fixed.
+/// Flattens nested inner joins into `units` and `conditions`. Returns whether the join order is fixed, for
+/// example by STRAIGHT_JOIN.
 pub(super) fn flatten(tree: FromTree, units: &mut Vec<Unit>, conditions: &mut Vec<Expr>) -> bool {
     match tree {
         FromTree::Join {
@@ -63,7 +66,7 @@ pub(super) fn flatten(tree: FromTree, units: &mut Vec<Unit>, conditions: &mut Ve
     }
 }
 
-/// The sources of a tree as a set of bits.
+/// Returns the sources of a join tree as a bit set.
 pub(super) fn mask(tree: &FromTree) -> u64 {
     let mut sources = Vec::new();
     tree.sources(&mut sources);

@@ -1,4 +1,5 @@
-//! An outer join that finds one row at most, of which nothing is read, changes nothing: views and mappers' counts are full of them.
+//! Outer join elimination. A left join can be removed if it matches at most one row and none of its right
+//! columns are used. Such joins are common in views and in COUNT queries that ORMs generate.
 
 use ilmenite_expr::Expr;
 
@@ -8,7 +9,8 @@ use crate::ranges::{Interval, match_condition};
 use crate::tree::FromTree;
 
 impl Binder<'_> {
-    /// `read`: the sources that anything outside of the tree reads.
+    /// Removes redundant left joins from `tree`. `read` is a bit set of the sources that are referenced
+    /// outside the tree.
     pub(crate) fn drop_unused(&self, level: usize, tree: &mut FromTree, read: u64) {
         let FromTree::Join {
             kind,
@@ -32,7 +34,8 @@ impl Binder<'_> {
         self.drop_unused(level, right, read);
     }
 
-    /// Do the conditions tie each column of a table's unique key to one value?
+    /// Returns whether `on` equates every column of a unique key of the table with a single value, so that at
+    /// most one row matches.
     fn finds_one(&self, level: usize, at: usize, on: &[Expr]) -> bool {
         let source = &self.blocks[level].sources[at];
         if source.table().is_none() || source.key_slot.is_some() || on.iter().any(Expr::is_volatile) {

@@ -1,4 +1,4 @@
-//! Bounds as text.
+//! Formats key bounds as text for EXPLAIN.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
@@ -8,7 +8,8 @@ use super::KeyBuilder;
 use crate::ranges::{ColumnBound, Interval, like_prefix};
 
 impl KeyBuilder {
-    /// The bounds as EXPLAIN shows them: `[1,5]`, `(-inf,3)`, `[7,7]`, one for each range of the columns bound.
+    /// Formats the bounds for EXPLAIN, with one interval such as `[1,5]`, `[-inf,3)` or `[7,7]` for each
+    /// range of each bounded column.
     pub(crate) fn describe(&self, bounds: &[ColumnBound], ctx: &EvalContext) -> Result<String> {
         let mut texts: Vec<String> = Vec::new();
         for (bound, column) in bounds.iter().zip(&self.columns) {

@@ -1,4 +1,4 @@
-//! Key ranges of the elements of arrays.
+//! Builds key ranges for multi-valued indexes, which store the elements of JSON arrays.
 
 use ilmenite_codec::ColumnCodec;
 use ilmenite_error::Result;
@@ -8,7 +8,8 @@ use ilmenite_types::{Datum, JsonKind};
 use super::{KeyBuilder, MAX_RANGES, Span, after};
 
 impl KeyBuilder {
-    /// Where the elements of a document are: of any of them, or of the first, which will do where a row must have all.
+    /// Returns the index spans for the elements of `document`. If `any` is set, there is a span for each
+    /// element. Otherwise a row must contain all elements, so the span of the first element is sufficient.
     pub(super) fn elements(
         &self,
         document: &Datum,
@@ -32,7 +33,7 @@ impl KeyBuilder {
         }
         let mut spans = Vec::with_capacity(wanted.len());
         for element in wanted {
-            // No row has what the index does not take.
+            // Skip an element that the index cannot store, because no row can contain it.
             if let Ok(value) = elements.element(element, 0) {
                 let mut start = Vec::with_capacity(16);
                 codec.encode_key(&value, None, &mut start)?;

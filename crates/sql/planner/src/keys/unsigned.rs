@@ -1,18 +1,20 @@
-//! Unsigned integer handles. Keys hold them as if signed, so the upper half of the numbers comes first there: each span of them is two
-//! ranges, in the order of the numbers.
+//! Key ranges for unsigned integer handles. They are encoded as if they were signed, so the upper half of the
+//! values sorts first in key order. A span that crosses the midpoint becomes two ranges, which are returned
+//! in value order.
 
 use super::{BytesRange, whole};
 use crate::spans::Span;
 
-/// What values begin with in a key of an index: TiDB's flags.
+/// TiDB's type flags, which precede signed and unsigned integers in index keys.
 const INT: u8 = 3;
 const UINT: u8 = 4;
 
-/// `spans` of eight bytes, big-endian, as ranges of keys that have a handle behind `prefix`.
+/// Converts `spans` of 8-byte big-endian values to ranges of keys that consist of `prefix` followed by a
+/// handle.
 pub(super) fn halves(prefix: &[u8], spans: &[Span]) -> Vec<BytesRange> {
     const MIDDLE: u128 = 1 << 63;
     const END: u128 = 1 << 64;
-    // Ends are cut after the last byte that counts.
+    // An end key may be truncated after its last significant byte, so pad it with zeros.
     let number = |bytes: &[u8]| {
         let bytes = bytes.iter().copied().chain(std::iter::repeat(0));
         bytes.take(8).fold(0, |n, byte| n << 8 | u128::from(byte))
@@ -30,7 +32,8 @@ pub(super) fn halves(prefix: &[u8], spans: &[Span]) -> Vec<BytesRange> {
             if from < to {
                 let half = Span {
                     start: key(from),
-                    // The lower half's keys are the last.
+                    // The lower half of the values sorts last in key order, so a range that ends at the
+                    // midpoint extends to the end of the prefix.
                     end: if to == MIDDLE { Vec::new() } else { key(to) },
                     point: span.point,
                 };
@@ -41,7 +44,8 @@ pub(super) fn halves(prefix: &[u8], spans: &[Span]) -> Vec<BytesRange> {
     ranges
 }
 
-/// The same behind the columns of an index, for `spans` of an unsigned column as an index would have it.
+/// Builds ranges like `halves`, for a handle that follows the columns of an index. `spans` are encoded as
+/// values of an unsigned index column.
 pub(super) fn halves_in_index(prefix: &[u8], spans: &[Span]) -> Vec<BytesRange> {
     let numbers = spans.iter().filter_map(|span| {
         let start = match span.start.split_first() {

@@ -1,4 +1,4 @@
-//! Reading one table: by which key, within which bounds.
+//! The table scan operator and its access path.
 
 use std::sync::Arc;
 
@@ -11,50 +11,56 @@ use crate::partitions::PartitionedScan;
 use crate::ranges::ColumnBound;
 use crate::readers::Readers;
 
-/// Reading one table, by one path.
+/// A scan of one table by one access path.
 #[derive(Debug)]
 pub struct TableScan {
     pub table: TableRef,
-    /// As the statement calls it.
+    /// The table's name or alias in the statement.
     pub alias: String,
-    /// Of the rows made.
+    /// The number of slots in each output row.
     pub width: usize,
-    /// (position in `TableInfo::columns`, slot).
+    /// For each column that is read, its position in `TableInfo::columns` and its destination slot.
     pub columns: Vec<(usize, Slot)>,
-    /// Where the row's key goes, for locking and writing.
+    /// The slot that receives the row's storage key, which is needed for locking and writing.
     pub key_slot: Option<Slot>,
-    /// Where the stored row itself goes, for writing.
+    /// The slot that receives the row's encoded value, which is needed for writing.
     pub raw_slot: Option<Slot>,
     pub path: Path,
-    /// `None`: the table is in one piece.
+    /// The partition pruning state. `None` if the table is not partitioned or the scan uses a global index.
     pub partitions: Option<Box<PartitionedScan>>,
-    /// Conditions bound a key's columns, whether it is read by that key or not.
+    /// Whether the predicates restrict any usable key of the table, even one that the scan does not use.
+    /// `sql_safe_updates` checks this.
     pub by_key: bool,
-    /// What the index's own columns decide, before the row is fetched.
+    /// The predicates that are evaluated on index entries before the row is fetched (index condition
+    /// pushdown).
     pub index_filter: Vec<Expr>,
     pub filter: Vec<Expr>,
-    /// Ranges of other indexes that have all rows which pass the filter: no row is fetched that one of them lacks.
+    /// The scans of other indexes for index intersection. Each covers all rows that pass the filter, so a row
+    /// that is missing from any of them need not be fetched.
     pub intersected: Vec<TableScan>,
     pub reverse: bool,
-    /// The rows must come in the path's order.
+    /// Whether rows must be returned in the key order of the access path.
     pub keep_order: bool,
-    /// So many are enough, if this is all that is asked of the table.
+    /// The number of rows after which the scan can stop, if a LIMIT has been pushed down.
     pub limit: Option<u64>,
     pub skip: Option<Skip>,
-    /// Rows in the ranges, before filters.
+    /// The estimated number of rows in the key ranges, before filtering.
     pub scan_rows: f64,
-    /// Of the whole table. `None`: the path is asked for, and no join may read all of the table in its place.
+    /// The estimated number of rows in the whole table. `None` if a hint forces the access path, in which
+    /// case a join must not switch to a full scan.
     pub table_rows: Option<f64>,
-    /// What is known of the table's values, and how many rows it has by now.
+    /// The table's statistics and its current row count, if the statistics are usable.
     pub(crate) statistics: Option<(Arc<TableStatistics>, f64)>,
     pub readers: Readers,
 }
 
-/// Of the rows that are equal in the first columns of the path's key only the first is read.
+/// The parameters of a loose index scan, which reads only the first row for each distinct value of the
+/// leading `columns` key columns.
 #[derive(Debug, Clone, Copy)]
 pub struct Skip {
     pub columns: usize,
-    /// Where that has NULL in the next column, also the first that has not: NULL is no minimum.
+    /// Whether to also read a group's first row with a non-NULL value in the next key column, if the group
+    /// starts with NULL. MIN needs that row, because it ignores NULLs.
     pub past_nulls: bool,
 }
 
@@ -80,7 +86,8 @@ impl TableScan {
             && bounds.iter().all(|bound| bound.points() == Some(1))
     }
 
-    /// What the ranges of keys are worked out from: of a table that is joined by them, the other rows' values.
+    /// Returns the expressions from which the key ranges and partitions are computed. In an index join, they
+    /// reference the outer row.
     pub fn bound_exprs(&self) -> Vec<&Expr> {
         let mut exprs = Vec::new();
         let of_partitions = self.partitions.iter().flat_map(|scan| scan.bounds());
@@ -92,12 +99,14 @@ impl TableScan {
 
 #[derive(Debug, Clone)]
 pub enum Path {
-    /// Rows by key: `bounds` on the columns of the clustered primary key; none of them for a full scan.
+    /// A scan of the table's rows. `bounds` restrict the clustered primary key, and are empty for a full
+    /// scan.
     Table { bounds: Vec<ColumnBound>, point: bool },
     Index {
         index: IndexId,
         bounds: Vec<ColumnBound>,
-        /// All bounds are points and the index is unique: each gives one row at most.
+        /// Whether the index is unique and all of its columns are fixed to single values, so that each lookup
+        /// returns at most one row.
         point: bool,
         covering: bool,
     },
@@ -111,7 +120,7 @@ impl Path {
         )
     }
 
-    /// On the first columns of its key.
+    /// Returns the bounds on the leading columns of the path's key.
     pub(crate) fn bounds(&self) -> &[ColumnBound] {
         match self {
             Path::Table { bounds, .. } | Path::Index { bounds, .. } => bounds,

@@ -1,4 +1,4 @@
-//! The clauses of a SELECT bound, in the order they mean something.
+//! Binds the clauses of a SELECT, in the order that name resolution requires.
 
 use sqlparser::ast::{Distinct, GroupByExpr, GroupByWithModifier, Select, TableFactor};
 
@@ -10,28 +10,29 @@ use crate::query::{Tail, ordinal};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, WindowCall};
 
-/// A SELECT with its names resolved.
+/// The clauses of a SELECT after name resolution.
 pub(super) struct Clauses {
-    /// `None` without FROM.
+    /// The join tree, or `None` if there is no FROM clause.
     pub tree: Option<FromTree>,
-    /// WHERE, split at AND.
+    /// The conjuncts of the WHERE clause.
     pub conditions: Vec<Expr>,
     pub items: Vec<Item>,
-    /// GROUP BY.
+    /// The GROUP BY expressions.
     pub keys: Vec<Expr>,
-    /// Split at AND.
+    /// The conjuncts of the HAVING clause.
     pub having: Vec<Expr>,
-    /// ORDER BY; whether descending.
+    /// The ORDER BY expressions, each with a flag that is true for descending order.
     pub order: Vec<(Expr, bool)>,
     pub distinct: bool,
     pub calc_found_rows: bool,
-    /// By keys, or all rows as one group.
+    /// Whether the query aggregates, either with GROUP BY or over all rows as one group.
     pub grouped: bool,
     pub windows: Vec<WindowCall>,
 }
 
 impl Clauses {
-    /// The values for each combination of which the result has one row.
+    /// Returns the GROUP BY or DISTINCT expressions, for which the result has one row per combination of
+    /// values.
     pub(super) fn one_row_of(&self) -> Option<Vec<&Expr>> {
         if self.grouped {
             return (!self.keys.is_empty()).then(|| self.keys.iter().collect());
@@ -40,7 +41,8 @@ impl Clauses {
         is_distinct.then(|| self.items.iter().map(|item| &item.expr).collect())
     }
 
-    /// Is each row of the result one that is read, whatever the others are?
+    /// Returns whether each result row depends on only one input row, which is the case without grouping,
+    /// DISTINCT and window functions.
     pub(super) fn one_by_one(&self) -> bool {
         !self.grouped && !self.distinct && self.windows.is_empty()
     }
@@ -48,7 +50,7 @@ impl Clauses {
 
 impl Binder<'_> {
     pub(super) fn clauses(&mut self, level: usize, select: &Select, tail: &Tail<'_>) -> Result<Clauses> {
-        // SELECT … FROM DUAL is SELECT without FROM.
+        // `SELECT … FROM DUAL` is equivalent to a SELECT without FROM.
         let from_dual = matches!(&select.from[..], [one] if one.joins.is_empty() && is_dual(&one.relation));
         let mut tree = if from_dual {
             None
@@ -62,7 +64,8 @@ impl Binder<'_> {
         {
             tree.keep_order();
         }
-        // Those of views first: the others might warn of values in rows that they hide.
+        // Put the predicates of views first, because the query's own predicates could raise warnings that
+        // reveal values in rows that a view hides.
         let mut conditions = std::mem::take(&mut self.blocks[level].view_conditions);
         if let Some(selection) = &select.selection {
             let condition = self.expr(level, Clause::Where, selection)?;
@@ -92,7 +95,8 @@ impl Binder<'_> {
             order.push((expr, *descending));
         }
         if grouped && keys.is_empty() {
-            // Of all rows together there is one row: whatever its order names need not be the same for all.
+            // An aggregate without GROUP BY returns one row, so drop ORDER BY. Its expressions are then
+            // exempt from the ONLY_FULL_GROUP_BY check.
             order.clear();
         }
         let distinct = match &select.distinct {

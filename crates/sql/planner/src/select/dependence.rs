@@ -1,5 +1,5 @@
-//! Which columns have one value in each group, so that they may be selected although they are not grouped by: those that
-//! keys, or equalities with what has one value, tie down.
+//! Functional dependency analysis. A column that is not in GROUP BY may be selected if unique keys or
+//! equalities guarantee that it has a single value in each group.
 
 use ilmenite_catalog::{SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
@@ -10,17 +10,17 @@ use crate::from::FromTree;
 use crate::{JoinKind, Node, NodeKind, Slot};
 use ilmenite_expr::{CmpOp, Expr, Op};
 
-/// Where all of `needs` have one value, `gives` has.
+/// A functional dependency: the slots in `needs` determine the slot `gives`.
 struct Rule {
     needs: Vec<Slot>,
     gives: Slot,
 }
 
-/// What FROM and WHERE say of a block's columns.
+/// The functional dependencies among a block's columns that follow from its FROM and WHERE clauses.
 #[derive(Default)]
 pub(super) struct Dependence {
     rules: Vec<Rule>,
-    /// Columns that tell a source's rows apart, and all of its columns.
+    /// The unique keys of the sources, each paired with all slots of its source.
     keys: Vec<(Vec<Slot>, Vec<Slot>)>,
 }
 
@@ -42,7 +42,8 @@ impl Dependence {
             let keys = binder.keys_of_source(source).into_iter();
             let used = keys.filter_map(|key| key.iter().map(|column| source.slot_of(*column)).collect());
             found.keys.extend(used.map(|key| (key, columns.clone())));
-            // Where an outer join finds no row, all are NULL whatever they are computed from.
+            // A computed column on the nullable side of an outer join does not depend only on its inputs,
+            // because it is NULL in NULL-extended rows.
             if block.optional & 1 << at == 0 {
                 found
                     .rules
@@ -61,7 +62,7 @@ impl Dependence {
         found
     }
 
-    /// Of each slot, whether it has one value where the expressions grouped by have.
+    /// Returns, for each slot, whether it is functionally dependent on the `grouped` expressions.
     pub(super) fn determined(&self, block: &Block, grouped: &[Expr]) -> Vec<bool> {
         let mut known = vec![false; block.width];
         for key in grouped {
@@ -86,7 +87,8 @@ impl Dependence {
         }
     }
 
-    /// Conditions that hold for all rows in which `besides` have one value. `of`: the columns it is so for.
+    /// Adds the dependencies implied by the equalities in `conditions`. Each dependency also requires the
+    /// slots in `besides`, and is added only for a dependent slot that `of` accepts.
     fn equalities(&mut self, conditions: &[Expr], besides: &[Slot], of: impl Fn(Slot) -> bool) {
         for condition in conditions {
             let sides = match (&condition.op, &condition.args[..]) {
@@ -127,7 +129,8 @@ impl Dependence {
             self.equalities(on, besides, |_| true);
             return;
         }
-        // Whether the right side is there at all depends on what ON reads of the left.
+        // In an outer join, whether the right side is NULL-extended depends on the left columns that ON
+        // references, so every dependency also requires those columns.
         let Some(read) = on.iter().map(columns_read).collect::<Option<Vec<_>>>() else {
             return;
         };
@@ -141,7 +144,8 @@ impl Dependence {
     }
 }
 
-/// Columns of the source that are computed from others of it alone, with those.
+/// Returns each column of the source that is computed only from other columns of that source, together with
+/// those columns.
 fn computed(source: &Source) -> Vec<(usize, Vec<usize>)> {
     match &source.kind {
         SourceKind::Table(table) => {
@@ -177,7 +181,8 @@ fn computed(source: &Source) -> Vec<(usize, Vec<usize>)> {
     }
 }
 
-/// The columns that the value depends on; `None` where it depends on more.
+/// Returns the slots that the expression reads, or `None` if it also depends on a subquery, an aggregate or a
+/// volatile function.
 fn columns_read(value: &Expr) -> Option<Vec<Slot>> {
     let mut slots = Vec::new();
     let mut alone = true;
@@ -190,7 +195,7 @@ fn columns_read(value: &Expr) -> Option<Vec<Slot>> {
 }
 
 impl Binder<'_> {
-    /// Columns of the source that together are different in each row.
+    /// Returns the unique keys of a source, each as a list of column positions.
     pub(crate) fn keys_of_source(&self, source: &Source) -> Vec<Vec<usize>> {
         match &source.kind {
             SourceKind::Table(table) => self.keys_of_table(&table.info),
@@ -199,9 +204,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Slots that together are different in each of the rows.
+    /// Returns the unique keys of an operator's output, each as a list of slots.
     pub(crate) fn keys_of_rows(&self, node: &Node) -> Vec<Vec<Slot>> {
-        // A key all of whose columns are passed on, by where they go.
+        // Map each key to output slots, and drop any key whose columns are not all in the output.
         let moved = |keys: Vec<Vec<Slot>>, to: &dyn Fn(Slot) -> Option<Slot>| -> Vec<Vec<Slot>> {
             let keys = keys.into_iter();
             keys.filter_map(|key| key.into_iter().map(to).collect()).collect()
@@ -240,7 +245,8 @@ impl Binder<'_> {
         }
     }
 
-    /// A unique index that is newer than the statement's snapshot says nothing about the snapshot's rows.
+    /// Returns the table's unique NOT NULL keys. A unique index that is newer than the statement's snapshot
+    /// is ignored, because the snapshot may contain duplicates.
     fn keys_of_table(&self, info: &TableInfo) -> Vec<Vec<usize>> {
         let handle = info.handle_column().map(|column| vec![column.offset]);
         let unique = info

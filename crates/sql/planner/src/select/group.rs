@@ -1,4 +1,5 @@
-//! GROUP BY and aggregates: the keys, and what comes after the grouping moved to its result.
+//! Plans GROUP BY and aggregation. It binds the grouping keys, and rewrites the expressions evaluated after
+//! grouping to read the aggregate operator's output.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op, SqlMode, WindowCall};
 use ilmenite_types::FieldFlags;
 
-/// Each row is copied for each of them, with all of them.
+/// The maximum number of grouping keys with ROLLUP. Each row is copied once for each key, and each copy holds
+/// all keys, so the cost is quadratic.
 const MAX_ROLLUP_KEYS: usize = 127;
 
 impl Binder<'_> {
@@ -51,7 +53,7 @@ impl Binder<'_> {
             if aggregate {
                 return Err(Error::wrong_group_field(ast));
             }
-            // One that is there twice has two levels.
+            // With ROLLUP, duplicate keys are retained, because each occurrence adds a level.
             if has_levels || !keys.iter().any(|known| same_expr(known, &expr)) {
                 keys.push(expr);
             }
@@ -59,8 +61,9 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// The subqueries that run before rows are grouped, in keys and in the arguments of aggregates, with the columns that each
-    /// reads. Whatever else names one takes its value for the first row: it cannot read the groups as well.
+    /// Returns the subqueries that run before grouping, in grouping keys or aggregate arguments, with the
+    /// columns that each references. Any other use of such a subquery takes its value from the group's first
+    /// row, because one subquery cannot read both input rows and grouped rows.
     fn run_below(&self, keys: &[Expr], calls: &[AggregateCall]) -> BTreeMap<usize, Vec<Expr>> {
         let mut below = BTreeMap::new();
         let in_calls = calls.iter().flat_map(|call| &call.args);
@@ -83,7 +86,8 @@ impl Binder<'_> {
         below
     }
 
-    /// Puts the grouping under what comes after it, which then reads from its result; how wide the rows of that are.
+    /// Adds the aggregate operator on top of `input`, and rewrites the later clauses to read its output.
+    /// Returns the new plan and the width of its rows.
     pub(super) fn group(
         &mut self,
         level: usize,
@@ -105,7 +109,8 @@ impl Binder<'_> {
 
         let mut grouped_by = keys.clone();
         if self.blocks[level].rollup {
-            // What goes with a key does not go with its being left out.
+            // Functional dependencies do not hold with ROLLUP, because keys are replaced with NULL in
+            // super-aggregate rows.
             determined.fill(false);
             (input, grouped_by) = rolled_up(input, self.blocks[level].width, keys);
             for item in items.iter_mut().filter(|item| keys.contains(&item.expr)) {
@@ -147,7 +152,7 @@ impl Binder<'_> {
                     below[&id.0].iter().try_for_each(may_read)?;
                     Ok(moved(key_count + call_count + first_of(node)))
                 }
-                // The first row's will do.
+                // ANY_VALUE() takes its value from the group's first row.
                 _ if node.is_any_value() && reads_rows_only(node) => {
                     Ok(moved(key_count + call_count + first_of(node)))
                 }
@@ -159,7 +164,7 @@ impl Binder<'_> {
             let given = std::mem::replace(expr, Expr::null());
             *expr = self.rewrite_all(given, &mut subqueries, &mut |node| place(node, number, clause))?;
         }
-        // Where ORDER BY leaves it open, too.
+        // With ROLLUP, sort by the rollup order wherever ORDER BY leaves the order unspecified.
         let is_rolled_up = self.blocks[level].rollup;
         if is_rolled_up && !clauses.distinct {
             order.extend(order_of_levels(keys));
@@ -186,7 +191,8 @@ impl Binder<'_> {
     }
 }
 
-/// All that is computed after the grouping, with what errors call it.
+/// Returns all expressions that are evaluated after grouping, each with its position and clause name for
+/// error messages.
 fn over_groups<'e>(
     items: &'e mut [Item],
     having: &'e mut [Expr],
@@ -210,7 +216,7 @@ fn over_groups<'e>(
 
 const OF_WINDOW: &str = "PARTITION BY or ORDER BY clause of window '<unnamed window>'";
 
-/// Neither aggregates nor subqueries are in it.
+/// Returns whether the expression contains no aggregates, window functions or subqueries.
 fn reads_rows_only(expr: &Expr) -> bool {
     let mut only = true;
     walk(expr, &mut |node| {

@@ -1,4 +1,4 @@
-//! The select list: what is selected, and what the result's columns are called.
+//! Binds the select list: expands wildcards and derives the names and metadata of the result columns.
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{Expr as Ast, ObjectName, SelectItem, SelectItemQualifiedWildcardKind, Spanned};
@@ -12,13 +12,13 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldFlags;
 
-/// An entry of the select list.
+/// A bound select list item.
 pub(super) struct Item {
     pub expr: Expr,
     pub column: ResultColumn,
 }
 
-/// No result has more columns.
+/// The maximum number of columns in a result.
 const MAX_ITEMS: usize = u16::MAX as usize;
 
 impl Binder<'_> {
@@ -30,9 +30,10 @@ impl Binder<'_> {
     ) -> Result<Vec<Item>> {
         let (mut items, mut counted) = (Vec::<Item>::with_capacity(projection.len()), 0);
         for item in projection {
-            // Subqueries may name what is selected before them.
+            // A subquery may reference the aliases of earlier select list items.
             self.names_known(level, &items);
-            // Each `*` is a copy of all that it stands for.
+            // Check the size limits after each item, because every `*` adds a copy of all the expressions
+            // that it expands to.
             if items.len() > MAX_ITEMS {
                 return Err(Error::too_many_columns());
             }
@@ -107,7 +108,8 @@ impl Binder<'_> {
         selected.extend(new);
     }
 
-    /// Notes what a `*` stands for, for views: they keep the columns there are now.
+    /// Records the expansion of a `*`. A view definition needs it, because a view keeps the columns that
+    /// existed when it was created.
     fn star(
         &self,
         level: usize,
@@ -130,7 +132,8 @@ impl Binder<'_> {
         });
     }
 
-    /// `*` tells nobody the names of columns that may not be read: 1142 if there is one.
+    /// Returns error 1142 unless the user may read all columns of the source, so that `*` does not reveal the
+    /// names of unreadable columns.
     pub(super) fn check_all_read(&self, level: usize, source: usize) -> Result<()> {
         let source = &self.blocks[level].sources[source];
         match (source.readable, source.named_table()) {
@@ -147,7 +150,8 @@ impl Binder<'_> {
 
     fn result_column(&self, level: usize, expr: &Expr, alias: Option<String>, ast: &Ast) -> ResultColumn {
         let block = &self.blocks[level];
-        // What a view's column stands for does not tell which it is: several may stand for the same.
+        // Resolve a view column by name. Its expression does not identify it, because several view columns
+        // may have the same expression.
         if block.sources.iter().any(|source| source.view.is_some())
             && let Some(name) = named_column(ast)
             && let Ok(Some((source, column))) = self.find_in_block(level, &name, Clause::Fields)
@@ -158,7 +162,8 @@ impl Binder<'_> {
         if let Op::Column { slot, .. } = &expr.op
             && let Some((source, column)) = block.owner(*slot)
         {
-            // A name keeps the case it is written in, unless it is a view's.
+            // The result column keeps the letter case used in the query, except that a view column keeps its
+            // declared name.
             let named = &block.sources[block.as_named(source, column).0].kind;
             let written = match ast {
                 _ if matches!(named, SourceKind::View { .. }) => None,
@@ -203,7 +208,7 @@ fn column_of(block: &Block, source: usize, column: usize, name: Option<String>, 
         schema: source.database.clone().unwrap_or_default(),
         field_type: ty,
         coercibility: expr.coercibility(),
-        // Known once all clauses are: see `nulls`.
+        // `select::nulls` sets this after all clauses have been bound.
         never_null: false,
     }
 }

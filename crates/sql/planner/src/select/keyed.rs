@@ -1,5 +1,6 @@
-//! Correlated subqueries for all outer rows at once. `WHERE inner = outer` finds their rows by a key: without that condition, and with
-//! the key among their columns, they are one query more, whose rows are then looked up.
+//! Subquery decorrelation. For a subquery correlated by `WHERE inner = outer`, an additional plan is built
+//! that omits this predicate and outputs `inner` as a key column. That plan runs once, and its rows are then
+//! looked up by key for each outer row.
 
 use sqlparser::ast::{Query, SetExpr};
 
@@ -16,7 +17,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 
 impl Binder<'_> {
-    /// The subquery, bound to be run by row as `by_row`, as such a query; `None` where it cannot be one.
+    /// Builds the decorrelated plan for a subquery whose per-row plan is `by_row`. Returns `None` if the
+    /// subquery cannot be decorrelated.
     pub(crate) fn keyed(
         &mut self,
         level: usize,
@@ -39,7 +41,7 @@ impl Binder<'_> {
         self.blocks[carrier].carrier = true;
         self.keying = Some(Keying { carrier, found: None });
         let plan = self.query_under(query, Some(carrier));
-        // What failed may have left something open.
+        // Restore the binder's state, because a failed attempt may have left blocks, CTEs or views open.
         self.blocks.truncate(carrier + 1);
         self.depth = depth;
         self.ctes.truncate(ctes);
@@ -64,9 +66,10 @@ impl Binder<'_> {
         }))
     }
 
-    /// Takes out of the clauses what reads the rows around, if this is the query that is wanted so.
+    /// If this block is the subquery being decorrelated, removes its correlation predicates from `clauses`
+    /// and adds their columns to the select list.
     pub(super) fn take_keys(&mut self, level: usize, clauses: &mut Clauses) -> Result<()> {
-        // Its block is the one right within the carrier.
+        // The subquery being decorrelated is the block directly inside the carrier block.
         if self
             .keying
             .as_ref()
@@ -74,7 +77,7 @@ impl Binder<'_> {
         {
             return Ok(());
         }
-        // It is tried only; nobody sees this.
+        // This error only abandons the decorrelation attempt, and is never shown to the user.
         let cannot = || Error::not_supported_yet("a subquery by its key");
         let plain = !clauses.grouped && !clauses.distinct && clauses.having.is_empty();
         let calls = self.blocks[level].aggregates.iter();
@@ -82,7 +85,8 @@ impl Binder<'_> {
         let items = clauses.items.iter().map(|item| &item.expr);
         let mut others = args.chain(items).chain(&clauses.keys).chain(&clauses.having);
         let joins_by_outer = |tree: &FromTree| self.joins_by_outer(tree) || self.is_lateral(level, tree);
-        // The one group of all rows is there for a key without rows, too: what HAVING takes away could not be told from that.
+        // Reject HAVING without GROUP BY. Such an aggregate returns a row even for a key with no input rows,
+        // and a group that HAVING removed would be indistinguishable from that case.
         let judges_all = clauses.grouped && clauses.keys.is_empty() && !clauses.having.is_empty();
         if !clauses.windows.is_empty()
             || self.blocks[level].rollup
@@ -98,7 +102,7 @@ impl Binder<'_> {
             if !self.reads_around(&condition) {
                 clauses.conditions.push(condition);
             } else if let Some((inner, outer, comparer)) = self.key(&condition) {
-                // Groups have to be of the values that the condition takes for equal.
+                // Grouping by the key must use the same notion of equality as the correlation predicate.
                 let own = Comparer::for_type(inner.field_type());
                 let groups_alike = comparer == own || (own, &comparer) == (Comparer::Int, &Comparer::Decimal);
                 if (clauses.grouped || clauses.distinct) && !groups_alike {
@@ -135,7 +139,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Does it, or a subquery in it, read the rows around this query?
+    /// Returns whether the expression, or a subquery in it, has an outer reference.
     fn reads_around(&self, expr: &Expr) -> bool {
         let mut reads = false;
         walk(expr, &mut |node| {
@@ -162,7 +166,8 @@ impl Binder<'_> {
         }
     }
 
-    /// `inner = outer`, or the other way round.
+    /// Matches a correlation predicate of the form `inner = outer` or `outer = inner`. Returns the inner
+    /// operand, the outer operand and the comparer.
     fn key<'e>(&self, condition: &'e Expr) -> Option<(&'e Expr, &'e Expr, Comparer)> {
         let comparer = match &condition.op {
             Op::CompareInt(CmpOp::Eq) => Comparer::Int,
@@ -186,7 +191,7 @@ impl Binder<'_> {
     }
 }
 
-/// Is the query a SELECT, with nothing that counts or keeps its rows?
+/// Returns whether the query is a single SELECT without WITH, LIMIT or a locking clause.
 pub(crate) fn is_one_select(query: &Query) -> bool {
     matches!(*query.body, SetExpr::Select(_))
         && query.with.is_none()
@@ -194,7 +199,8 @@ pub(crate) fn is_one_select(query: &Query) -> bool {
         && query.locks.is_empty()
 }
 
-/// Where the value stands in a row of the result, to which it is added behind the first `width`.
+/// Returns the position of `expr` among the extra output columns that follow the first `width` columns,
+/// appending it if necessary.
 fn place(items: &mut Vec<Item>, expr: &Expr, width: usize) -> usize {
     if let Some(at) = items[width..].iter().position(|item| item.expr == *expr) {
         return width + at;
@@ -206,7 +212,7 @@ fn place(items: &mut Vec<Item>, expr: &Expr, width: usize) -> usize {
     items.len() - 1
 }
 
-/// The condition over a row of the result.
+/// Rewrites a predicate to read the query's output row, and appends the columns that it needs to `items`.
 fn over_items(mut condition: Expr, items: &mut Vec<Item>, width: usize) -> Expr {
     if matches!(condition.op, Op::Column { .. }) {
         let at = place(items, &condition, width);

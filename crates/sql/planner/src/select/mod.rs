@@ -1,9 +1,15 @@
-//! One SELECT: its clauses in the order they mean something, and the operators that do them.
+//! Binds and plans a single SELECT. `select_in` runs these steps in order:
 //!
-//! `clauses` binds them (`items` the select list, `nulls` what of it is never NULL); `narrow` leaves out what is not needed;
-//! `read` reads FROM and WHERE in whatever order helps what comes after;
-//! `group` puts the grouping over that (`partial`: and some of it below joins), `rollup` says how WITH ROLLUP is done, `windows` puts window functions over both (`dependence`: what may be selected besides the keys), and `shape` the select list, DISTINCT, ORDER BY and LIMIT;
-//! `keyed` is a correlated subquery as a query of its own.
+//! 1. `select::clauses` binds the clauses, using `select::items` for the select list. `select::nulls` infers
+//!    which result columns are NOT NULL.
+//! 2. `select::keyed` removes the correlation predicates if the query is being decorrelated.
+//! 3. `select::narrow` applies predicate pushdown, derived table merging and outer join elimination.
+//! 4. `select::read` plans FROM and WHERE, choosing a scan order that helps the later steps.
+//! 5. `select::group` adds aggregation. `select::dependence` finds the columns that are functionally
+//!    dependent on the grouping keys, `select::partial` pushes aggregation below joins, and `select::rollup`
+//!    implements WITH ROLLUP.
+//! 6. `select::windows` adds window functions.
+//! 7. `select::shape` adds the projection, DISTINCT, ORDER BY and LIMIT.
 
 mod clauses;
 mod dependence;
@@ -63,7 +69,7 @@ impl Binder<'_> {
         }
         self.blocks[level].may_lose_rows =
             tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
-        // By the query as it is written.
+        // Compute functional dependencies on the query as written, before any rewrites.
         let determined = clauses.grouped.then(|| {
             let dependence = Dependence::of(self, level, clauses.tree.as_ref(), &clauses.conditions);
             dependence.determined(&self.blocks[level], &clauses.keys)
@@ -85,7 +91,8 @@ impl Binder<'_> {
         self.shape(level, node, clauses, tail, ordered)
     }
 
-    /// A query within another that is tables and conditions and nothing more: the other may join them.
+    /// Captures a nested query for flattening into its outer query, if it consists only of tables and
+    /// predicates.
     fn joinable(&self, level: usize, clauses: &Clauses, tail: &Tail<'_>) -> Option<Joinable> {
         let by_row = !clauses.grouped && clauses.windows.is_empty();
         let plain = level > 0 && by_row && clauses.having.is_empty() && tail.limit.is_none();
@@ -105,7 +112,8 @@ impl Binder<'_> {
         self.env.options.sql_mode.has(mode)
     }
 
-    /// The rows of tables carry their keys, to be locked by: of those named, or of all.
+    /// Allocates a row key slot for each table to be locked, so that the keys reach the output. The tables
+    /// are those in `named`, or all tables if `named` is empty.
     fn carry_keys(&mut self, level: usize, named: &[&ObjectName], is_for_update: bool) -> Result<()> {
         let block = &mut self.blocks[level];
         let all = 0..block.sources.len();

@@ -1,4 +1,5 @@
-//! Less to read for a SELECT: its reader's conditions among its own, queries in FROM taken apart, joins left out that nothing reads.
+//! Logical rewrites that reduce the data a SELECT reads: predicate pushdown from the outer query and from
+//! HAVING, derived table merging, and outer join elimination.
 
 use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldType;
@@ -9,7 +10,8 @@ use crate::condition::{keeps_groups, over_columns};
 use crate::switches::Optimization;
 
 impl Binder<'_> {
-    /// `asked`: conditions on the columns of the result.
+    /// Applies the logical rewrites to `clauses`. `asked` holds the outer query's predicates on the result
+    /// columns.
     pub(super) fn narrow(&mut self, level: usize, clauses: &mut Clauses, asked: &[Expr]) {
         let Some(mut tree) = clauses.tree.take() else {
             return;
@@ -20,7 +22,7 @@ impl Binder<'_> {
                 .filter_map(|condition| of_rows_read(clauses, condition))
                 .collect();
             clauses.conditions.extend(pushed);
-            // HAVING of the keys alone.
+            // Push down the HAVING predicates that reference only grouping keys.
             let key = |_, column: &Expr| clauses.keys.contains(column).then(|| column.clone());
             let of_keys = clauses
                 .having
@@ -53,7 +55,8 @@ impl Binder<'_> {
     }
 }
 
-/// The condition as one of WHERE, if it takes away whole groups and whole partitions of windows, or none of a one.
+/// Rewrites a predicate on the result columns as a WHERE predicate. Returns `None` unless it accepts or
+/// rejects each group and each window partition as a whole.
 fn of_rows_read(clauses: &Clauses, condition: &Expr) -> Option<Expr> {
     if !clauses.one_by_one() && !keeps_groups(condition) {
         return None;
@@ -71,7 +74,8 @@ fn of_rows_read(clauses: &Clauses, condition: &Expr) -> Option<Expr> {
     })
 }
 
-/// A branch of a UNION may have its values converted.
+/// Returns whether converting from `own` to `shown` leaves values unchanged. The types can differ because the
+/// columns of a UNION branch are converted to a common type.
 fn has_same_values(own: &FieldType, shown: &FieldType) -> bool {
     let is_plain_int =
         |ty: &FieldType| ty.is_integer() && !ty.flags.has(ilmenite_types::FieldFlags::ZEROFILL);

@@ -1,4 +1,5 @@
-//! Which columns of a SELECT's result are never NULL. No plan goes by it: it is what others are told.
+//! Infers which result columns of a SELECT are never NULL. The information is only result metadata, and does
+//! not affect the plan.
 
 use ilmenite_expr::{Expr, Op};
 
@@ -6,9 +7,11 @@ use super::items::Item;
 use crate::Slot;
 use crate::binder::{Block, SourceKind};
 
-/// Of the select list as it is written, before anything is moved. `keys`: what rows are grouped by, if they are.
+/// Sets `never_null` on each select list item. It must run before the items are rewritten. `keys` holds the
+/// grouping keys if the query aggregates.
 pub(super) fn mark_never_null(block: &Block, items: &mut [Item], keys: Option<&[Expr]>) {
-    // It is there without any row, too.
+    // An aggregate without GROUP BY returns a row even for empty input, and all plain columns are NULL in
+    // that row.
     let is_one_group = keys.is_some_and(|keys| keys.is_empty());
     let left_out = keys.filter(|_| block.rollup).unwrap_or_default();
     let known = |part: &Expr| match &part.op {
@@ -22,7 +25,7 @@ pub(super) fn mark_never_null(block: &Block, items: &mut [Item], keys: Option<&[
     }
 }
 
-/// Whether every row of FROM has a value there.
+/// Returns whether the slot is non-NULL in every row that the FROM clause produces.
 fn has_values(block: &Block, slot: Slot) -> bool {
     let Some((at, column)) = block.owner(slot) else {
         return false;

@@ -1,5 +1,6 @@
-//! Partial aggregates: where the aggregates read only the left side of joins, and many of its rows are alike in all else that is read
-//! of them, these are grouped before they are joined. What a join does with one of them it does with all, of whatever kind it is.
+//! Aggregation pushdown (eager aggregation). If the aggregates read only the left side of a join, and many
+//! left rows agree in all other columns used, those rows are partially aggregated before the join. This is
+//! valid for every join kind, because the join treats all rows of such a group identically.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op};
@@ -12,22 +13,26 @@ use crate::switches::Optimization;
 use crate::text::expr_text;
 use crate::{Aggregate, Join, JoinMethod, Needs, Node, NodeKind, Slot};
 
-/// With fewer rows in a group the second grouping costs what the joins save.
+/// The minimum average number of rows per partial group. With fewer rows, the extra aggregation costs as much
+/// as the joins save.
 const ROWS_OF_GROUP: f64 = 20.0;
-/// Joins that leave less of the rows do better first: their runtime filters spare the reading, too.
+/// The minimum fraction of rows that must survive the joins. More selective joins should run first, because
+/// their runtime filters also reduce the rows scanned.
 const LEFT_BY_JOINS: f64 = 0.5;
 
-/// Where rows are grouped first.
+/// The position in the join tree at which partial aggregation is inserted.
 struct Place {
-    /// On the left of so many joins.
+    /// The number of joins above the partial aggregation, following their left inputs.
     depth: usize,
-    /// The columns that are read above, each with its slot.
+    /// The grouping keys of the partial aggregation, with their slots. They are the columns that the
+    /// operators above it read.
     keys: Vec<(Slot, Expr)>,
     groups: f64,
 }
 
 impl Binder<'_> {
-    /// The operators that give the groups, of which `rows` are expected.
+    /// Builds the aggregation, in two phases if pushing it below joins is worthwhile. `rows` is the estimated
+    /// number of groups.
     pub(super) fn aggregated(&self, level: usize, aggregate: Aggregate, rows: f64) -> Result<Node> {
         if matches!(aggregate.input.kind, NodeKind::Join(_))
             && self.env.may(Optimization::PartialAggregation)
@@ -43,13 +48,14 @@ impl Binder<'_> {
         Ok(Node::new(rows, NodeKind::Aggregate(Box::new(aggregate))))
     }
 
-    /// The lowest that is worth it.
+    /// Returns the lowest position in the join tree at which partial aggregation is valid and worthwhile.
     fn place_of_first_step(&self, level: usize, aggregate: &Aggregate) -> Option<Place> {
         let args = columns_of(aggregate.calls.iter().flat_map(|call| &call.args));
         if !args.iter().all(|(_, column)| self.is_stored(level, column)) {
             return None;
         }
-        // A column that is only grouped by may be of any type: both steps take the same values for equal.
+        // A column that is used only as a grouping key may have any type, because both phases use the same
+        // notion of equality.
         let (bare, mut read): (Vec<&Expr>, Vec<&Expr>) = aggregate
             .keys
             .iter()
@@ -73,7 +79,8 @@ impl Binder<'_> {
                 .all(|(slot, column)| right.contains(slot) || is_same_if_equal(column.field_type()));
             let mut keys = columns_of(read.iter().chain(&bare).copied());
             keys.retain(|(slot, _)| !right.contains(slot));
-            // Without a key no rows would make a group, too.
+            // Require at least one key, because aggregation without keys would produce a row even for empty
+            // input.
             if are_exact
                 && !keys.is_empty()
                 && keys.iter().all(|(_, key)| self.is_stored(level, key))
@@ -87,7 +94,8 @@ impl Binder<'_> {
         found
     }
 
-    /// Is it a table's column? What a query computes may have more digits than its type says.
+    /// Returns whether the expression is a base table column. A column computed by a derived table may have
+    /// more digits than its type declares.
     fn is_stored(&self, level: usize, column: &Expr) -> bool {
         let block = &self.blocks[level];
         let Op::Column { slot, .. } = column.op else {
@@ -101,7 +109,8 @@ impl Binder<'_> {
     }
 }
 
-/// It needs its left rows in no order, and reads nothing of them but by [`Node::exprs`].
+/// Returns whether the join can take partially aggregated rows as its left input. It must not require sorted
+/// input, and must read left rows only through [`Node::exprs`].
 fn takes_groups(join: &Join) -> bool {
     match (&join.method, &join.right.kind) {
         (JoinMethod::Hash { .. } | JoinMethod::Loop, _) => true,
@@ -110,12 +119,13 @@ fn takes_groups(join: &Join) -> bool {
     }
 }
 
-/// Unlike `'a'` and `'A'`, or the two zeros of doubles.
+/// Returns whether equal values of this type are always identical. That is not true of strings (`'a'` and
+/// `'A'`) or of doubles (positive and negative zero).
 fn is_same_if_equal(ty: &FieldType) -> bool {
     ty.is_integer() || ty.is_time() || ty.tp == TypeCode::NewDecimal
 }
 
-/// Each once, with its slot.
+/// Returns the distinct columns that the expressions read, with their slots.
 fn columns_of<'e>(exprs: impl Iterator<Item = &'e Expr>) -> Vec<(Slot, Expr)> {
     let mut columns: Vec<(Slot, Expr)> = Vec::new();
     for expr in exprs {
@@ -130,13 +140,14 @@ fn columns_of<'e>(exprs: impl Iterator<Item = &'e Expr>) -> Vec<(Slot, Expr)> {
     columns
 }
 
-/// The value of `expr`, which is in that slot by now.
+/// Returns a reference to `slot`, which holds the already computed value of `expr`.
 fn value_at(slot: Slot, expr: &Expr) -> Expr {
     Expr::column(slot, expr.field_type().clone(), &expr_text(expr)).with_coercibility(expr.coercibility())
 }
 
-/// Gives the rows that `whole` would. `parts`: of each of its calls. The results of the first step stand behind the `width` slots
-/// of the tables: joins hand on all of a left row.
+/// Splits `whole` into a partial aggregation below the joins and a final aggregation above them, with the
+/// same output. `parts` holds the partial aggregates of each call. The partial results are stored after the
+/// `width` table slots, which works because joins pass on the entire left row.
 fn in_two_steps(
     mut whole: Aggregate,
     rows: f64,

@@ -1,4 +1,5 @@
-//! FROM and WHERE of a SELECT, read in the order that lets it stop soonest.
+//! Plans the FROM and WHERE clauses of a SELECT, using index order to stop reading early. This covers LIMIT
+//! pushdown, partially sorted input, MIN/MAX optimization and loose index scans.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
@@ -13,20 +14,20 @@ use crate::switches::Optimization;
 use crate::tree::FromTree;
 use crate::{Limit, Needs, Node, NodeKind, SortKey, cost};
 
-/// No key has more.
+/// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
 const MAX_COLUMNS: usize = 17;
 
-/// The beginning of ORDER BY, which a key of one table gives.
+/// A prefix of the ORDER BY keys whose order a key of one table provides.
 struct Beginning {
     keys: Vec<(Expr, bool)>,
-    /// The same, as columns of that table.
+    /// The same prefix as (column position, descending) pairs of that table.
     order: Vec<(usize, bool)>,
-    /// About so many rows are needed.
+    /// The estimated number of rows that must be read to satisfy the LIMIT.
     rows: u64,
 }
 
 impl Binder<'_> {
-    /// With whether the rows come in the order of ORDER BY.
+    /// Plans FROM and WHERE. Returns the plan, and whether its rows are already in ORDER BY order.
     pub(super) fn read(
         &mut self,
         level: usize,
@@ -79,7 +80,8 @@ impl Binder<'_> {
         {
             self.ask_for_first(level, *source, &clauses.order, rows);
         }
-        // `ROW_NUMBER() OVER ()` counts in the order that a key gives: pages are numbered so.
+        // `ROW_NUMBER() OVER ()` numbers rows in scan order. Pagination queries rely on this, so use a key
+        // that provides the ORDER BY order if there is one.
         let is_bare = |call: &WindowCall| call.partition.is_empty() && call.order.is_empty();
         let is_numbered = !clauses.grouped && !clauses.distinct && clauses.windows.iter().all(is_bare);
         let wanted = if single || is_numbered {
@@ -98,7 +100,8 @@ impl Binder<'_> {
         Ok((joined.node, joined.ordered && wanted.is_some() && single))
     }
 
-    /// Where no key gives the rows of the result in their order, but one gives the beginning of it.
+    /// Finds the longest ORDER BY prefix that a key provides, for a query whose complete result order no key
+    /// can provide.
     fn beginning(
         &mut self,
         level: usize,
@@ -112,13 +115,13 @@ impl Binder<'_> {
         let Some(count) = limit.known_rows.filter(|_| applies) else {
             return Ok(None);
         };
-        // Rows that differ in it are different rows of the result.
+        // A sort key is usable only if input rows that differ in it produce different result rows.
         let tells_apart = |(expr, _): &&(Expr, bool)| {
             (!clauses.grouped || clauses.keys.contains(expr))
                 && (!clauses.distinct || clauses.items.iter().any(|item| item.expr == *expr))
         };
-        // Where no order is asked for, any will do that brings the rows of a group together.
-        // DISTINCT over one table stops early as it is.
+        // Without ORDER BY, any order that keeps the rows of each group together is usable. DISTINCT on a
+        // single table already stops early, and needs no such order.
         let is_slow = clauses.grouped || self.blocks[level].sources.len() > 1;
         let of_groups = clauses
             .one_row_of()
@@ -170,7 +173,9 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// Where few rows of each group are enough. `most`: what it costs to read the first groups whole, if no others are wanted.
+    /// Tries the MIN/MAX optimization and the loose index scan, which read only a few rows of each group.
+    /// `most` is the cost to beat: that of reading the first groups in full, if a LIMIT needs only those
+    /// groups.
     fn few_of_each(&mut self, request: &Request<'_>, clauses: &Clauses, most: f64) -> Result<Option<Node>> {
         let keys = match clauses.one_row_of() {
             Some(keys) => keys,
@@ -186,7 +191,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Where MIN and MAX are all that is read of a table: for each the first row that has a value, in the order of an index.
+    /// Applies the MIN/MAX optimization if the query computes only MIN and MAX of a table's columns. For each
+    /// aggregate, the plan reads the first non-NULL value in index order.
     fn ends(&mut self, request: &Request<'_>, clauses: &Clauses) -> Result<Option<Node>> {
         let Request {
             level,
@@ -222,7 +228,8 @@ impl Binder<'_> {
         let Some(ends) = block.aggregates.iter().map(end).collect::<Option<Vec<_>>>() else {
             return Ok(None);
         };
-        // Subqueries may become joins, once.
+        // The predicates are planned once for each aggregate, but a subquery can be converted to a join only
+        // once.
         if !Needs::of(conditions).subqueries.is_empty() || conditions.iter().any(Expr::is_volatile) {
             return Ok(None);
         }
@@ -237,7 +244,8 @@ impl Binder<'_> {
         Ok(one_after_another(inputs))
     }
 
-    /// ORDER BY as columns of one table, which is noted.
+    /// Converts ORDER BY to the column positions of a single table, and records that table in
+    /// `Block::ordered_by`. Returns `None` if the keys are not all columns of one table.
     pub(crate) fn wanted_order(
         &mut self,
         level: usize,

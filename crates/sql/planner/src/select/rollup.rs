@@ -1,5 +1,6 @@
-//! WITH ROLLUP: rows are grouped by all keys, by all but the last, and so on. Each row comes once for each of these levels, so
-//! that the grouping is one like others, by the keys and the level; keys that are left out are NULL.
+//! Plans WITH ROLLUP, which groups by all keys, then by all keys but the last, and so on. Each input row is
+//! copied once for each level, with the omitted keys set to NULL. An ordinary aggregation then groups by the
+//! keys and the level.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
@@ -10,7 +11,8 @@ use crate::ops::{cut, project, sort, sort_key, whole_row};
 use crate::text::expr_text;
 use crate::{Node, NodeKind};
 
-/// Rows of that width with their copies, and what to group them by: the keys, and behind them how many of these count.
+/// Expands each input row of `width` slots into one copy for each rollup level. Returns the new plan and its
+/// grouping expressions: the keys, followed by the level, which is the number of keys in effect.
 pub(super) fn rolled_up(input: Node, width: usize, keys: &[Expr]) -> (Node, Vec<Expr>) {
     let mut row = whole_row(width);
     row.extend_from_slice(keys);
@@ -42,7 +44,7 @@ fn key_at(slot: usize, key: &Expr) -> Expr {
     Expr::column(slot, ty, &expr_text(key))
 }
 
-/// `GROUPING(…)` over the rows of the groups.
+/// Rewrites `GROUPING(…)` to be evaluated on the aggregate operator's output.
 pub(super) fn grouping_of(args: &[Expr], keys: &[Expr]) -> Result<Expr> {
     let mut positions = Vec::with_capacity(args.len());
     for (number, arg) in args.iter().enumerate() {
@@ -58,14 +60,15 @@ fn is_left_out(positions: &[usize], keys: usize) -> Expr {
     Expr::grouping(args.collect())
 }
 
-/// Where nothing else is asked for: groups in the order of their keys, and behind those of a key what they come to.
+/// Returns the default sort order for ROLLUP: groups in key order, with each super-aggregate row after the
+/// groups that it summarizes.
 pub(super) fn order_of_levels(keys: &[Expr]) -> Vec<(Expr, bool)> {
     let of_key = |(at, key)| [is_left_out(&[at], keys.len()), key_at(at, key)];
     let order = keys.iter().enumerate().flat_map(of_key);
     order.map(|expr| (expr, false)).collect()
 }
 
-/// The rows of the groups, which have that width, in that order.
+/// Sorts the aggregated rows, which have `width` slots, in the default ROLLUP order.
 pub(super) fn by_levels(groups: Node, width: usize, keys: &[Expr]) -> Node {
     let mut row = whole_row(width);
     let order = order_of_levels(keys).into_iter();

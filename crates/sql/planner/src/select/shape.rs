@@ -1,4 +1,4 @@
-//! What becomes of the rows of a SELECT: its list, DISTINCT, ORDER BY and LIMIT.
+//! Plans the output stage of a SELECT: projection, DISTINCT, ORDER BY and LIMIT.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SqlMode};
 
 impl Binder<'_> {
-    /// `ordered`: the rows come in the order asked for already.
+    /// Adds the projection, DISTINCT, ORDER BY and LIMIT on top of `node`. `ordered` is true if the rows are
+    /// already in ORDER BY order.
     pub(super) fn shape(
         &mut self,
         level: usize,
@@ -34,7 +35,8 @@ impl Binder<'_> {
         } = clauses;
         let visible = items.len();
         let has_limit = tail.limit.is_some();
-        // LIMIT of rows that are all counted, or of those that nobody has locked, is left to who sends them.
+        // With SQL_CALC_FOUND_ROWS or SKIP LOCKED, the consumer of the rows applies the LIMIT, because it
+        // must count all rows or skip locked rows first.
         let (mut limit, calc_limit) = if calc_found_rows || tail.skips_locked() {
             (None, tail.limit)
         } else {
@@ -44,7 +46,8 @@ impl Binder<'_> {
             items.into_iter().map(|item| (item.expr, item.column)).unzip();
         let mut order = if ordered { Vec::new() } else { order };
         let mut node = node;
-        // Subqueries are run for the rows that are shown.
+        // Apply ORDER BY and LIMIT before the projection, so that select list subqueries run only for the
+        // rows that are returned.
         let runs_late = limit.is_some()
             && !Needs::of(&exprs).subqueries.is_empty()
             && order
@@ -62,7 +65,7 @@ impl Binder<'_> {
             Vec::new()
         };
         let mut keys = sort_keys(&mut exprs, order);
-        // Rows that will be locked carry their keys to the end.
+        // For a locking read, append the row keys to the output, so that the consumer can lock the rows.
         let lock_from = exprs.len();
         if tail.lock.is_some() && !grouped && !distinct {
             exprs.extend(self.row_keys(level));
@@ -104,7 +107,8 @@ impl Binder<'_> {
         })
     }
 
-    /// The keys of DISTINCT rows, by the columns that these show. 3065: a key needs others.
+    /// Rewrites the ORDER BY keys of a DISTINCT query in terms of its result columns. Returns error 3065 if a
+    /// key needs a column that is not selected.
     fn order_of_distinct(
         &mut self,
         selected: &[Expr],
@@ -128,7 +132,7 @@ impl Binder<'_> {
         keys.collect()
     }
 
-    /// The rows that are asked for, in their order, before the select list is computed.
+    /// Applies ORDER BY and LIMIT to the input rows, before the select list is evaluated.
     fn arranged(&self, level: usize, node: Node, order: Vec<(Expr, bool)>, limit: Option<Limit>) -> Node {
         let mut row = whole_row(self.blocks[level].width);
         let keys = sort_keys(&mut row, order);
@@ -142,7 +146,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The keys of the tables' rows.
+    /// Returns expressions that read the storage keys of the rows to be locked.
     fn row_keys(&self, level: usize) -> impl Iterator<Item = Expr> {
         let sources = self.blocks[level].sources.iter();
         sources
@@ -150,7 +154,7 @@ impl Binder<'_> {
             .map(|slot| Expr::column(slot, FieldType::new(TypeCode::Blob), ""))
     }
 
-    /// Are these the row's own slots, all of them and in order?
+    /// Returns whether `exprs` is the identity projection of the block's row.
     fn is_the_row(&self, level: usize, exprs: &[Expr]) -> bool {
         let mut exprs_at = exprs.iter().enumerate();
         exprs.len() == self.blocks[level].width
@@ -158,7 +162,8 @@ impl Binder<'_> {
     }
 }
 
-/// Does the select list set variables, row by row, and sorting by `order` not need what it gives?
+/// Returns whether the select list assigns variables or has other side effects for each row, while `order`
+/// can be evaluated without them.
 fn sets_variables(exprs: &[Expr], order: &[(Expr, bool)]) -> bool {
     let mut sets = false;
     for expr in exprs {
@@ -169,7 +174,7 @@ fn sets_variables(exprs: &[Expr], order: &[(Expr, bool)]) -> bool {
     sets && !order.iter().any(|(expr, _)| is_volatile(expr))
 }
 
-/// ORDER BY as keys of the row, to which it adds what is not in it. What is fixed sorts nothing.
+/// Returns whether a sort key is the same for all rows, and can therefore be dropped.
 fn is_constant(expr: &Expr) -> bool {
     is_fixed(expr) && !matches!(expr.op, Op::Outer { .. })
 }

@@ -1,4 +1,5 @@
-//! Window functions: named windows, and the operators that compute the functions over the rows of the groups, or of FROM.
+//! Plans window functions: validates named windows, and adds the sort and window operators. They run after
+//! grouping, if there is any.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +15,12 @@ use crate::{Node, NodeKind, Slot, SortKey, Window};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, WindowCall};
 
-/// As in MySQL. Each is two more levels of the plan.
+/// The maximum number of windows, as in MySQL. Each window adds two levels to the plan.
 const MAX_WINDOWS: usize = 127;
 
 impl Binder<'_> {
-    /// The WINDOW clause. What is wrong in it is so whether the window is used or not.
+    /// Validates and records the WINDOW clause. An invalid definition is an error even if the window is not
+    /// used.
     pub(super) fn name_windows(&mut self, level: usize, windows: &[NamedWindowDefinition]) -> Result<()> {
         if windows.len() > MAX_WINDOWS {
             return Err(Error::too_many_windows(MAX_WINDOWS));
@@ -38,8 +40,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Puts the functions over rows of that width, and their results behind these; how wide the rows are then. What comes after
-    /// reads them from there.
+    /// Adds window operators on top of rows with `width` slots, and rewrites the select list and ORDER BY to
+    /// read the appended results. Returns the new plan and its row width.
     pub(super) fn windowed(
         &mut self,
         input: Node,
@@ -124,14 +126,15 @@ impl Binder<'_> {
     }
 }
 
-/// Functions over rows that are sorted and parted alike.
+/// A group of window functions that have the same PARTITION BY and ORDER BY, and therefore share one sort.
 struct Sorted {
     partition: Vec<SortKey>,
     order: Vec<SortKey>,
     calls: Vec<WindowCall>,
 }
 
-/// The rows that come from below, and behind them what is computed for keys and arguments.
+/// The projection below the window operators: the input row, followed by the computed sort keys and
+/// arguments.
 struct Row {
     width: usize,
     exprs: Vec<Expr>,
@@ -161,7 +164,8 @@ impl Row {
         self.exprs.len() - 1
     }
 
-    /// The value that the expression has there. Constants stay what they are.
+    /// Adds `expr` to the projection and returns a reference to its slot. Constants and parameters are
+    /// returned unchanged.
     fn placed(&mut self, expr: Expr) -> Expr {
         match expr.op {
             Op::Const { .. } | Op::Param(_) => expr,

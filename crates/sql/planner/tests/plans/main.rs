@@ -1,10 +1,13 @@
-//! Plans under test: golden scripts of tables given as text and statements, each with the plan that EXPLAIN shows.
+//! Golden tests for the planner. Each script defines tables and lists statements with their expected EXPLAIN
+//! output.
 //!
-//! There is no store, no catalog and no session behind it: `world` answers what planning asks from tables that `table` makes
-//! of CREATE TABLE, and `show` writes a plan out. What a script may say besides SQL is told in `world`.
+//! The tests use no store, catalog or session. `world` implements the planner's context, `table` builds table
+//! definitions from CREATE TABLE, and `show` formats plans. `world` also documents the script directives
+//! other than SQL.
 //!
-//! `# wrong:` stands over what gives a wrong result or refuses what is right, `# not good:` over what could be done better: both are
-//! kept as they are until somebody mends them.
+//! In a script, `# wrong:` marks a case that gives a wrong result or rejects a valid statement, and
+//! `# not good:` marks a suboptimal plan. The expected output of such a case records the current behaviour
+//! until it is fixed.
 
 mod show;
 mod table;

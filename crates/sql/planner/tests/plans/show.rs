@@ -1,5 +1,6 @@
-//! A plan as text: the rows of EXPLAIN without the numbers of operators,
-//! and what EXPLAIN leaves out: what is written, locked, and read of variables. Or the key ranges of its one table.
+//! Formats a plan for the golden scripts. The output is the EXPLAIN rows without operator IDs, followed by
+//! details that EXPLAIN omits: writes, locks and variables read. Alternatively, it is the key ranges of a
+//! single-table query.
 
 use std::fmt::Write;
 
@@ -90,7 +91,7 @@ pub(crate) fn load(plan: &LoadPlan, used: &UsedVariables) -> String {
     text
 }
 
-/// The key ranges of the one table that a query reads, without the prefix they have in common.
+/// Formats the key ranges of a single-table query, without the table or index prefix.
 pub(crate) fn keys(planned: &Planned, eval: &EvalContext) -> Result<String> {
     let PlannedKind::Query { plan, .. } = &planned.kind else {
         panic!("no query");
@@ -112,7 +113,7 @@ fn keys_of(scan: &TableScan, eval: &EvalContext) -> Result<String> {
         let (start, end) = (range.start.get(prefix..), range.end.get(prefix..));
         let hex = |key: Option<&[u8]>| match key {
             Some(key) => key.iter().map(|byte| format!("{byte:02x}")).collect(),
-            // Of the prefix that comes after.
+            // The key is shorter than the prefix, so it is the start of the next prefix.
             None => "…".to_owned(),
         };
         let point = if range.point { " point" } else { "" };

@@ -1,4 +1,4 @@
-//! Tables from CREATE TABLE, as the catalog would have them; only what planning looks at.
+//! Builds catalog table definitions from CREATE TABLE statements, with only the fields that the planner uses.
 
 use ilmenite_catalog::{ColumnInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_parser::{ColumnDef, CreateTable, DataType, IndexDef, IndexKind, IndexPartDef, TypeName};
@@ -77,7 +77,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
     table
 }
 
-/// The column, its prefix, and whether it is descending.
+/// An index column: its name, its prefix length, and whether it is descending.
 type Part = (String, Option<u64>, bool);
 
 fn index_of(table: &TableInfo, def: &IndexDef) -> IndexInfo {
@@ -135,7 +135,8 @@ fn index(table: &TableInfo, name: Option<&str>, parts: &[Part], unique: bool, pr
     }
 }
 
-/// What the handle is: an integer primary key itself, the encoded primary key, or a hidden row id.
+/// Chooses the table's row handle: an integer primary key, an encoded primary key (common handle), or a
+/// hidden row ID.
 fn cluster(table: &mut TableInfo, clustered: Option<bool>) {
     let Some(at) = table.indexes.iter().position(|index| index.primary) else {
         return;

@@ -1,21 +1,22 @@
-//! What planning asks of the world around it, answered from a script.
+//! A mock `PlanContext` that is configured by a golden script.
 //!
-//! An input of a script is a CREATE TABLE, a statement to be planned, or lines that say what holds from there on:
+//! Each input in a script is a CREATE TABLE, a statement to plan, or a list of directives that apply to the
+//! rest of the script:
 //!
 //! ```text
-//! rows t 1000                    how many rows the table has; 10000 when not said
-//! index t.i write only           the state of an index; public when not said
-//! index t.i since 100            an index that only reads at 100 or later may use
-//! database -                     the current database: none, or the one named; d when not said
-//! sql_mode ANSI_QUOTES           none when nothing follows
-//! collation utf8mb4_general_ci   of string literals
-//! read at 50                     the timestamp that is read at; later than everything when not said
-//! deny UPDATE d.t                a right the user lacks
-//! variable x 5                   a user variable
-//! parameters 5, 'a'              the values of ?; - for none
-//! mode keep                      plain, keep (a plan to be used again) or describe
-//! file bench/tpch/q01.sql        the statements of a file, which is found among the crates
-//! show keys                      instead of plans, the key ranges that a query's table is read by
+//! rows t 1000                    the table's row count (default 10000)
+//! index t.i write only           the schema state of an index (default public)
+//! index t.i since 100            the index is readable only at timestamp 100 or later
+//! database -                     the current database, or - for none (default d)
+//! sql_mode ANSI_QUOTES           the SQL mode; empty if no value follows
+//! collation utf8mb4_general_ci   the collation of string literals
+//! read at 50                     the read timestamp (default: the maximum)
+//! deny UPDATE d.t                removes a privilege from the user
+//! variable x 5                   sets a user variable
+//! parameters 5, 'a'              the values of the ? parameters, or - for none
+//! mode keep                      plain, keep (plan for caching) or describe
+//! file bench/tpch/q01.sql        runs the statements in a file, relative to crates/
+//! show keys                      prints the key ranges of a query's table instead of its plan
 //! ```
 
 use std::path::Path;
@@ -34,7 +35,7 @@ use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
 use crate::{show, table};
 
-/// 2024-05-06 07:08:09 UTC.
+/// The fixed current time of the tests, 2024-05-06 07:08:09 UTC.
 const NOW_MICROS: i64 = 1_714_979_289_000_000;
 const ROWS: f64 = 10_000.0;
 
@@ -70,7 +71,7 @@ impl Default for World {
 }
 
 impl World {
-    /// Takes an input of the script; what it gives.
+    /// Processes one input of the script and returns its output.
     pub(crate) fn take(&mut self, input: &str) -> String {
         if let Some(path) = input.strip_prefix("file ") {
             return self.file(path);
@@ -153,7 +154,7 @@ impl World {
         index.state = state.unwrap_or_else(|| panic!("{what} is no state"));
     }
 
-    /// Literals, separated by commas.
+    /// Parses a comma-separated list of literals.
     fn values(&self, text: &str) -> Vec<Datum> {
         let parsed = parse_single(format!("DO {text}").as_bytes(), LexMode::default()).expect("literals");
         let Statement::Do(list) = parsed.statement else {
@@ -309,7 +310,7 @@ impl PlanContext for World {
     }
 }
 
-/// The one virtual table there is.
+/// The only virtual table in the tests, `information_schema.things`.
 struct Things {
     columns: Vec<VirtualColumn>,
 }

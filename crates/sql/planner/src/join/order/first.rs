@@ -1,5 +1,5 @@
-//! Joins under a LIMIT: joining until there are enough rows, in the order that one table gives, may cost less than joining all and
-//! sorting them.
+//! LIMIT-aware join ordering. Reading one table in the requested order and stopping after enough joined rows
+//! can be cheaper than joining all rows and sorting them.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,23 @@ use crate::access::{Request, WantedOrder};
 use crate::cost;
 use crate::join::unit::Unit;
 
-/// So many tables of one row are tried in front of the one that gives the order.
+/// The maximum number of single-row tables that are tried as the input preceding the table that provides the
+/// order.
 const MAX_BEFORE: usize = 2;
 
-/// The table in whose order the joined rows come.
+/// The driving table, whose scan order determines the order of the joined rows.
 #[derive(Clone, Copy)]
 pub(super) struct Leading<'o> {
     pub order: &'o WantedOrder,
-    /// So many of its rows will do, about.
+    /// The approximate number of rows needed from the table.
     pub rows: u64,
-    /// The input that has one row at most, for which it is looked up; 0: it is read first.
+    /// The bit of the single-row input that drives the lookup of this table, or 0 if this table is read
+    /// first.
     pub behind: u64,
 }
 
 impl<'o> Leading<'o> {
-    /// Asks for the first rows of the only table of a unit.
+    /// Returns the access path request for the first rows, in order, of the unit's only table.
     pub(super) fn request(self, level: usize, unit: &'o Unit) -> Request<'o> {
         Request {
             order: self.order,
@@ -38,7 +40,8 @@ impl<'o> Leading<'o> {
 }
 
 impl Search<'_, '_> {
-    /// Where joining until there are `limit` rows in this order costs less than joining all, and sorting them: how.
+    /// Returns a plan that produces the first `limit` rows in `order` without sorting, if that is cheaper
+    /// than joining all rows and sorting them.
     pub(super) fn for_first_rows<'o>(
         &self,
         all: u64,
@@ -81,7 +84,7 @@ impl Search<'_, '_> {
             if leading.is_none() && !order.is_empty() {
                 continue;
             }
-            // Nothing else is joined to it by itself.
+            // Hide the single-row input during the search, so that it is joined only to the driving table.
             let front = search.ways.remove_entry(&behind);
             search.find(fixed_order)?;
             search.ways.extend(front);
@@ -94,7 +97,7 @@ impl Search<'_, '_> {
             .transpose()
     }
 
-    /// Has all others come after the table that ORDER BY names, if a key gives its rows in that order.
+    /// Makes the ORDER BY table the driving table of the join, if one of its keys provides the order.
     fn lead<'o>(&mut self, order: &'o WantedOrder, behind: u64) -> Result<Option<Leading<'o>>> {
         let (binder, graph) = (self.binder, self.graph);
         let source = binder.blocks[self.level].ordered_by.map_or(0, |at| 1 << at);
