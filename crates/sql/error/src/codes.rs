@@ -1,5 +1,5 @@
-//! Every error number with its SQLSTATE, text, class, and the way out. A number that MySQL gives several texts has a row for
-//! each.
+//! The table of all error codes, each with its SQLSTATE, class, message and advice for the user. A code for
+//! which MySQL has several messages has one row per message.
 
 use std::fmt::Display;
 
@@ -7,21 +7,21 @@ use ilmenite_base::ErrorClass;
 
 use crate::Error;
 
-/// One row of the table of errors.
+/// One row of the error table.
 #[derive(Debug, Clone, Copy)]
 pub struct CodeInfo {
     pub code: u16,
     pub sqlstate: [u8; 5],
     pub class: ErrorClass,
-    /// The text, with its arguments as `{name}`.
+    /// The message template, with `{name}` placeholders for its arguments.
     pub message: &'static str,
-    /// What whoever meets the error can do about it.
+    /// Advice that tells the user how to resolve the error. It is published in the error reference.
     pub way_out: &'static str,
 }
 
 macro_rules! codes {
     ($($name:ident($($arg:ident),*) = $code:literal $state:literal $class:ident $text:literal, $way_out:literal;)*) => {
-        /// All errors, by number.
+        /// All errors, sorted by code.
         pub const CODES: &[CodeInfo] = &[$(CodeInfo {
             code: $code,
             sqlstate: *$state,
@@ -30,7 +30,7 @@ macro_rules! codes {
             way_out: $way_out,
         }),*];
 
-        /// The numbers, by the names of their constructors.
+        /// The error codes as constants, named after their constructors.
         #[allow(non_upper_case_globals)]
         pub mod code {
             $(pub const $name: u16 = $code;)*

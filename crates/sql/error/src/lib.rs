@@ -1,7 +1,9 @@
-//! Errors and warnings as a MySQL client sees them: number, SQLSTATE and text, decided here and nowhere else.
+//! Defines the errors and warnings that a MySQL client sees. Every error code, SQLSTATE and message text is
+//! defined in this crate.
 //!
-//! Every number stands once in the table of [`codes`], with its SQLSTATE, its text, its class and the way out; the
-//! table makes a constructor for each. An error nobody foresaw is 1105.
+//! - [`codes`] holds the table of errors. Each row gives the code, SQLSTATE, class, message and advice for
+//!   the user, and generates a constructor. Errors without a specific code use 1105.
+//! - `warning` defines the entries of SHOW WARNINGS.
 
 mod codes;
 mod warning;
@@ -26,17 +28,18 @@ pub struct Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// 1105: what no other number fits. The class says what to do about it.
+    /// Creates error 1105, which is used when no specific code applies. `class` determines how callers handle
+    /// the error, such as whether they retry.
     pub fn other(class: ErrorClass, message: impl Into<String>) -> Self {
         Error::unknown(message.into()).with_class(class)
     }
 
-    /// A broken invariant of ours, reported as 1105.
+    /// Creates error 1105 for a violated internal invariant.
     pub fn bug(message: impl Into<String>) -> Self {
         Error::other(ErrorClass::Bug, message)
     }
 
-    /// An error that was written down as its number and its text.
+    /// Reconstructs an error from its stored code and message. An unknown code becomes 1105.
     pub fn kept(code: u16, message: String) -> Self {
         match CODES.iter().find(|info| info.code == code) {
             Some(info) => Error {
@@ -49,7 +52,7 @@ impl Error {
         }
     }
 
-    /// The same error in another class, where the cause is known better than the number tells.
+    /// Overrides the error's class, for callers that know the cause more precisely than the code indicates.
     pub fn with_class(mut self, class: ErrorClass) -> Self {
         self.class = class;
         self
@@ -59,14 +62,14 @@ impl Error {
         self.class
     }
 
-    /// The SQLSTATE as text.
+    /// Returns the SQLSTATE as a string.
     pub(crate) fn sqlstate_str(&self) -> &str {
         std::str::from_utf8(&self.sqlstate).unwrap_or("HY000")
     }
 }
 
 impl fmt::Display for Error {
-    /// As the mysql client prints it after "ERROR ".
+    /// Formats the error as the mysql client prints it after "ERROR ".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}): {}", self.code, self.sqlstate_str(), self.message)
     }
@@ -95,7 +98,8 @@ impl From<ilmenite_store::Error> for Error {
                 conflict_ts,
                 ..
             } => Error::write_conflict(start_ts, conflict_ts),
-            // To be started anew, and this is the number by which clients know that.
+            // Both errors require restarting the transaction, and clients recognize that by the deadlock
+            // code.
             E::Deadlock { .. } | E::LocksLost(_) => Error::deadlock(),
             E::LockTimeout { .. } => Error::lock_wait_timeout(),
             E::LockNotAvailable { .. } => Error::lock_nowait(),

@@ -1,6 +1,6 @@
-//! What SHOW WARNINGS lists.
+//! The notes, warnings and errors that SHOW WARNINGS lists.
 
-/// How serious a warning is, as SHOW WARNINGS names it.
+/// The severity of a warning, as shown in the `Level` column of SHOW WARNINGS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WarningLevel {
     Note,

@@ -1,4 +1,4 @@
-//! docs/errors.md is the table of errors, written out.
+//! Checks that the manual's error reference matches the error table in the code.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -7,7 +7,8 @@ use ilmenite_error::CODES;
 
 const TABLE: &str = "| Code | SQLSTATE | Class | Text | Way out |\n|---:|---|---|---|---|\n";
 
-/// What stands below the document's introduction. `UPDATE_ERRORS=1` writes it anew.
+/// Compares the table that follows the document's introduction with `CODES`. Set `UPDATE_ERRORS=1` to
+/// regenerate the table.
 #[test]
 fn the_document_is_the_table_of_errors() {
     let mut table = TABLE.to_owned();

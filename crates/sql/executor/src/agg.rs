@@ -1,6 +1,8 @@
-//! GROUP BY and aggregates, by hash. Groups that do not fit the statement's memory wait in temporary files: the groups met
-//! first are finished in memory, rows of others are set aside by the hash of their key, and each part is done afterwards.
-//! `distinct`: the same for the different values within groups.
+//! Hash aggregation for GROUP BY and aggregate functions, with spilling to disk.
+//!
+//! When the groups exceed the statement's memory quota, the groups that already exist are completed in
+//! memory. Rows of any other group are spilled to partitions by the hash of their key, and each partition is
+//! aggregated afterwards. The `distinct` module spills the value sets of DISTINCT aggregates.
 
 mod distinct;
 
@@ -19,7 +21,8 @@ use ilmenite_expr::{AggregateState, Comparer, EvalContext, Expr, append_group_ke
 use ilmenite_planner::{Aggregate, Needs};
 
 const PARTS: usize = 16;
-/// Parts of parts, at most: then the keys cannot be told apart by hashing, and memory has run out.
+/// The maximum depth of recursive repartitioning. Beyond it, hashing is assumed not to separate the keys, and
+/// the statement fails with an out-of-memory error.
 const MAX_DEPTH: u32 = 6;
 const GROUP_BYTES: u64 = 96;
 
@@ -36,21 +39,22 @@ pub(crate) struct AggregateExecutor<'p> {
     needs: Needs,
     done: std::vec::IntoIter<Group>,
     memory: Option<MemoryGuard>,
-    /// Rows set aside, and how often their keys were split before.
+    /// The spilled partitions that remain to be aggregated, each with its repartitioning depth.
     aside: Vec<(SpillReader, u32)>,
     started: bool,
 }
 
-/// Groups being made from one input.
+/// The state of one aggregation pass, over either the operator's input or one spilled partition.
 struct Round {
     table: AHashMap<Vec<u8>, u32>,
     groups: Vec<Group>,
-    /// Once memory is full.
+    /// The spill partitions for rows of new groups. They are created when memory runs out.
     parts: Option<Vec<SpillWriter>>,
     depth: u32,
     hasher: RandomState,
     states_bytes: u64,
-    /// Once memory is too full for states to keep their different values.
+    /// The spillable set of DISTINCT values. It is created when the aggregate states can no longer hold their
+    /// values in memory.
     values: Option<distinct::Values>,
 }
 
@@ -78,7 +82,8 @@ impl<'p> AggregateExecutor<'p> {
             groups: Vec::new(),
             parts: None,
             depth,
-            // Another hash at every depth, or all rows of a part would fall into one again.
+            // Each depth uses a different hash seed. Otherwise all rows of a partition would hash to the same
+            // sub-partition.
             hasher: RandomState::with_seeds(u64::from(depth) + 1, 2, 3, 4),
             states_bytes: 0,
             values: None,
@@ -94,7 +99,8 @@ impl<'p> AggregateExecutor<'p> {
     ) -> Result<()> {
         let eval = &rt.eval;
         if !self.needs.nothing() {
-            // Calls that wait do so here, and are found to have been made below.
+            // Functions that must wait run here, asynchronously. The synchronous evaluation below reuses
+            // their results.
             let exprs = || evaluated(self.node).filter(|_| self.needs.waits);
             let waited = || exprs().try_for_each(|expr| expr.eval(&row, eval).map(drop));
             rt.evaluate(&self.needs, &row, waited).await?;
@@ -175,7 +181,7 @@ impl<'p> AggregateExecutor<'p> {
         Ok(())
     }
 
-    /// The groups of a round are ready; what it set aside comes later.
+    /// Ends a pass: queues its groups for output and its spilled partitions for later passes.
     async fn end(&mut self, mut round: Round, rt: &Runtime<'_>) -> Result<()> {
         if let Some(values) = round.values.take() {
             values.finish(&mut round.groups, &self.node.calls, rt).await?;
@@ -203,7 +209,7 @@ impl<'p> AggregateExecutor<'p> {
             }
         }
         if self.node.keys.is_empty() && round.groups.is_empty() {
-            // No row makes one group all the same.
+            // Without GROUP BY, an empty input still produces one group.
             round.groups.push(Group {
                 keys: Row::new(),
                 states: self.node.calls.iter().map(|call| call.new_state()).collect(),
@@ -233,7 +239,7 @@ impl<'p> AggregateExecutor<'p> {
     }
 }
 
-/// The row of a group whose rows are all in it.
+/// Builds the output row of a group after all its input rows have been aggregated.
 fn finish(node: &Aggregate, group: Group, eval: &EvalContext) -> Result<Row> {
     let mut row = group.keys;
     for (state, call) in group.states.into_iter().zip(&node.calls) {
@@ -243,7 +249,7 @@ fn finish(node: &Aggregate, group: Group, eval: &EvalContext) -> Result<Row> {
     Ok(row)
 }
 
-/// All that is evaluated for a row.
+/// Returns all expressions that the aggregation evaluates for each input row.
 fn evaluated(node: &Aggregate) -> impl Iterator<Item = &Expr> {
     let args = node
         .calls

@@ -1,6 +1,8 @@
-//! Rows that do not fit the statement's memory, set aside in temporary files by the hash of their key: what has to meet is in one
-//! part then, and the parts are dealt with one after another. Each row carries a number, by which what the parts give is put back
-//! into order.
+//! Hash partitioning of rows into spill files, for operators whose input exceeds the statement's memory
+//! quota.
+//!
+//! Rows with equal keys go to the same partition, so the partitions can be processed one at a time. Each row
+//! carries a sequence number, which is used to merge the partitions' results back into input order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,17 +17,19 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 const PARTS: usize = 16;
-/// Parts of parts, at most: then so many rows have one key that memory has run out.
+/// The maximum depth of recursive repartitioning. Beyond it, the rows of a single key are assumed to exceed
+/// the memory quota, and the statement fails.
 const MAX_DEPTH: u32 = 4;
 
-/// Rows being set aside.
+/// Writes rows to spill partitions by the hash of their key.
 pub(crate) struct Aside {
     parts: Vec<SpillWriter>,
     hasher: RandomState,
 }
 
 impl Aside {
-    /// `depth`: how often the rows were parted before. 8175 where that has been too often.
+    /// Creates the spill files. `depth` is the number of times the rows have already been partitioned. Fails
+    /// with error 8175 (out of memory) if it exceeds `MAX_DEPTH`.
     pub(crate) fn new(depth: u32, rt: &Runtime<'_>) -> Result<Self> {
         if depth > MAX_DEPTH {
             return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
@@ -33,12 +37,14 @@ impl Aside {
         let part = |_| SpillWriter::new(rt.env.spill_dir);
         Ok(Aside {
             parts: (0..PARTS).map(part).collect::<Result<_>>()?,
-            // Another hash at every depth, or all rows of a part would fall into one again.
+            // Each depth uses a different hash seed. Otherwise all rows of a partition would hash to the same
+            // sub-partition.
             hasher: RandomState::with_seeds(u64::from(depth) + 1, 5, 6, 7),
         })
     }
 
-    /// `key`: `None` for a row that meets no other.
+    /// Spills a row with its key and sequence number. `key` is `None` for a row that cannot match any other
+    /// row.
     pub(crate) fn put(&mut self, key: Option<Vec<u8>>, mut row: Row, number: u64) -> Result<()> {
         let part = key.as_ref().map_or(0, |key| {
             let mut state = self.hasher.build_hasher();
@@ -50,14 +56,16 @@ impl Aside {
         self.parts[part].write(&row)
     }
 
-    /// The parts that have rows, of what was set aside at `depth` if anything was; each with its own depth.
+    /// Finishes `aside`, if rows were spilled at `depth`, and returns its non-empty partitions, each paired
+    /// with `depth + 1`.
     pub(crate) fn deeper(aside: Option<Aside>, depth: u32) -> Result<Vec<(Part, u32)>> {
         let parts = aside.map_or_else(|| Ok(Vec::new()), Aside::finish)?;
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         Ok(parts.map(|part| (part, depth + 1)).collect())
     }
 
-    /// The parts, in which rows are in the order in which they came; the same keys are in the same part of others of this depth.
+    /// Finishes writing and returns the partitions, each with its rows in insertion order. All partitioners
+    /// of the same depth map a given key to the same partition index.
     pub(crate) fn finish(self) -> Result<Vec<Part>> {
         let parts = self.parts.into_iter();
         parts
@@ -71,7 +79,7 @@ impl Aside {
     }
 }
 
-/// A row with its key and its number.
+/// A row with its key and sequence number.
 type Numbered = (Option<Vec<u8>>, Row, u64);
 
 pub(crate) struct Part {
@@ -109,7 +117,7 @@ fn pop_number(row: &mut Row) -> Result<u64> {
     }
 }
 
-/// What one part gives, by ascending numbers.
+/// The output rows of one partition, spilled in ascending order of sequence number.
 pub(crate) struct Given(SpillWriter);
 
 impl Given {
@@ -123,13 +131,14 @@ impl Given {
     }
 }
 
-/// What all parts give, in the order of the numbers: no two parts have the same.
+/// Merges the outputs of all partitions by sequence number. A sequence number never occurs in more than one
+/// partition.
 #[derive(Default)]
 pub(crate) struct Merged {
     parts: Vec<SpillReader>,
-    /// Of each part that has not ended, its next row.
+    /// The next row of each partition that is not exhausted.
     next: Vec<Row>,
-    /// (number, part), the lowest first.
+    /// A min-heap of (sequence number, partition index).
     order: BinaryHeap<Reverse<(u64, usize)>>,
 }
 
@@ -152,7 +161,7 @@ impl Merged {
         Ok(())
     }
 
-    /// Adds the next rows; `false` when there are no more.
+    /// Appends the next batch of rows to `out`. Returns `false` when no rows remain.
     pub(crate) async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let mut bytes = 0;
         while out.len() < BATCH_ROWS && bytes < BATCH_BYTES {

@@ -1,4 +1,4 @@
-//! One attempt at a statement that writes, or locks what it reads.
+//! Executes one attempt of a DML statement or a locking read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::tables::WritableTable;
 use crate::update::{Updated, delete_rows, meets_rows_once, update_rows, with_new_values};
 use crate::write::{WriteContext, check_row, derived};
 
-/// What an attempt did.
+/// The result of a successful attempt.
 pub enum Done {
     Insert(Inserted),
     Update {
@@ -35,25 +35,26 @@ pub enum Done {
         changed: u64,
     },
     Delete(u64),
-    /// The rows of a query that are locked now, and are still to be sent.
+    /// The rows of a locking read, which have been locked but not yet sent to the client.
     Locked {
         columns: Arc<[ResultColumn]>,
         rows: Vec<Row>,
-        /// What FOUND_ROWS() says.
+        /// The value for FOUND_ROWS().
         found: u64,
     },
 }
 
-/// How an attempt reads the newest.
+/// How an attempt reads the latest committed data, as opposed to the transaction's snapshot.
 #[derive(Debug, Clone, Copy)]
 pub struct Newest {
     pub as_of: Timestamp,
-    /// The one row that a statement looks at is locked before it is read, whether it is written then or not.
+    /// Whether a statement that accesses a single row by key locks the row before reading it, even if the row
+    /// is then not written.
     pub locks_first: bool,
 }
 
-/// Runs a planned statement in `transaction`. On an error the transaction holds part of what was written: the caller takes it
-/// back to where it stood.
+/// Runs a planned statement in `transaction`. After an error the transaction may contain partial writes, so
+/// the caller must roll it back to its state before the attempt.
 pub async fn attempt(
     env: &StatementEnv<'_>,
     planned: &Planned,
@@ -78,7 +79,7 @@ pub async fn attempt(
     };
     for (id, subquery) in planned.subqueries().iter().enumerate() {
         if subquery.plan.lock.is_some() {
-            // On the heap: few statements have any.
+            // The future is boxed because few statements have locking subqueries.
             Box::pin(work.lock_within(id, &subquery.plan, transaction)).await?;
         }
     }
@@ -97,14 +98,15 @@ pub async fn attempt(
     }
 }
 
-/// What an attempt goes by, but for its transaction.
+/// The context of an attempt, apart from its transaction.
 pub(crate) struct Work<'a> {
     runner: &'a SubqueryRunner<'a>,
     pub write: WriteContext<'a>,
 }
 
 impl Work<'_> {
-    /// For operators: the newest rows, with the transaction's own writes over them.
+    /// Returns a runtime in which operators read the latest committed rows, overlaid with the transaction's
+    /// own writes.
     pub(crate) fn reading<'t>(&'t self, transaction: &'t Transaction) -> Runtime<'t> {
         Runtime {
             env: self.write.env,
@@ -118,8 +120,9 @@ impl Work<'_> {
         }
     }
 
-    /// For operators whose rows are written as they come: what is read is the snapshot before the statement, so that none
-    /// is met again. Only of a transaction that has written nothing.
+    /// Returns a runtime for operators whose rows are written while they are still being read. It reads the
+    /// snapshot from before the statement, so the statement never sees its own writes (the Halloween
+    /// problem). This is valid only if the transaction had written nothing before.
     fn reading_before(&self) -> Runtime<'_> {
         Runtime {
             env: self.write.env,
@@ -133,7 +136,8 @@ impl Work<'_> {
         }
     }
 
-    /// Reads and locks the rows of a query within the statement, and keeps them for who reads it.
+    /// Reads and locks the rows of a locking subquery, and caches them for the operator that reads the
+    /// subquery.
     async fn lock_within(&self, id: usize, plan: &QueryPlan, transaction: &mut Transaction) -> Result<()> {
         let (rows, _) = query::read_and_lock(plan, self, transaction).await?;
         let mut memory = MemoryGuard::new(&self.reading(transaction));
@@ -192,7 +196,8 @@ impl Work<'_> {
         Ok(Done::Delete(deleted))
     }
 
-    /// Locks the row, if it is one that the statement looks at: so it is asked for once, and not to be read and to be locked.
+    /// Locks the row before it is read, if the statement accesses a single row by key. This takes one request
+    /// to the store instead of one to read and one to lock. Returns whether the lock was taken.
     pub(crate) async fn lock_first(
         &self,
         rows: &Node,
@@ -222,7 +227,8 @@ impl Work<'_> {
         self.write.env
     }
 
-    /// A batch is written, and the transaction goes on: so many rows in all.
+    /// Reports progress after a batch is written, and lets a large transaction stage its writes in the store.
+    /// `rows` is the total so far.
     async fn wrote(&self, rows: u64, transaction: &mut Transaction) -> Result<()> {
         self.env().statement.progress.set_rows(rows);
         Ok(transaction.stage_large().await?)
@@ -244,7 +250,8 @@ impl Work<'_> {
                 let values = literals.map_or(&[][..], |literals| &literals.values);
                 inserted.to_come = (rows.len() + values.len() / width) as u64;
                 inserted.several = inserted.to_come > 1;
-                // A subquery sees the rows before its own.
+                // A subquery must see the rows inserted before its own row, so such rows are written one at a
+                // time.
                 let at_once = if plan.subqueries.is_empty() { WRITE_ROWS } else { 1 };
                 let (mut rows, mut values) = (rows.chunks(at_once), values.chunks(at_once * width));
                 loop {
@@ -296,7 +303,7 @@ impl Work<'_> {
             }
             return Ok(());
         }
-        // Read to its end first: it may read the table that is written.
+        // Read the whole query result first, because the query may read the target table.
         let (rows, memory) = collect(&query.root, &self.reading(transaction), usize::MAX).await?;
         let mut rows = rows.into_iter();
         loop {
@@ -355,7 +362,8 @@ impl Work<'_> {
 }
 
 impl Work<'_> {
-    /// The rows that the view they are inserted into would show, each with what came beyond it; with IGNORE, others are left out.
+    /// Enforces the target view's WITH CHECK OPTION. Returns the rows that pass, and their extra query
+    /// columns from `beyond`. A failing row is an error, or is skipped with a warning under IGNORE.
     async fn checked(
         &self,
         plan: &InsertPlan,
@@ -390,7 +398,8 @@ impl Work<'_> {
 }
 
 impl Done {
-    /// What the client is told, after the rows that were locked are sent. `set`: what LAST_INSERT_ID(n) was given.
+    /// Sends the rows of a locking read and returns the statement's outcome for the client. `set` is the
+    /// argument of LAST_INSERT_ID(n), if the statement called it.
     pub async fn outcome(
         self,
         env: &StatementEnv<'_>,

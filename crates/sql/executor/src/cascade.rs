@@ -1,10 +1,12 @@
-//! What foreign keys make of other tables' rows, when a row that these refer to goes or its key changes.
+//! Applies the referential actions of foreign keys (CASCADE and SET NULL) when a parent row is deleted or its
+//! key changes.
 //!
-//! The row is written first: its key is locked then, and nobody begins to refer to it. Those that refer to it follow in
-//! pieces, through the same door, so that what refers to them follows in turn. Who reads them sees what the statement has
-//! written so far.
+//! The parent row is written first. That locks its key, so no other transaction can add a reference to it.
+//! The child rows are then changed in batches through the same code path, so the cascade continues to their
+//! own children. The search for child rows sees the statement's earlier writes.
 //!
-//! Foreign keys take their turns as in InnoDB: one that keeps a row from being deleted has no say about rows that went by an earlier one.
+//! Foreign keys are processed in the same order as in InnoDB. A restricting foreign key does not block a
+//! deletion because of child rows that an earlier foreign key's cascade has already deleted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,30 +24,31 @@ use crate::insert::WRITE_ROWS;
 use crate::tables::WritableTable;
 use crate::write::WriteContext;
 
-/// Levels of tables that one change may go through, as in MySQL.
+/// The maximum number of levels that a change may cascade through, as in MySQL.
 const MAX_DEPTH: usize = 15;
 
-/// How a change came to a table.
+/// The path by which a cascade reached a table.
 #[derive(Clone, Default)]
 struct Way {
     depth: usize,
-    /// Tables of which it has changed rows: it may not change them again.
+    /// The tables that the cascade has already updated. It must not update them again.
     updated: Vec<TableId>,
 }
 
-/// Rows that refer to one that went or changed.
+/// The child rows that reference a deleted or updated parent row through one foreign key.
 struct Followers<'a> {
     referral: &'a Referral,
     child: Arc<WritableTable>,
-    /// Of the index they are found by; `None`: by their own keys.
+    /// The codec of the index used to find the child rows, or `None` if they are found by their record keys.
     codec: Option<IndexCodec>,
-    /// The columns that refer.
+    /// The offsets of the referencing columns.
     columns: Vec<usize>,
-    /// Found, and not written yet: the key of each, and what it refers to from now on. `None`: it goes.
+    /// The child rows found but not yet written: each row's record key and its new foreign key values, or
+    /// `None` to delete the row.
     pending: Vec<(Bytes, Option<Vec<Datum>>)>,
 }
 
-/// A change that is made, and the row as it was stored.
+/// An applied change and the previously stored value of its row.
 type Changed<'c> = (&'c RowChange<'c>, &'c Bytes);
 
 fn changes_others(table: &WritableTable) -> bool {
@@ -54,7 +57,8 @@ fn changes_others(table: &WritableTable) -> bool {
 }
 
 impl WriteContext<'_> {
-    /// `TableWriter::apply`, and what follows from it in other tables. A row that only IGNORE lets pass is `Missing`.
+    /// Applies the changes like `TableWriter::apply` and cascades them to child tables. Under IGNORE, a row
+    /// whose cascade violates a constraint is skipped and reported as `Missing`.
     pub(crate) async fn apply(
         &self,
         table: &WritableTable,
@@ -72,7 +76,7 @@ impl WriteContext<'_> {
         }
         let mut outcomes = Vec::with_capacity(changes.len());
         for change in changes {
-            // All that follows from a row goes with it.
+            // A skipped row must be rolled back together with all its cascaded changes.
             let before = txn.savepoint();
             let one = std::slice::from_ref(change);
             match self.apply_tied(table, txn, one, options, Way::default()).await {
@@ -110,8 +114,8 @@ impl WriteContext<'_> {
         Ok(outcomes)
     }
 
-    /// A row that refers to `old` may have been deleted by a transaction that is still open: waits for that to end. Once it has
-    /// committed the statement begins anew.
+    /// Waits for the lock on a child row that references `old`, because an open transaction may have deleted
+    /// that child row. If that transaction commits, the statement is retried.
     async fn wait_for_follower(
         &self,
         table: &WritableTable,
@@ -135,7 +139,8 @@ impl WriteContext<'_> {
         Ok(())
     }
 
-    /// The key of a row that refers to this one by the table's referral of that number.
+    /// Returns the record key of a child row that references the given row through the foreign key at index
+    /// `at` of the table's `referred_by`.
     async fn first_follower(
         &self,
         table: &WritableTable,
@@ -175,7 +180,8 @@ impl WriteContext<'_> {
             if !self.comes_back(table)? {
                 return self.apply_piece(table, txn, changes, options, &way).await;
             }
-            // What follows from one may be the next.
+            // The cascade from one row may affect the next row in the batch, so apply the changes one at a
+            // time.
             let mut outcomes = Vec::with_capacity(changes.len());
             for change in changes {
                 let one = [match (change.old, change.new) {
@@ -200,7 +206,7 @@ impl WriteContext<'_> {
         way: &Way,
     ) -> Result<Vec<RowOutcome>> {
         self.env.statement.turn().await?;
-        // By what they were before others are found.
+        // Save the old row values first, because child rows are looked up by them.
         let mut olds = Vec::with_capacity(changes.len());
         for change in changes {
             olds.push(match change.old {
@@ -222,7 +228,8 @@ impl WriteContext<'_> {
         for ((change, stored), outcome) in changes.iter().zip(&olds).zip(&mut outcomes) {
             let Some(stored) = stored else { continue };
             let is_kept = change.new.is_none() && matches!(outcome, RowOutcome::Referenced { .. });
-            // Where the way leads back, the row would be met again: it is still there.
+            // Skip this if the cascade leads back to this table, because it would reach the same row again,
+            // which has not been deleted yet.
             if is_kept && turns.len() > 1 && !self.comes_back(table)? {
                 self.follow(table, txn, &turns, &std::mem::take(&mut written), way)
                     .await?;
@@ -236,7 +243,8 @@ impl WriteContext<'_> {
         Ok(outcomes)
     }
 
-    /// The numbers of the table's referrals: those to its primary key first, and otherwise by name.
+    /// Returns the indexes into `referred_by` in processing order: foreign keys that reference the primary
+    /// key first, then by name.
     fn turns(&self, table: &WritableTable) -> Vec<usize> {
         let info = table.info();
         let referrals = &info.foreign_keys.referred_by;
@@ -257,7 +265,9 @@ impl WriteContext<'_> {
         turns
     }
 
-    /// Of a row that is referred to as things stand. If it stays, the caller takes back what has followed it by then.
+    /// Tries to delete a row that is currently referenced, by processing its foreign keys one at a time in
+    /// the order `turns`. If the row cannot be deleted, the caller must roll back the changes cascaded so
+    /// far.
     async fn delete_in_turns(
         &self,
         table: &WritableTable,
@@ -288,13 +298,14 @@ impl WriteContext<'_> {
         }
         let outcome = self.apply_alone(table, txn, &[*change], options).await?.pop();
         if outcome == Some(RowOutcome::Written) {
-            // Only now is it sure that no others come.
+            // Cascade again, because new child rows could be added until the parent row was deleted and
+            // locked.
             self.follow(table, txn, turns, &[(change, stored)], way).await?;
         }
         outcome.ok_or_else(|| Error::bug("a change without an outcome"))
     }
 
-    /// What these referrals make of the rows that refer to those changed.
+    /// Applies the actions of the foreign keys in `turns` to the child rows of the `changed` rows.
     async fn follow(
         &self,
         table: &WritableTable,
@@ -376,7 +387,8 @@ impl WriteContext<'_> {
         })
     }
 
-    /// The table that a foreign key ties to one that is written, as the transaction goes by it.
+    /// Returns a table that a foreign key links to the written table, in the schema version that the
+    /// transaction has pinned.
     fn tied(&self, table: TableId) -> Result<Arc<WritableTable>> {
         let pinned = self.env.pins.pinned(table);
         let info =
@@ -384,7 +396,7 @@ impl WriteContext<'_> {
         self.env.tables.writable(&info)
     }
 
-    /// May what follows from a change of the table's rows change others of them?
+    /// Returns whether a cascade that starts at this table can lead back to the same table.
     fn comes_back(&self, table: &WritableTable) -> Result<bool> {
         let mut seen = Vec::new();
         let mut next = vec![table.writer.table().clone()];
@@ -406,7 +418,8 @@ impl WriteContext<'_> {
         Ok(false)
     }
 
-    /// Finds the rows whose keys begin so. `set`: what they are to refer to; `None`: they go.
+    /// Finds the child rows whose index or record keys start with `begins`, and queues their changes. `set`
+    /// holds their new foreign key values, or is `None` to delete them.
     async fn find_followers(
         &self,
         followers: &mut Followers<'_>,
@@ -452,7 +465,8 @@ impl WriteContext<'_> {
         way: &Way,
     ) -> Result<()> {
         let mut pending = std::mem::take(&mut followers.pending);
-        // Where what is referred to is not unique, a row follows the first that goes.
+        // If the referenced key is not unique, a child row can be found through several parents. Only the
+        // first parent's action applies.
         let mut met = BTreeSet::new();
         pending.retain(|(key, _)| met.insert(key.clone()));
         if pending.is_empty() {
@@ -466,11 +480,11 @@ impl WriteContext<'_> {
             depth: way.depth + 1,
             updated: way.updated.clone(),
         };
-        // Each with what it becomes, and where.
+        // A child row's handle and stored value, and its new handle and values unless it is deleted.
         type Followed = (Handle, Bytes, Option<(Handle, Vec<Datum>)>);
         let mut rows: Vec<Followed> = Vec::with_capacity(pending.len());
         for ((key, set), stored) in pending.into_iter().zip(stored) {
-            // It may have gone by another way.
+            // Another cascade path may already have deleted the row.
             let Some(stored) = stored else { continue };
             let handle = key::decode_record_handle(&key)?.to_owned();
             let new = match set {
@@ -521,7 +535,7 @@ impl WriteContext<'_> {
 }
 
 impl Followers<'_> {
-    /// The row that an entry is of.
+    /// Returns the record key of the row that a scanned entry belongs to.
     fn row_key(&self, entry: &[u8], value: &Bytes) -> Result<Bytes> {
         Ok(match &self.codec {
             Some(codec) => {
@@ -532,7 +546,8 @@ impl Followers<'_> {
         })
     }
 
-    /// Can the columns that refer hold these values? As in InnoDB a row that cannot follow keeps the other where it is.
+    /// Returns whether the referencing columns can store these values. If they cannot, the parent's update is
+    /// rejected, as in InnoDB.
     fn take(&self, values: &[Datum]) -> bool {
         let columns = self
             .columns
@@ -546,7 +561,8 @@ fn is_char(ty: &FieldType) -> bool {
     ty.tp == TypeCode::String && !ty.is_binary_string()
 }
 
-/// A CHAR keeps no blanks at its end, though the VARCHAR that it refers to does.
+/// Strips trailing spaces for a CHAR column, which does not store them even if the referenced VARCHAR column
+/// does.
 fn without_padding(ty: &FieldType, value: Datum) -> Datum {
     match value {
         Datum::Bytes(text) if is_char(ty) => {
@@ -572,7 +588,7 @@ fn holds(ty: &FieldType, value: &Datum) -> bool {
     }
 }
 
-/// What a row has in the columns referred to.
+/// Returns a parent row's values in the referenced columns.
 fn referred_values(table: &WritableTable, referral: &Referral, datums: &[Datum]) -> Vec<Datum> {
     let columns = referral
         .columns
@@ -581,7 +597,7 @@ fn referred_values(table: &WritableTable, referral: &Referral, datums: &[Datum])
     columns.map(|column| datums[column.offset].clone()).collect()
 }
 
-/// Does IGNORE forgive it?
+/// Returns whether the error is a constraint violation that IGNORE turns into a warning.
 fn breaks_rule(error: &Error) -> bool {
     [
         code::row_is_referenced,

@@ -1,5 +1,8 @@
-//! COUNT, SUM and AVG of more different values than memory holds. The states of all groups give up their values to one DISTINCT,
-//! which goes on on disk, and take in what that lets through. It keeps the order, so that sums of doubles stay what they are.
+//! Spilling for COUNT, SUM and AVG with DISTINCT, when the distinct values do not fit in memory.
+//!
+//! The aggregate states of all groups move their values into one shared deduplicator that can spill to disk,
+//! and then accumulate the values that it emits. The deduplicator preserves input order, so spilling does not
+//! change floating-point sums.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, AggregateKind, AggregateState, Comparer, append_group_key};
@@ -11,7 +14,8 @@ use crate::result::Row;
 use crate::runtime::Runtime;
 use crate::statement::{LONG_BYTES, compute_aside};
 
-/// Whether its state is small but for the different values.
+/// Returns whether the call's distinct values can be spilled, which requires that the rest of its state is
+/// small.
 pub(super) fn may_spill(call: &AggregateCall) -> bool {
     call.distinct
         && matches!(
@@ -20,18 +24,19 @@ pub(super) fn may_spill(call: &AggregateCall) -> bool {
         )
 }
 
-/// What the states would give up.
+/// Returns the bytes of memory that spilling the distinct values would free.
 pub(super) fn held_bytes(groups: &[Group], calls: &[AggregateCall]) -> u64 {
     let states = groups.iter().flat_map(|group| group.states.iter().zip(calls));
     let states = states.filter(|(_, call)| may_spill(call));
     states.map(|(state, _)| state.memory_bytes() as u64).sum()
 }
 
-/// The values of all groups and calls, each with its *place*: the number of its state, counted through all groups.
+/// The deduplicator for the values of all groups and calls. Each value is tagged with its `place`, which
+/// identifies its aggregate state: `group index * number of calls + call index`.
 pub(super) struct Values(Once);
 
 impl Values {
-    /// Takes over what the states have.
+    /// Creates the deduplicator and moves the values that the states have collected into it.
     pub(super) async fn of(
         groups: &mut [Group],
         calls: &[AggregateCall],
@@ -58,7 +63,7 @@ impl Values {
         Ok(values)
     }
 
-    /// As [`AggregateState::update`].
+    /// Adds a row like [`AggregateState::update`], but deduplicates its arguments in the shared deduplicator.
     pub(super) fn update(
         &mut self,
         state: &mut AggregateState,
@@ -67,7 +72,8 @@ impl Values {
         row: &[Datum],
         rt: &Runtime<'_>,
     ) -> Result<()> {
-        // That of a new group would tell values apart by itself. It has none yet.
+        // The state of a new group would deduplicate values itself, so turn that off. Its value set is still
+        // empty.
         state.take_distinct();
         let args = call.args.iter().map(|arg| arg.eval(row, &rt.eval));
         self.add(state, call, place, args.collect::<Result<Row>>()?, rt)
@@ -90,7 +96,7 @@ impl Values {
             append_group_key(value, &Comparer::for_type(arg.field_type()), &rt.eval, &mut key)?;
         }
         if call.kind == AggregateKind::Count {
-            // To be counted, the key is enough.
+            // COUNT needs only the key, not the values.
             args.clear();
         }
         args.push(Datum::UInt(place as u64));
@@ -101,7 +107,7 @@ impl Values {
         Ok(())
     }
 
-    /// After the last row: the states take in what was set aside.
+    /// Adds the spilled distinct values to their aggregate states. Call this after the last input row.
     pub(super) async fn finish(
         mut self,
         groups: &mut [Group],

@@ -1,6 +1,8 @@
-//! Joins that are planned by a key. The left rows are read first, where that takes little memory, and then it is known how many
-//! they are: few are looked up for, thousands at once; for many the table is read from end to end, and the rows that they ask for
-//! are kept in a hash table. The same rows come either way.
+//! Chooses at run time how to execute a join that was planned as an index join.
+//!
+//! The left rows are materialized first, if they need little memory, so their exact count is known. For few
+//! left rows, the right rows are looked up in batches of thousands. For many left rows, the right table is
+//! scanned in full and the matching rows are put in a hash table. Both strategies produce the same rows.
 
 use std::sync::Arc;
 
@@ -20,23 +22,25 @@ use super::scan::{TableSource, all};
 use super::stream::{Pipeline, Source, Step};
 use crate::runtime::{MemoryGuard, Runtime};
 
-/// How many left rows are expected where they are read first.
+/// The range of estimated left row counts for which the left side is materialized first.
 const KEPT_ROWS: std::ops::Range<f64> = 2.0..1_000_000.0;
-/// What is kept of one side at most, and as a part of the quota: lookups need next to none.
+/// One side may materialize at most `KEPT_BYTES`, and at most `1 / KEPT_SHARE` of the memory quota. The
+/// limits are low because the alternative, lookups, needs almost no memory.
 const KEPT_BYTES: u64 = 64 << 20;
 const KEPT_SHARE: u64 = 8;
-/// Morsels that few rows, of each of which much is made, are spread over.
+/// The number of morsels to spread a small left input over, because each left row may produce much work.
 const SPREAD: usize = 8;
-/// Fewer lookups take no longer than to begin a scan.
+/// Below this many left rows, the lookups take no longer than starting a scan.
 const FEW_LOOKUPS: usize = 64;
-/// Long rows take a scan as long as one row for each so many of their bytes, about.
+/// For wide rows, scanning this many bytes costs about as much as scanning one row.
 const ROW_BYTES: u64 = 256;
 
 fn kept_bytes(rt: &Runtime<'_>) -> u64 {
     KEPT_BYTES.min(rt.env.statement.memory.quota_bytes() / KEPT_SHARE)
 }
 
-/// `needed`: of joined rows, by whoever comes after. `filters`: for the right side.
+/// Appends the join to the `left` pipeline, as either index lookups or a hash join. `needed` is the set of
+/// joined columns that later operators read. `filters` apply to the right side.
 pub(super) async fn joined(
     join: &Join,
     scan: &Arc<TableScan>,
@@ -69,7 +73,8 @@ pub(super) async fn joined(
     Ok(Pipeline::of_kept(lefts, Some(memory)).then(step))
 }
 
-/// The same rows in pieces of one size, about: some for each worker, and not the handful that a filter leaves of a batch.
+/// Regroups the rows into batches of about equal size, so that each worker gets some and the tiny batches
+/// left by a filter are combined.
 fn evened(pieces: Vec<Batch>) -> Vec<Batch> {
     let count: usize = pieces.iter().map(|piece| piece.rows).sum();
     let most = count.div_ceil(SPREAD).clamp(1, *LEFTS.end());
@@ -90,7 +95,7 @@ fn evened(pieces: Vec<Batch>) -> Vec<Batch> {
     even
 }
 
-/// Of one piece or more.
+/// Concatenates the batches. `pieces` must not be empty.
 fn concatenated(mut pieces: Vec<Batch>) -> Batch {
     if pieces.len() == 1 {
         return pieces.remove(0);
@@ -106,7 +111,8 @@ fn concatenated(mut pieces: Vec<Batch>) -> Batch {
     }
 }
 
-/// The right rows that the left ones ask for, from a scan of the whole table. `None`: lookups take less time.
+/// Scans the whole right table and builds a hash table of the rows that match a left row. Returns `None` if
+/// lookups are cheaper or the scan has no equality keys.
 async fn by_scan(
     join: &Join,
     scan: &TableScan,
@@ -134,7 +140,7 @@ async fn by_scan(
     }
     let whole = Arc::new(scan.whole(planned.max(stored as f64))?);
     let mut memory = MemoryGuard::new(rt);
-    // By the first column alone most rows are left out sooner.
+    // A filter on the first key column alone rejects most rows earlier.
     let mut bounding = vec![asked_for(&keys[..1], lefts, &mut memory, rt).await?];
     if keys.len() > 1 {
         bounding.push(asked_for(&keys, lefts, &mut memory, rt).await?);
@@ -150,7 +156,7 @@ async fn by_scan(
     HashStep::new(Joining::new(join, later, needed), &keys, pieces, kept, rt).map(Some)
 }
 
-/// Lets pass the right rows that are equal in these to a left one.
+/// Builds a runtime filter that passes the right rows whose `keys` equal those of some left row.
 async fn asked_for(
     keys: &[(Expr, Expr, Comparer)],
     lefts: &[Batch],

@@ -1,4 +1,4 @@
-//! Groups of rows in columns.
+//! Vectorized hash aggregation.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use ilmenite_types::{Column, Datum};
 
 use super::scan::all;
 
-/// By what rows are grouped, and what of the groups is wanted.
+/// The grouping keys and output expressions of an aggregation, shared between workers.
 #[derive(Clone)]
 pub(super) struct Grouping(Arc<Spec>);
 
 struct Spec {
     keys: Vec<Expr>,
     calls: Vec<AggregateCall>,
-    /// Of a group's first row.
+    /// The expressions that are evaluated on the first row of each group.
     firsts: Vec<Expr>,
 }
 
@@ -32,15 +32,16 @@ impl Grouping {
     }
 }
 
-/// Groups in the order in which their first rows came.
+/// A set of groups with their aggregate states, in order of first appearance.
 pub(super) struct Groups {
-    /// Empty while the keys ascend.
+    /// Maps keys to group numbers. It stays empty while `ascends` is true.
     table: KeyTable,
-    /// The key is one integer, and none has been less than the one before: a row is of the last group, or of a new one.
+    /// Whether the key is a single integer and has so far arrived in ascending order. If so, each row belongs
+    /// to the last group or starts a new one, and no hash table is needed.
     ascends: bool,
     last: Option<i64>,
     count: usize,
-    /// Of some groups after others: their keys, and what is wanted of their first rows.
+    /// The key columns and first-row values of the groups, in chunks of consecutive groups.
     pieces: Vec<Vec<Arc<Column>>>,
     pieces_bytes: usize,
     states: Vec<GroupedStates>,
@@ -65,7 +66,7 @@ impl Groups {
         }
     }
 
-    /// The group of each row, and the rows that are the first of theirs.
+    /// Returns the group number of each row, and the indexes of the rows that start a new group.
     fn find(&mut self, keys: &[&Column], rows: usize, eval: &EvalContext) -> Result<(Vec<u32>, Vec<u32>)> {
         let groups = match keys {
             [] => vec![0; rows],
@@ -84,7 +85,8 @@ impl Groups {
         Ok((groups, first))
     }
 
-    /// The group of each row, as long as the keys ascend. Once they do not, those so far are put into the table.
+    /// Returns the group number of each row without hashing, as long as the keys ascend. Otherwise moves the
+    /// existing keys into the hash table and returns `None`.
     fn in_order(&mut self, key: &Column, eval: &EvalContext) -> Result<Option<Vec<u32>>> {
         if !self.ascends {
             return Ok(None);
@@ -112,7 +114,7 @@ impl Groups {
         self.pieces.push(piece);
     }
 
-    /// Takes in rows.
+    /// Aggregates a batch of rows.
     pub(super) fn add(&mut self, grouping: &Grouping, batch: &Batch, eval: &EvalContext) -> Result<()> {
         let Spec { keys, calls, firsts } = &*grouping.0;
         let rows = all(batch.rows);
@@ -134,7 +136,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Takes in the groups of rows that come behind.
+    /// Merges in `other`, which must have been built from later rows of the input.
     pub(super) fn merge(&mut self, grouping: &Grouping, other: Groups, eval: &EvalContext) -> Result<()> {
         if self.count == 0 {
             *self = other;
@@ -170,10 +172,10 @@ impl Groups {
         self.table.memory_bytes() + self.pieces_bytes + states
     }
 
-    /// A row for each: its keys, results, and what is wanted of its first row.
+    /// Returns one row per group: its keys, its aggregate results, and its first-row values.
     pub(super) fn finish(self, grouping: &Grouping, eval: &EvalContext) -> Result<Batch> {
         let Spec { keys, calls, firsts } = &*grouping.0;
-        // No row makes one group all the same.
+        // Without GROUP BY, an empty input still produces one group.
         let of_nothing = keys.is_empty() && self.count == 0;
         let count = if of_nothing { 1 } else { self.count };
         let mut places = Vec::with_capacity(count);

@@ -1,4 +1,4 @@
-//! Joins by hash: the right side is kept, and rows of the left go past it.
+//! Vectorized hash join. The right side is built into a hash table, and batches of left rows probe it.
 
 use std::sync::Arc;
 
@@ -13,20 +13,20 @@ use super::needed::Needed;
 use super::scan::all;
 use crate::runtime::{MemoryGuard, Runtime};
 
-/// Pairs of rows that are joined at once, about.
+/// The approximate number of row pairs in one output batch.
 const PAIRS: usize = 4096;
 
-/// What becomes of a left row and the right ones that may fit it.
+/// Describes how a left row and its candidate right rows are combined into output rows.
 pub(super) struct Joining {
     kind: JoinKind,
-    /// What must hold besides, of the joined row.
+    /// The residual conditions, evaluated on the joined row.
     conditions: Vec<Expr>,
     needed: Needed,
     right_slots: Vec<Slot>,
 }
 
 impl Joining {
-    /// `conditions`: besides the join's own.
+    /// Creates the specification for `join`. `conditions` are added to the join's own conditions.
     pub(super) fn new(join: &Join, conditions: Vec<Expr>, needed: Needed) -> Joining {
         Joining {
             kind: join.kind,
@@ -37,19 +37,20 @@ impl Joining {
     }
 }
 
-/// Right rows by number: of a key, or of the left row that they may fit.
+/// Right rows, grouped by a number that identifies either a join key or the left row that they may match.
 #[derive(Default)]
 pub(super) struct Matches {
-    /// The rows of each number stand together: where they begin, and the end.
+    /// The offset in `rows` at which each number's rows begin, followed by the total length.
     starts: Vec<u32>,
     rows: Vec<Place>,
     pieces: Vec<Batch>,
 }
 
 impl Matches {
-    /// `numbered`: rows, each with its number below `count`; their order stays.
+    /// Groups the `numbered` rows by their numbers, which must be below `count`. Rows with the same number
+    /// keep their order.
     pub(super) fn new(count: usize, numbered: &[(u32, Place)], pieces: Vec<Batch>) -> Matches {
-        // Sorted by counting.
+        // Counting sort.
         let mut starts = vec![0; count + 1];
         numbered
             .iter()
@@ -79,7 +80,7 @@ impl Matches {
         self.rows.len()
     }
 
-    /// Without the pieces.
+    /// Returns the memory usage in bytes, excluding the row data in `pieces`.
     fn memory_bytes(&self) -> usize {
         self.starts.len() * 4 + self.rows.len() * 8
     }
@@ -93,7 +94,7 @@ pub(super) struct HashStep {
     _memory: MemoryGuard,
 }
 
-/// For what the two sides of a join are equal in.
+/// Creates an empty hash table for the equi-join keys.
 pub(super) fn key_table(keys: &[(Expr, Expr, Comparer)]) -> KeyTable {
     let ints = |(left, right, _): &(Expr, Expr, Comparer)| {
         left.field_type().is_signed_integer() && right.field_type().is_signed_integer()
@@ -102,7 +103,7 @@ pub(super) fn key_table(keys: &[(Expr, Expr, Comparer)]) -> KeyTable {
     KeyTable::new(comparers, keys.iter().all(ints))
 }
 
-/// Adds the keys of the rows of one side. The number of each.
+/// Adds the join keys of a batch to `table`, and returns the key number of each row.
 pub(super) fn add_keys<'e>(
     table: &mut KeyTable,
     keys: impl Iterator<Item = &'e Expr>,
@@ -147,7 +148,7 @@ impl HashStep {
         })
     }
 
-    /// Whatever the left side has?
+    /// Returns whether the join's output is empty regardless of the left input.
     pub(super) fn gives_nothing(&self) -> bool {
         self.matches.rows.is_empty() && !self.joining.kind.gives_left(false)
     }
@@ -180,7 +181,7 @@ impl Joining {
     }
 }
 
-/// A column of rows that lie in several batches.
+/// Gathers the values of one column from rows that are spread over several batches.
 pub(super) fn gathered(pieces: &[Batch], slot: Slot, places: &[Place]) -> Option<Arc<Column>> {
     let pieces: Option<Vec<&Column>> = pieces
         .iter()
@@ -189,20 +190,21 @@ pub(super) fn gathered(pieces: &[Batch], slot: Slot, places: &[Place]) -> Option
     pieces.map(|pieces| Arc::new(Column::gather(&pieces, places)))
 }
 
-/// Some left rows at work.
+/// The progress of joining one batch of left rows.
 pub(super) struct Probe<'s> {
     joining: &'s Joining,
     matches: &'s Matches,
     batch: Batch,
     numbers: Vec<u32>,
-    /// The row whose turn it is, how many of its matches have been tried, and whether one of them fitted.
+    /// The current left row. `nth` counts its candidates tried so far, and `matched` is whether any of them
+    /// satisfied the conditions.
     row: usize,
     nth: usize,
     matched: bool,
 }
 
 impl<'s> Probe<'s> {
-    /// `numbers`: of the matches of each row of the batch.
+    /// Starts joining `batch`. `numbers` gives each left row's group number in `matches`.
     pub(super) fn new(
         joining: &'s Joining,
         matches: &'s Matches,
@@ -220,7 +222,7 @@ impl<'s> Probe<'s> {
         }
     }
 
-    /// The next joined rows, in the left side's order; `None` when there are no more.
+    /// Returns the next batch of joined rows in left input order, or `None` at the end.
     pub(super) fn next(&mut self, eval: &EvalContext) -> Result<Option<Batch>> {
         if self.row == self.batch.rows {
             return Ok(None);
@@ -264,7 +266,7 @@ impl<'s> Probe<'s> {
         if joining.kind == JoinKind::Inner {
             return Ok(Some(joined.take(&kept)));
         }
-        // Left rows that come by themselves do so in their place.
+        // Left rows that are emitted without a right row must keep their position in the left input order.
         let mut pairs = kept
             .iter()
             .map(|at| (lefts[*at as usize], rights[*at as usize]))

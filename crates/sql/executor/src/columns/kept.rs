@@ -1,4 +1,5 @@
-//! Rows that are kept until all are there.
+//! Materializes a pipeline's output in memory, and supports falling back to row-based execution when it does
+//! not fit.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::Batch;
@@ -6,7 +7,8 @@ use ilmenite_expr::columns::Batch;
 use super::stream::{Pipeline, Stream, is_too_large};
 use crate::runtime::{MemoryGuard, Runtime};
 
-/// Gives up where the operators of rows would go on on disk: they take over then, and nobody has to end for it.
+/// Reserves `bytes`, or fails at the point where a row-based operator would spill. The caller then falls back
+/// to row-based execution, so no statement has to be cancelled to free memory.
 pub(super) fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Result<()> {
     match bytes == 0 || memory.take(bytes) {
         true => Ok(()),
@@ -14,7 +16,7 @@ pub(super) fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Re
     }
 }
 
-/// `None`: it [`is_too_large`].
+/// Converts an out-of-memory error (see [`is_too_large`]) into `None`, so that the caller can fall back.
 pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<Option<T>> {
     match made {
         Err(e) if is_too_large(&e, rt.env.statement) => Ok(None),
@@ -22,15 +24,16 @@ pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<O
     }
 }
 
-/// Takes back the warnings since `mark`, of what was given up and is done again. Not where there are subqueries: what those gave
-/// is kept, and would not warn again.
+/// Discards the warnings raised since `mark`, because the abandoned work will be repeated. Does nothing if
+/// the statement has subqueries, whose cached results would not raise their warnings again.
 pub(super) fn take_back_warnings(mark: &(usize, u64), rt: &Runtime<'_>) {
     if rt.subqueries.is_empty() {
         rt.eval.warnings.back_to(mark);
     }
 }
 
-/// It gives up beyond `most_bytes`, too.
+/// Runs the pipeline and collects all its batches. Fails with an out-of-memory error if they exceed
+/// `most_bytes` or the available memory.
 pub(super) async fn all_of(
     pipeline: Pipeline,
     most_bytes: u64,

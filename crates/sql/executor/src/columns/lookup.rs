@@ -1,4 +1,5 @@
-//! Joins by an index or a key: for some left rows at once the right ones are looked up, in the order of their keys.
+//! Vectorized index join. Looks up the right rows for a batch of left rows in key order, by an index or the
+//! primary key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,36 +23,36 @@ use crate::runtime::MemoryGuard;
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
 
-/// Right rows that left ones may come to at once, about.
+/// The target number of right rows to fetch for one batch of left rows.
 const MATCHES: usize = 32 << 10;
-/// Left rows at once.
+/// The minimum and maximum number of left rows in one lookup batch.
 pub(super) const LEFTS: std::ops::RangeInclusive<usize> = 16..=8192;
-/// What a range of keys takes, about.
+/// The approximate memory size of one key range, in bytes.
 const RANGE_BYTES: usize = 128;
-/// Stored bytes read at once.
+/// The number of bytes to read from the store per request.
 const READ_BYTES: usize = 1 << 20;
 
 pub(super) struct LookupStep {
     source: TableSource,
     joining: Joining,
-    /// What the bounds read of left rows.
+    /// The left row's slots that the lookup bounds reference.
     outer: Vec<Slot>,
-    /// A left row comes, or not, once there is any right one.
+    /// Whether only the existence of a right row matters, so that each lookup can stop at its first row.
     first_only: bool,
-    /// Counts the right rows.
+    /// The profiling counters of the right side.
     right: Option<Arc<Operator>>,
 }
 
-/// The right rows for some left ones.
+/// The right rows found for a batch of left rows.
 pub(super) struct Found {
     matches: Matches,
-    /// Ranges of keys that were looked at for them: an IN has many for each left row.
+    /// The number of key ranges looked up. An IN list produces many ranges for each left row.
     ranges: usize,
     _memory: MemoryGuard,
 }
 
 impl LookupStep {
-    /// `needed`: of joined rows, by whoever comes after.
+    /// Creates the step. `needed` is the set of joined columns that later operators read.
     pub(super) fn new(
         join: &Join,
         scan: &Arc<TableScan>,
@@ -71,17 +72,17 @@ impl LookupStep {
         }
     }
 
-    /// How many left rows to begin with.
+    /// Returns the number of left rows for the first lookup batch.
     pub(super) fn lefts(&self) -> usize {
         let each = self.source.scan.scan_rows.max(1.0);
         ((MATCHES as f64 / each) as usize).clamp(*LEFTS.start(), *LEFTS.end())
     }
 
-    /// The ranges of keys that the rows ask for, in order, each with its row.
+    /// Returns the key ranges to look up, sorted by key, each with the index of its left row.
     fn wanted(&self, lefts: &Batch, reading: &Reading) -> Result<Vec<(KeyRange, u32)>> {
         let access = TableAccess::new(&self.source.scan);
         let mut row = vec![Datum::Null; lefts.columns.len().max(self.source.scan.width)];
-        // All keys lie in one piece of memory: thousands of small ones are slow to get, and to give back.
+        // All keys share one buffer, because thousands of small allocations are slow to make and to free.
         let mut keys: Vec<u8> = Vec::new();
         let mut places = Vec::with_capacity(lefts.rows);
         for left in 0..lefts.rows {
@@ -94,7 +95,7 @@ impl LookupStep {
             for range in access.ranges(&row, &reading.eval)? {
                 let at = keys.len();
                 if access.is_point() && range.point {
-                    // See `KeyRange::point`.
+                    // Append a zero byte to form the end key, as `KeyRange::point` does.
                     keys.extend_from_slice(&access.point_key(range));
                     keys.push(0);
                     places.push((at..keys.len() - 1, at..keys.len(), left as u32));
@@ -115,7 +116,7 @@ impl LookupStep {
         Ok(wanted)
     }
 
-    /// The right rows for each left one.
+    /// Looks up the matching right rows for each left row.
     pub(super) async fn find(
         &self,
         lefts: &Batch,
@@ -127,13 +128,14 @@ impl LookupStep {
         let mut memory = statement.memory.holder();
         memory.grow((wanted.len() * RANGE_BYTES) as u64)?;
         statement.turn().await?;
-        // Rows that ask for the same get the same.
+        // Left rows with the same key range share one lookup.
         let mut ranges: Vec<&KeyRange> = wanted.iter().map(|(range, _)| range).collect();
         ranges.dedup();
         let mut rows = Rows::new(self, lefts, reading, statement);
         let mut left: Vec<u32> = (0..ranges.len() as u32).collect();
         while !left.is_empty() {
-            // Once, unless some ranges overlap.
+            // Each iteration reads disjoint ranges, so a single iteration is enough unless some ranges
+            // overlap.
             let mut last: Option<&KeyRange> = None;
             let (now, later) = left.iter().partition(|at| {
                 let range = ranges[**at as usize];
@@ -171,23 +173,23 @@ impl LookupStep {
 }
 
 impl Found {
-    /// How many left rows to take next, these having been so many.
+    /// Returns the size of the next batch of left rows, based on the fan-out of this batch of `lefts` rows.
     pub(super) fn next_lefts(&self, lefts: usize) -> usize {
         let each = self.matches.len().max(self.ranges) / lefts.max(1);
         (MATCHES / (each + 1)).clamp(*LEFTS.start(), *LEFTS.end())
     }
 }
 
-/// Right rows as they are read.
+/// Accumulates the right rows of a lookup as they are read.
 struct Rows<'s> {
     step: &'s LookupStep,
     reading: &'s Reading,
     statement: &'s StatementContext,
     pieces: Vec<Batch>,
-    /// Each with the number of its range.
+    /// The position of each row read, with the index of its key range.
     found: Vec<(u32, Place)>,
     memory: MemoryGuard,
-    /// They are those of one left row, and cannot be fewer.
+    /// Whether the lookup is for a single left row, so that the batch cannot be made smaller.
     are_of_one: bool,
 }
 
@@ -209,7 +211,8 @@ impl<'s> Rows<'s> {
         }
     }
 
-    /// Those of several left rows leave some of the quota to other workers.
+    /// Reserves memory for right rows. A lookup for several left rows fails before it exhausts the quota, to
+    /// leave memory for other workers.
     fn hold(&mut self, bytes: u64) -> Result<()> {
         if self.are_of_one {
             self.memory.grow(bytes)?;
@@ -219,7 +222,7 @@ impl<'s> Rows<'s> {
         Ok(())
     }
 
-    /// Reads those of the ranges whose numbers are given: they ascend and have nothing in common.
+    /// Reads the `ranges` at the indexes in `numbers`. These ranges must be ascending and disjoint.
     async fn read(&mut self, ranges: &[&KeyRange], numbers: Vec<u32>) -> Result<()> {
         let Reading { store, ts, .. } = self.reading;
         let mut left: VecDeque<KeyRange> = numbers.iter().map(|at| ranges[*at as usize].clone()).collect();
@@ -232,7 +235,7 @@ impl<'s> Rows<'s> {
             self.statement.turn().await?;
             let mut whose = Vec::with_capacity(stored.len());
             for (key, _) in stored.iter() {
-                // It lies in one of them: in the first that does not end before it.
+                // The key belongs to the first range that does not end before it.
                 let ends_before = |at: &u32| {
                     let end = &ranges[*at as usize].end[..];
                     !end.is_empty() && end <= key

@@ -1,13 +1,21 @@
-//! Parts of plans that read much, run in columns and on all cores.
+//! Vectorized, parallel execution of plan fragments that read many rows.
 //!
-//! `suits` says which parts: scans with what filters, joins by hash or by an index, groups and projects their rows. `open` makes a pipeline of
-//! such a part: a source (`scan`: ranges of a table; or rows that are there already) whose pieces, the *morsels*, each worker
-//! takes in turn, and the steps their rows go through (`join`, `lookup`, `semi`; a `runtime_filter` goes the other way, from a join to its source). `stream` runs it and hands over what each morsel gave (`parts`) *in
-//! the order of the morsels*, so that the result does not depend on how many worked. `groups` are the groups of one morsel, or of
-//! all: sums of doubles, too, come out the same each time. `by_key` chooses between lookups and a scan once the left rows are `kept`.
+//! 1. `eligibility` selects the fragments: scans with their filters, hash joins, index joins, aggregations
+//!    and projections.
+//! 2. `builder` turns a fragment into a pipeline, which is a source followed by steps. The source is a table
+//!    (`scan`) or materialized rows (`materialize`). It is split into units of work called *morsels*, which
+//!    the workers take in order. The steps include `join`, `lookup` and `semi_join`. A `runtime_filter` is
+//!    pushed in the opposite direction, from a join down to its source.
+//! 3. `stream` runs the pipeline and delivers the output of each morsel (through `output_queue`) *in morsel
+//!    order*, so the result does not depend on the number of workers.
+//! 4. `groups` aggregates each morsel and merges the partial results in that order, so even floating-point
+//!    sums are reproducible.
 //!
-//! Short statements, and those whose transaction has written, go row by row; so does all that `suits` leaves out, above parts
-//! that run in columns. Where memory does not suffice the operators of rows take over, which go on on disk.
+//! `adaptive_join` chooses between index lookups and a table scan after it has materialized the left rows.
+//!
+//! Short statements, and statements whose transaction has uncommitted writes, run row by row. Operators that
+//! are not eligible also run row by row, on top of the vectorized fragments. When memory is insufficient,
+//! execution falls back to the row-based operators, which can spill to disk.
 
 mod by_key;
 mod groups;
@@ -32,7 +40,7 @@ use super::runtime::{BATCH_ROWS, Executor, Runtime, build_rows};
 use crate::result::Row;
 use stream::Stream;
 
-/// Makes the executor of a node, if its part of the plan is one to run in columns.
+/// Builds a vectorized executor for `node`, or returns `None` if the node is not eligible.
 pub(crate) fn build(node: &Node) -> Option<Box<dyn Executor + '_>> {
     let read_rows = suits::rows_read(node)?;
     Some(Box::new(Columns {
@@ -42,7 +50,7 @@ pub(crate) fn build(node: &Node) -> Option<Box<dyn Executor + '_>> {
     }))
 }
 
-/// A part of a plan as an operator of rows.
+/// Presents a vectorized plan fragment as a row-based operator.
 struct Columns<'p> {
     node: &'p Node,
     read_rows: f64,
@@ -52,11 +60,11 @@ struct Columns<'p> {
 enum State<'p> {
     New,
     ByRow(Box<dyn Executor + 'p>),
-    /// And the batch at work, with how many of its rows are gone.
+    /// The running stream, its current batch, and the number of rows already returned from that batch.
     Running(Stream, Batch, usize),
 }
 
-/// Begins, up to the first rows.
+/// Starts the pipeline and waits for its first batch.
 async fn start(node: &Node, rt: &Runtime<'_>) -> Result<(Stream, Batch)> {
     let mut stream = open::stream(node, rt).await?;
     let first = stream.next_batch(rt).await?;
@@ -64,11 +72,13 @@ async fn start(node: &Node, rt: &Runtime<'_>) -> Result<(Stream, Batch)> {
 }
 
 impl Columns<'_> {
-    /// Columns cost a change of threads, to those of long statements; and they see nothing of what the transaction has written.
+    /// Returns whether to use row-based execution instead. Vectorized execution has the fixed cost of moving
+    /// to the threads for long statements, and it cannot see the transaction's own writes.
     fn is_better_by_row(&self, rt: &Runtime<'_>) -> bool {
         let has_written = rt.view.txn.is_some_and(|txn| !txn.is_read_only());
         let are_few = |rows: f64| rows < rt.env.settings.columns_min_rows as f64;
-        // A plan that is kept has only guessed what `id BETWEEN ? AND ?` reads.
+        // A cached plan has only a generic estimate for `id BETWEEN ? AND ?`, so estimate again with the
+        // actual values.
         let by_values = || {
             let scan = suits::only_scan(self.node)?;
             Some(suits::cost_rows(scan, scan.rows_in_ranges(&rt.eval)?))
@@ -101,7 +111,7 @@ impl Executor for Columns<'_> {
             State::Running(stream, batch, gone) => {
                 if *gone == batch.rows {
                     *gone = 0;
-                    // At the end an empty one, however often this is asked again.
+                    // At the end of the stream the batch is empty, also on repeated calls.
                     *batch = stream.next_batch(rt).await?.unwrap_or_default();
                 }
                 let end = batch.rows.min(*gone + BATCH_ROWS);

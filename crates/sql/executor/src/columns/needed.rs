@@ -1,10 +1,10 @@
-//! Which columns of rows are of any use further on.
+//! Column pruning: tracks which columns later operators read.
 
 use ahash::AHashSet;
 use ilmenite_expr::Expr;
 use ilmenite_planner::Slot;
 
-/// The slots that somebody above reads. `None`: all.
+/// The slots that operators higher in the plan read. `None` means all slots.
 #[derive(Clone)]
 pub(super) struct Needed(Option<AHashSet<Slot>>);
 
@@ -25,14 +25,14 @@ impl Needed {
         Needed(Some(slots.collect()))
     }
 
-    /// Those that are known by name.
+    /// Returns the explicitly listed slots in ascending order. The result is empty for the set of all slots.
     pub(super) fn into_slots(self) -> Vec<Slot> {
         let mut slots: Vec<Slot> = self.0.into_iter().flatten().collect();
         slots.sort_unstable();
         slots
     }
 
-    /// And what these expressions read.
+    /// Adds the slots that `exprs` read.
     pub(super) fn and<'e>(mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Needed {
         if let Some(slots) = &mut self.0 {
             let mut read = Vec::new();

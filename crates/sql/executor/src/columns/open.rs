@@ -1,5 +1,5 @@
-//! From a part of a plan to a pipeline. What has to be there before the first row passes, the right sides of joins and whole
-//! groups, is made here.
+//! Builds a pipeline from a plan fragment. Pipeline breakers, which are the build sides of joins and
+//! aggregations, are executed here, because they must finish before the first row can flow.
 
 use futures::future::BoxFuture;
 use ilmenite_base::lanes::{self, Lane};
@@ -22,15 +22,16 @@ use super::suits;
 use crate::intersect::Candidates;
 use crate::runtime::{MemoryGuard, Runtime, build};
 
-/// The rows of a part of a plan.
+/// Builds and starts the pipeline for a plan fragment, and returns the stream of its rows.
 pub(super) async fn stream(node: &Node, rt: &Runtime<'_>) -> Result<Stream> {
-    // Workers begin where this goes on: with those who take long.
+    // Workers start in the scheduling lane of the task that spawns them, so move to the lane for long
+    // statements first.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     Stream::start(pipeline(node, Needed::all(), &[], rt).await?, None, rt).await
 }
 
-/// Rows that `filters` do not let pass may be left out.
+/// Builds the pipeline for `node`. The pipeline may, but need not, drop the rows that `filters` reject.
 fn pipeline<'f>(
     node: &'f Node,
     needed: Needed,
@@ -42,7 +43,7 @@ fn pipeline<'f>(
             let (batches, memory) = rows_of(node, needed, &[], rt).await?;
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
-        // Those of expressions that run in columns are the same for all rows.
+        // Subqueries in vectorized expressions are uncorrelated, so they are evaluated once for all rows.
         let subqueries = Needs::of(node.exprs()).subqueries;
         rt.subqueries.prepare(rt, &subqueries, &[]).await?;
         let made = match &node.kind {
@@ -110,7 +111,7 @@ fn pipeline<'f>(
     })
 }
 
-/// Those that may go to the left side of a join, and to the right.
+/// Splits the runtime filters into those that can be pushed to the join's left side and to its right side.
 fn parted(filters: &[RuntimeFilter], join: &Join) -> (Vec<RuntimeFilter>, Vec<RuntimeFilter>) {
     let is_right = |slot: &Slot| join.right_slots.contains(slot);
     (
@@ -141,7 +142,7 @@ async fn hash_join(
     Ok(left.then(Step::Join(Box::new(step))))
 }
 
-/// All rows of a side that is kept, which may come by row.
+/// Materializes all rows of `node`, using row-based execution if the node cannot be vectorized.
 async fn rows_of(
     node: &Node,
     needed: Needed,
@@ -165,7 +166,7 @@ async fn rows_of(
     Ok((pieces, memory))
 }
 
-/// The groups of all rows.
+/// Runs an aggregation over its whole input and returns one row per group.
 async fn groups(aggregate: &Aggregate, rt: &Runtime<'_>) -> Result<Batch> {
     let of_calls = |call: &AggregateCall| -> Vec<Expr> {
         let orders = call.order_by.iter().map(|(expr, _)| expr);

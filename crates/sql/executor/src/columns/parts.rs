@@ -1,8 +1,8 @@
-//! What a morsel gives, on its way from its worker to the statement.
+//! The queue that carries a morsel's output from its worker to the statement.
 //!
-//! The statement takes the morsels in their order, so that the parts of all but one wait. That is bounded by their bytes, not by their
-//! number: a filter leaves a handful of rows of each of a morsel's fifty batches, and a worker that had to wait with a few of those
-//! would have done next to nothing when its morsel's turn comes.
+//! The statement consumes morsels in order, so the output of every other morsel waits in its queue. The queue
+//! is bounded by bytes, not by item count. A selective filter leaves a few rows from each of a morsel's
+//! roughly fifty batches, and a count limit would block the worker before it had done any significant work.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::groups::Groups;
 
-/// Of one morsel's parts. One that is larger waits alone.
+/// The maximum bytes queued for one morsel. A larger item is accepted only into an empty queue.
 const WAITING_BYTES: usize = 2 << 20;
-/// What a part takes besides its values, about.
+/// The approximate overhead of a queued item in bytes, excluding its values.
 const PART_BYTES: usize = 1 << 10;
 
 pub(super) enum Part {
     Batch(Batch),
-    /// All of its rows, grouped.
+    /// The partial aggregation of all the morsel's rows.
     Groups(Groups),
-    /// Nothing more: who is silent without it has failed.
+    /// Marks the end of the morsel. If the queue closes without this marker, the worker has failed.
     End,
 }
 
@@ -41,11 +41,13 @@ pub(super) fn queue() -> (Giver, Taker) {
 }
 
 impl Giver {
-    /// Waits for room. Fails if the taker has gone: so does the worker then.
+    /// Sends `part`, waiting for capacity if necessary. Fails if the receiver was dropped, which stops the
+    /// worker.
     pub(super) async fn give(&self, part: Result<Part>) -> Result<()> {
         let bytes = match &part {
             Ok(Part::Batch(batch)) => (batch.memory_bytes() + PART_BYTES).min(WAITING_BYTES),
-            // These come once, and the worker can go on to its next morsel.
+            // These items occur once per morsel. They take no capacity, so the worker can start its next
+            // morsel.
             _ => 0,
         };
         let room = self.room.clone().acquire_many_owned(bytes as u32).await;
@@ -55,7 +57,7 @@ impl Giver {
 }
 
 impl Taker {
-    /// `None`: the giver has gone.
+    /// Receives the next item, or returns `None` if the sender was dropped.
     pub(super) async fn take(&mut self) -> Option<Result<Part>> {
         self.0.recv().await.map(|(part, _room)| part)
     }
@@ -68,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether a batch of so many integers is given without waiting.
+    /// Tries to send a batch of `rows` integers. Returns whether that succeeded, or `None` if it would block.
     fn gives(giver: &Giver, rows: usize) -> Option<bool> {
         let part = Part::Batch(Batch::of_rows(vec![vec![Datum::Int(1)]; rows]));
         giver.give(Ok(part)).now_or_never().map(|given| given.is_ok())

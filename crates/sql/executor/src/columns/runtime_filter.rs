@@ -1,5 +1,6 @@
-//! Runtime filters: once the right side of a join is kept, the scan that the left keys come from leaves out the rows that will find
-//! nothing there, before their other columns are read and before any join on their way.
+//! Runtime filters. After a hash join has built its right side, the scan that produces the left keys drops
+//! the rows that have no match. It does so before decoding their other columns and before any intermediate
+//! join.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use ilmenite_expr::{Comparer, EvalContext, Expr, Op};
 use ilmenite_planner::{Join, Slot};
 use ilmenite_types::Column;
 
-/// Rows of a batch that are tried first: where most of them pass, the join does as well by itself.
+/// The number of rows sampled from each batch. If most of them pass, the filter is skipped, because it would
+/// save the join little work.
 const SAMPLE_ROWS: usize = 64;
 
 #[derive(Clone)]
@@ -19,7 +21,8 @@ pub(super) struct RuntimeFilter {
 }
 
 impl RuntimeFilter {
-    /// `None`: left rows come without a match, too, or their keys are more than columns as they are.
+    /// Creates the filter for a join. Returns `None` if the join emits unmatched left rows, or if a left key
+    /// is not a plain column compared by its own type.
     pub(super) fn new(
         join: &Join,
         keys: &[(Expr, Expr, Comparer)],
