@@ -1,13 +1,15 @@
-//! The table and its rows: sysbench's, made from their numbers alone, so that every system gets the same.
+//! Defines the sysbench-style test table and generates its rows. Each row is derived deterministically from
+//! its ID, so every system receives the same data.
 
 use bytes::Bytes;
 
-/// Rows loaded by one statement, each of them a transaction.
+/// The number of rows per load statement. Each statement is one transaction.
 pub(crate) const ROWS_PER_STATEMENT: u64 = 100_000;
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The table for MySQL's protocol. `u` is ours: a unique number a row, for unique indexes. Strings compare by their
-/// bytes in all systems.
+/// Returns the `CREATE TABLE` statement in MySQL's dialect. The column `u` is an addition to sysbench's
+/// schema and holds a unique number per row, for unique indexes. Strings use a binary collation in all
+/// systems.
 pub(crate) fn create_table(rows_name: &str) -> String {
     format!(
         "CREATE TABLE {rows_name} (
@@ -21,7 +23,7 @@ pub(crate) fn create_table(rows_name: &str) -> String {
     )
 }
 
-/// The same for PostgreSQL.
+/// Returns the `CREATE TABLE` statement in PostgreSQL's dialect.
 pub(crate) fn create_table_postgres(rows_name: &str) -> String {
     format!(
         "CREATE TABLE {rows_name} (id INT PRIMARY KEY, k INT NOT NULL DEFAULT 0, \
@@ -29,7 +31,7 @@ pub(crate) fn create_table_postgres(rows_name: &str) -> String {
     )
 }
 
-/// Spreads numbers over all 64 bits (the finaliser of splitmix64).
+/// Hashes a number over all 64 bits, using the splitmix64 finalizer.
 fn mix(n: u64) -> u64 {
     let mut z = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -37,7 +39,7 @@ fn mix(n: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// `groups` times eleven digits, with `-` between.
+/// Appends `groups` groups of 11 digits, separated by `-`.
 fn digits(seed: u64, groups: u64, out: &mut Vec<u8>) {
     for group in 0..groups {
         if group > 0 {
@@ -51,22 +53,22 @@ fn digits(seed: u64, groups: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// sysbench's `c`: 119 characters.
+/// Appends a value for sysbench's column `c` (119 characters).
 pub(crate) fn c(seed: u64, out: &mut Vec<u8>) {
     digits(seed.wrapping_mul(64), 10, out);
 }
 
-/// sysbench's `pad`: 59 characters.
+/// Appends a value for sysbench's column `pad` (59 characters).
 pub(crate) fn pad(seed: u64, out: &mut Vec<u8>) {
     digits(seed.wrapping_mul(64).wrapping_add(32), 5, out);
 }
 
-/// Uniform over 1..=rows.
+/// Returns the value of column `k`, uniformly distributed over `1..=rows`.
 pub(crate) fn k(id: u64, rows: u64) -> u64 {
     mix(id ^ 0x5bd1_e995) % rows.max(1) + 1
 }
 
-/// Different for every id below 2^31, in no order.
+/// Returns the value of column `u`, which is unique for every ID below 2^31 and not ordered by ID.
 fn u(id: u64) -> u64 {
     id.wrapping_mul(0x3c6e_f35f) & 0x7fff_ffff
 }
@@ -86,7 +88,7 @@ pub(crate) fn line(id: u64, rows: u64, out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
-/// The lines of rows `from..=to` of a table of `rows`, in pieces.
+/// Generates rows `from..=to` of a table with `rows` rows, as chunks of tab-separated lines.
 pub(crate) fn pieces(from: u64, to: u64, rows: u64) -> impl Iterator<Item = Bytes> {
     let mut next = from;
     std::iter::from_fn(move || {
@@ -99,7 +101,7 @@ pub(crate) fn pieces(from: u64, to: u64, rows: u64) -> impl Iterator<Item = Byte
     })
 }
 
-/// The ids that each loading statement takes: inclusive ends.
+/// Returns the inclusive range of row IDs for each load statement.
 pub(crate) fn statements(rows: u64) -> impl Iterator<Item = (u64, u64)> {
     (0..rows.div_ceil(ROWS_PER_STATEMENT)).map(move |n| {
         let from = n * ROWS_PER_STATEMENT + 1;
@@ -123,7 +125,7 @@ mod tests {
         assert_eq!((fields[0], fields[2].len(), fields[3].len()), ("7", 119, 59));
         assert!((1..=1000).contains(&fields[1].parse::<u64>().unwrap()));
         assert!(fields[2].split('-').all(|group| group.len() == 11));
-        // A row never changes: results of different days are of the same data.
+        // The generated data must never change, so that stored results remain comparable.
         assert_eq!(fields[1], "627");
         assert_eq!(&fields[2][..23], "10758721945-59831720072");
         assert_eq!(fields[4], "654878617");

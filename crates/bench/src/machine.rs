@@ -1,4 +1,4 @@
-//! What a result has to be read with: the machine, the day, the revision.
+//! Collects the context that is stored with each result: the machine, the date and the Git revision.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ pub(crate) struct Machine {
     pub kernel: String,
 }
 
-/// The value of the first line `name : value`.
+/// Returns the value from the first line of the form `name : value`.
 fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
     text.lines().find_map(|line| {
         let (found, value) = line.split_once(':')?;
@@ -50,7 +50,8 @@ pub(crate) fn date() -> String {
     now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// The revision of the tree the harness was built in, with a `+` when it had changes.
+/// Returns the Git revision of the repository that this program was built in, followed by `+` if it has
+/// uncommitted changes.
 pub(crate) fn revision() -> String {
     let git = |args: &[&str]| -> Option<String> {
         let output = Command::new("git").args(args).current_dir(root()).output().ok()?;
@@ -67,12 +68,12 @@ pub(crate) fn revision() -> String {
     }
 }
 
-/// The repository the harness was built in.
+/// Returns the root of the repository that this program was built in.
 pub(crate) fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
-/// The first line a program prints about its version.
+/// Returns the first line of a program's version output.
 pub(crate) fn version_of(program: &Path, argument: &str) -> String {
     let output = Command::new(program).arg(argument).output();
     let text = output.map_or(String::new(), |o| String::from_utf8_lossy(&o.stdout).into_owned());

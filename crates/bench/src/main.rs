@@ -1,5 +1,15 @@
-//! Ilmenite measured beside its peers and beside the limit, on the same machine, the same data, and in turns. See
-//! docs/bench/README.md.
+//! Benchmarks Ilmenite against other databases and against a lower-bound baseline. All systems run on the
+//! same machine with the same data, and their runs are interleaved.
+//!
+//! Subcommands:
+//! - `run` compares index builds, OLTP workloads and bulk loads across systems.
+//! - `changes` checks the estimates, throttling, progress reporting and undo of schema changes.
+//! - `limit` is the lower-bound baseline: an index build directly on the storage engine.
+//! - `tpch` runs the TPC-H queries, and `planning` times the query planner.
+//! - `growth` models the cost of index builds that are too large to measure.
+//!
+//! `peers` and `process` manage the servers. `data` and `workload` define the test table and the workloads.
+//! `stats`, `results`, `report` and `svg` summarize, store and present the measurements.
 
 mod changes;
 mod data;
@@ -24,7 +34,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-/// As the server's: the limit is not to be slower for its allocator.
+/// The same allocator that the server uses, so that the `limit` baseline is not handicapped by a slower one.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -37,17 +47,17 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run workloads on all systems, in turns, and compare
+    /// Run workloads on all systems in interleaved rounds and compare the results
     Run(Box<run::RunArgs>),
-    /// Hold schema changes to what they promise: estimates, pacing, progress, undo
+    /// Measure the estimates, throttling, progress reporting and undo of schema changes
     Changes(changes::ChangesArgs),
-    /// Do the bare work of an index build over a data directory, with no database around it
+    /// Build an index directly on the storage engine, as a lower bound for build time
     Limit(limit::LimitArgs),
-    /// Ask all systems the queries of TPC-H, and compare times and answers
+    /// Run the TPC-H queries on all systems and compare times and results
     Tpch(Box<tpch::TpchArgs>),
-    /// Time the planning of a point read and of joins
+    /// Measure the planning time of a point read and of joins
     Planning(planning::PlanningArgs),
-    /// Calculate builds far larger than this machine holds, and plot what was measured against rows
+    /// Model the cost of very large index builds, and plot measured results against row count
     Growth(growth::GrowthArgs),
 }
 
@@ -70,7 +80,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// What blocks a thread (writing out the machine's caches, say) is not waited for long once the work has ended.
+/// The maximum time to wait at exit for blocking tasks, such as a sync of the page cache.
 const LINGER: Duration = Duration::from_secs(5);
 
 fn block_on(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {

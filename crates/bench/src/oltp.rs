@@ -1,4 +1,4 @@
-//! OLTP by the program sysbench, for systems that speak MySQL's protocol.
+//! Runs sysbench's OLTP workloads against systems that use the MySQL protocol.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use crate::peers::mysql::{self, Address};
 use crate::process;
 use crate::workload::Oltp;
 
-/// Tables of their own: these runs change their rows.
+/// OLTP runs use separate databases because they modify the rows.
 const DATABASE: &str = "oltp";
 const INSERT_DATABASE: &str = "oltp_insert";
 /// sysbench's name for its first table.
 const TABLE: &str = "sbtest1";
-/// Before what is measured: caches and plans are as in service.
+/// The duration of the unmeasured run that warms the data and plan caches.
 const WARM_UP_SECONDS: u64 = 3;
 
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ pub(crate) struct OltpOptions {
     pub seconds: u64,
 }
 
-/// What one run of sysbench said.
+/// The results of one sysbench run.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Figures {
     pub transactions_per_s: f64,
@@ -36,7 +36,7 @@ pub(crate) struct Figures {
     pub errors_per_s: f64,
 }
 
-/// Makes and fills the table of all mixes but insert's.
+/// Creates and loads the table that all OLTP workloads except `insert` use.
 pub(crate) async fn prepare(address: Address, options: &OltpOptions) -> Result<(), String> {
     let mut conn = address.connect(None).await?;
     for database in [DATABASE, INSERT_DATABASE] {
@@ -48,7 +48,7 @@ pub(crate) async fn prepare(address: Address, options: &OltpOptions) -> Result<(
     mysql::run(&mut conn, &format!("ALTER TABLE {table} ADD INDEX k_1 (k)")).await
 }
 
-/// An empty table, for inserts.
+/// Recreates the empty table for the `insert` workload.
 async fn prepare_inserts(address: Address) -> Result<(), String> {
     let table = format!("{INSERT_DATABASE}.{TABLE}");
     let mut conn = address.connect(None).await?;
@@ -101,7 +101,7 @@ fn parse(said: &str, seconds: u64) -> Option<Figures> {
         let rest = said.split_once(name)?.1;
         rest.split_whitespace().next()?.parse::<f64>().ok()
     };
-    // The second figure is a rate: `transactions: 600 (199.26 per sec.)`.
+    // Parse the rate in parentheses from a line such as `transactions: 600 (199.26 per sec.)`.
     let rate = |name: &str| {
         let rest = said.split_once(name)?.1.split_once('(')?.1;
         rest.split_whitespace().next()?.parse::<f64>().ok()

@@ -1,7 +1,8 @@
-//! `bench planning`: how long it takes to plan a point read, and joins of 8 and of 30 tables that have statistics.
+//! `bench planning`: measures the planning time of a point read and of 8-table and 30-table joins over
+//! analyzed tables.
 //!
-//! Each is explained many times, each time with other values, so that no plan is kept. The server's summary of statements tells what
-//! of that was planning.
+//! Each query is explained many times with different constants, so that no cached plan is used. The planning
+//! time is read from the server's statement summary table.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -17,17 +18,17 @@ use crate::{process, report};
 
 #[derive(Debug, Args)]
 pub(crate) struct PlanningArgs {
-    /// The server to measure [default: `ilmenite` beside this program]
+    /// The server binary to measure [default: `ilmenite` in this program's directory]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
 }
 
 const TABLES: usize = 30;
 const ROUNDS: usize = 7;
-/// What a text of statements is to take, about.
+/// The target duration of one batch of statements.
 const ROUND: Duration = Duration::from_millis(100);
 
-/// Which tables before it one is joined to.
+/// The shape of the join graph, which determines the preceding tables that each table is joined to.
 #[derive(Debug, Clone, Copy)]
 enum Shape {
     Chain,
@@ -95,14 +96,14 @@ async fn measure(server: &Ilmenite) -> Result<String, String> {
     Ok(report::table(&header.map(String::from), &lines))
 }
 
-/// `statement`: with a value.
+/// Measures one query and returns its row of the report. `statement` builds the query for a given constant.
 async fn line(
     conn: &mut Conn,
     name: String,
     statement: impl Fn(usize) -> String,
 ) -> Result<Vec<String>, String> {
     let (mut planning, mut whole, mut count, mut values) = (Vec::new(), Vec::new(), 1, 1..);
-    // The first two warm up, and find how many to take.
+    // The first two rounds warm up the server and calibrate the batch size.
     for _ in 0..2 + ROUNDS {
         let text: String = values.by_ref().take(count).map(&statement).collect();
         let (before, began) = (planning_us(conn).await?, Instant::now());
@@ -119,7 +120,7 @@ async fn line(
     ])
 }
 
-/// Of all EXPLAINs so far.
+/// Returns the total planning time of all EXPLAIN statements so far, in microseconds.
 async fn planning_us(conn: &mut Conn) -> Result<f64, String> {
     let sql = "SELECT COALESCE(SUM(EXEC_COUNT * AVG_COMPILE_LATENCY), 0) / 1e3 FROM information_schema.statements_summary \
                WHERE DIGEST_TEXT LIKE 'explain %'";

@@ -1,4 +1,5 @@
-//! Server processes: started on free ports, watched, measured, and gone when dropped.
+//! Manages server processes: starts them on free ports, monitors their CPU and memory usage, and kills them
+//! on drop.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::net::TcpListener;
@@ -11,17 +12,18 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-/// What a server gets to end by itself.
+/// The time that a server is given to shut down gracefully.
 const STOP: Duration = Duration::from_secs(60);
-/// Lines of a log that are shown when its process fails.
+/// The number of log lines to show when a server fails.
 const LOG_LINES: usize = 15;
 
-/// How a run goes, for who waits for it.
+/// Prints a progress message to standard error.
 pub(crate) fn say(text: &str) {
     eprintln!("{text}");
 }
 
-/// A directory for the data of all servers of a run, in `dir` or where temporary files are kept.
+/// Creates a temporary directory for the data of all servers in a run, under `dir` or the system's temporary
+/// directory.
 pub(crate) fn workshop(dir: Option<&Path>) -> Result<tempfile::TempDir, String> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("ilmenite-bench-");
@@ -30,28 +32,28 @@ pub(crate) fn workshop(dir: Option<&Path>) -> Result<tempfile::TempDir, String> 
         None => builder.tempdir(),
     };
     let base = made.map_err(|e| format!("no temporary directory: {e}"))?;
-    // Servers of other users have their data below it.
+    // Servers that run as other users need to traverse this directory to reach their data.
     let open = std::fs::set_permissions(base.path(), Permissions::from_mode(0o711));
     open.map_err(|e| format!("{}: {e}", base.path().display()))?;
     Ok(base)
 }
 
-/// A port nobody listens on just now.
+/// Returns a TCP port that is currently unused.
 pub(crate) fn free_port() -> Result<u16, String> {
     let listener = TcpListener::bind("127.0.0.1:0").map_err(|e| format!("no free port: {e}"))?;
     let address = listener.local_addr().map_err(|e| format!("no free port: {e}"))?;
     Ok(address.port())
 }
 
-/// The program, when it is in PATH or in one of `places`.
+/// Searches `PATH` and then `places` for a program.
 pub(crate) fn installed(name: &str, places: &[PathBuf]) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(places.iter().cloned());
     dirs.map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
-/// A child process in a group of its own, so that an interrupt at the terminal reaches only the harness, which then
-/// ends its children itself.
+/// A server running as a child process. It has its own process group, so Ctrl-C reaches only the benchmark,
+/// which then stops its children.
 pub(crate) struct Server {
     name: &'static str,
     child: Child,
@@ -73,7 +75,7 @@ impl Server {
         Ok(Server { name, child, log })
     }
 
-    /// Waits until `is_ready` says so.
+    /// Polls `is_ready` until it returns true. Fails if the process exits or `patience` elapses.
     pub(crate) async fn ready<F>(
         &mut self,
         patience: Duration,
@@ -113,14 +115,14 @@ impl Server {
         self.child.id()
     }
 
-    /// SIGTERM (or `signal`), and the end that must follow; SIGKILL if it does not.
+    /// Sends `signal` and waits for the process to exit. On timeout, kills the process and returns an error.
     pub(crate) async fn stop(mut self, signal: rustix::process::Signal) -> Result<(), String> {
         if let Some(pid) = self
             .child
             .id()
             .and_then(|id| rustix::process::Pid::from_raw(id as i32))
         {
-            // It may have ended by itself.
+            // Ignore errors, because the process may already have exited.
             let _ = rustix::process::kill_process(pid, signal);
         }
         match tokio::time::timeout(STOP, self.child.wait()).await {
@@ -139,7 +141,7 @@ fn open_log(path: &Path) -> Result<File, String> {
         .map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// Runs a program to its end; its output when it succeeds.
+/// Runs a program to completion and returns its standard output if it succeeds.
 pub(crate) async fn run(name: &str, mut command: Command, patience: Duration) -> Result<String, String> {
     command.stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(patience, command.output())
@@ -149,7 +151,7 @@ pub(crate) async fn run(name: &str, mut command: Command, patience: Duration) ->
     finished(name, &output)
 }
 
-/// What a program printed, or the failure with what it said.
+/// Returns a program's standard output, or an error containing its output if it failed.
 pub(crate) fn finished(name: &str, output: &std::process::Output) -> Result<String, String> {
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
@@ -159,9 +161,9 @@ pub(crate) fn finished(name: &str, output: &std::process::Output) -> Result<Stri
     Err(format!("{name} ended with {}:\n{error}{said}", output.status))
 }
 
-/// Parent and processor ticks of a process, from its `stat`.
+/// Parses the parent PID and the CPU ticks from the contents of `/proc/<pid>/stat`.
 fn parse_stat(stat: &str) -> Option<(u32, u64)> {
-    // The name, in parentheses, may contain anything.
+    // The process name, in parentheses, may itself contain spaces and parentheses.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
     let parent = fields.nth(1)?.parse().ok()?;
     let user: u64 = fields.nth(9)?.parse().ok()?;
@@ -169,7 +171,7 @@ fn parse_stat(stat: &str) -> Option<(u32, u64)> {
     Some((parent, user + system))
 }
 
-/// Processor ticks (hundredths of a second) of the processes and all below them so far.
+/// Returns the total CPU ticks (hundredths of a second) used by the processes and their descendants.
 pub(crate) fn ticks_of(roots: &[u32]) -> u64 {
     let Ok(entries) = std::fs::read_dir("/proc") else {
         return 0;
@@ -194,14 +196,14 @@ pub(crate) fn ticks_of(roots: &[u32]) -> u64 {
     all.iter().filter(|p| members.contains(&p.0)).map(|p| p.2).sum()
 }
 
-/// A server at rest takes less than this share of one core.
+/// The CPU usage, as a fraction of one core, below which the servers count as idle.
 const REST: f64 = 0.05;
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Writes out what the machine has in its caches, and waits until the servers are at rest: what they still do for the
-/// work before must not be counted as part of the next. `false`: they did not come to rest in time.
+/// Flushes the page cache and waits until the servers are idle, so that background work from one measurement
+/// does not affect the next. Returns `false` on timeout.
 pub(crate) async fn settle(roots: &[u32], patience: Duration) -> bool {
-    // Blocks until the disks have it.
+    // `sync` blocks until the data has been written to disk.
     let synced = tokio::task::spawn_blocking(rustix::fs::sync);
     let deadline = Instant::now() + patience;
     let _ = tokio::time::timeout(patience, synced).await;
@@ -219,18 +221,18 @@ pub(crate) async fn settle(roots: &[u32], patience: Duration) -> bool {
     true
 }
 
-/// Lets the peak of a process's resident memory begin anew.
+/// Resets the kernel's peak resident memory counter for a process.
 pub(crate) fn reset_peak(pid: u32) {
-    // Only a figure is lost when it may not be written.
+    // Ignore errors, because a failed reset affects only the reported memory usage.
     let _ = std::fs::write(format!("/proc/{pid}/clear_refs"), "5");
 }
 
-/// The most memory the process has had resident.
+/// Returns the peak resident memory of a process.
 pub(crate) fn peak_bytes(pid: u32) -> Option<u64> {
     memory_bytes(pid, "VmHWM:")
 }
 
-/// What the processes have resident now.
+/// Returns the total current resident memory of the processes.
 pub(crate) fn resident_bytes(pids: &[u32]) -> u64 {
     pids.iter().filter_map(|&pid| memory_bytes(pid, "VmRSS:")).sum()
 }
@@ -246,7 +248,7 @@ fn parse_memory(status: &str, name: &str) -> Option<u64> {
     Some(kib << 10)
 }
 
-/// Ends when the user wants the program to end, and says so.
+/// Waits for SIGTERM or SIGINT and returns an error message to report.
 pub(crate) async fn interrupted() -> String {
     let (Ok(mut terminate), Ok(mut interrupt)) =
         (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
@@ -290,7 +292,7 @@ mod tests {
             assert!(Instant::now() < deadline, "no ticks of the grandchild");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        // Its whole group: the shell itself does not end its children.
+        // Kill the whole process group, because the shell does not stop its children.
         let group = rustix::process::Pid::from_raw(pid as i32).unwrap();
         rustix::process::kill_process_group(group, rustix::process::Signal::KILL).unwrap();
         server.stop(rustix::process::Signal::KILL).await.unwrap();

@@ -1,17 +1,17 @@
-//! Tables for the terminal.
+//! Formats benchmark results as text tables.
 
 use std::io::Write;
 
 use crate::peers::{BLOCKING, CONCURRENTLY};
 use crate::results::{ADD_INDEX, Record};
 
-/// To standard output; an error when nobody reads it any more.
+/// Prints to standard output. Unlike `println!`, returns an error if the pipe is closed.
 pub(crate) fn print(text: &str) -> Result<(), String> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}").map_err(|e| format!("standard output: {e}"))
 }
 
-/// Columns aligned: the first to the left, the others to the right.
+/// Formats a table with the first column left-aligned and the other columns right-aligned.
 pub(crate) fn table(header: &[String], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));
@@ -50,7 +50,7 @@ pub(crate) fn thousands(n: u64) -> String {
     out
 }
 
-/// Three digits that mean something.
+/// Formats a number with about three significant digits.
 pub(crate) fn figure(value: f64) -> String {
     match value.abs() {
         v if v >= 1000.0 => thousands(value.round() as u64),
@@ -61,16 +61,17 @@ pub(crate) fn figure(value: f64) -> String {
     }
 }
 
-/// The peers that others are compared with, where they took part.
+/// The systems used as baselines for ratios when they have results, each with its column title.
 const BASELINES: [(&str, &str); 4] = [
     ("mariadb", "× mariadb"),
-    // Of what it does in one way only.
+    // PostgreSQL has this name in workloads that have no variants, such as the bulk load.
     ("postgres", "× pg"),
     (BLOCKING, "× pg"),
     (CONCURRENTLY, "× pg conc."),
 ];
 
-/// The limit that a system is to be held against: with or without full verification.
+/// Returns the lower-bound baseline to compare a system with, depending on whether the system uses full
+/// verification.
 fn limit_of(system: &str) -> Option<&'static str> {
     match system {
         _ if system.starts_with("limit") => None,
@@ -79,7 +80,7 @@ fn limit_of(system: &str) -> Option<&'static str> {
     }
 }
 
-/// A table for each workload, with ratios to those that ran the same one.
+/// Formats one table per workload, with ratios to the baseline systems that ran the same workload.
 pub(crate) fn comparison(records: &[Record]) -> String {
     let mut out = String::new();
     let mut workloads: Vec<(&str, &str)> = Vec::new();
@@ -107,7 +108,8 @@ pub(crate) fn comparison(records: &[Record]) -> String {
     out
 }
 
-/// What the other indexes take, in times of what one on `k` takes the same system.
+/// Formats each system's build times for the other indexes as multiples of its build time for the index on
+/// `k`.
 fn beside_k(records: &[Record]) -> String {
     let builds = || records.iter().filter(|r| r.kind == ADD_INDEX);
     let mut workloads: Vec<&str> = builds().map(|r| &r.workload[..]).filter(|w| *w != "k").collect();

@@ -1,4 +1,5 @@
-//! Results that are kept: one JSON object a line, with all that is needed to compare it later.
+//! Stores benchmark results as JSON Lines. Each record includes the context needed to compare it with later
+//! results.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -12,12 +13,12 @@ use crate::stats::Summary;
 pub(crate) const ADD_INDEX: &str = "add_index";
 pub(crate) const OLTP: &str = "oltp";
 pub(crate) const BULK_LOAD: &str = "bulk_load";
-/// The queries of TPC-H.
+/// The record kind for TPC-H queries.
 pub(crate) const TPCH: &str = "tpch";
-/// An index built while clients work.
+/// The record kind for index builds under client load.
 pub(crate) const UNDER_LOAD: &str = "under_load";
 
-/// What one system made of one workload in one invocation.
+/// The results of one system on one workload, from one invocation of the benchmark.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub date: String,
@@ -28,16 +29,16 @@ pub(crate) struct Record {
     pub version: String,
     pub settings: Vec<String>,
     pub rows: u64,
-    /// `s`: less is better; `per_s`: more is better.
+    /// The unit of the measurements: `s` (lower is better) or `per_s` (higher is better).
     pub unit: String,
     #[serde(flatten)]
     pub summary: Summary,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peak_bytes: Option<u64>,
-    /// Requests to object storage and bytes, medians.
+    /// The median object storage request and byte counts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub objects: BTreeMap<String, u64>,
-    /// Further figures, medians: their names say what and in which unit.
+    /// The medians of additional metrics. Each key names the metric and its unit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub figures: BTreeMap<String, f64>,
     pub machine: Machine,
@@ -52,7 +53,7 @@ impl Record {
         (self.is_time() && self.summary.median > 0.0).then(|| self.rows as f64 / self.summary.median)
     }
 
-    /// How many times as good as `other` this one is.
+    /// Returns the speedup of this result over `other`. Values above 1 are better.
     pub(crate) fn ratio_to(&self, other: &Record) -> f64 {
         match self.is_time() {
             true => other.summary.median / self.summary.median,
@@ -61,7 +62,7 @@ impl Record {
     }
 }
 
-/// Where they are kept, with their plots, when nobody says otherwise.
+/// Returns the default directory for results and plots.
 pub(crate) fn dir() -> PathBuf {
     machine::root().join("docs/bench")
 }
@@ -82,7 +83,7 @@ pub(crate) fn append(path: &Path, records: &[Record]) -> Result<(), String> {
     write().map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// All results of a file, oldest first; none when there is no file.
+/// Reads all results from a file, oldest first. Returns an empty list if the file does not exist.
 pub(crate) fn read(path: &Path) -> Result<Vec<Record>, String> {
     let text = match std::fs::read_to_string(path) {
         Ok(text) => text,
@@ -97,7 +98,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Record>, String> {
         .collect()
 }
 
-/// One for tests.
+/// Builds a record for tests.
 #[cfg(test)]
 pub(crate) fn record(kind: &str, workload: &str, system: &str, rows: u64, runs: &[f64]) -> Record {
     Record {

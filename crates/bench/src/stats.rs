@@ -1,8 +1,8 @@
-//! What is made of several measurements.
+//! Summary statistics and latency histograms.
 
 use serde::{Deserialize, Serialize};
 
-/// Several runs of the same thing, in the order they were made.
+/// Repeated measurements in chronological order, with their median, minimum and maximum.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub runs: Vec<f64>,
@@ -12,7 +12,7 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// `None`: there were no runs.
+    /// Summarizes the measurements. Returns `None` if `runs` is empty.
     pub(crate) fn of(runs: &[f64]) -> Option<Summary> {
         let mut sorted = runs.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -35,10 +35,10 @@ fn median_of_sorted(sorted: &[f64]) -> f64 {
     }
 }
 
-/// Steps of a power of two into which latencies are told apart: 3 %.
+/// The number of histogram buckets per power of two, which gives a resolution of about 3 %.
 const STEPS: u64 = 32;
 
-/// Latencies in microseconds, each kept to 3 %; the longest exactly.
+/// A histogram of latencies in microseconds, accurate to about 3 %. The maximum is exact.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Histogram {
     counts: Vec<u64>,
@@ -54,7 +54,7 @@ fn slot_of(us: u64) -> usize {
     (u64::from(shift) * STEPS + (us >> shift)) as usize
 }
 
-/// The greatest value that falls into the slot.
+/// Returns the largest value that falls into a bucket.
 fn top_of(slot: usize) -> u64 {
     let slot = slot as u64;
     if slot < 2 * STEPS {
@@ -90,7 +90,8 @@ impl Histogram {
         self.max_us as f64 / 1e3
     }
 
-    /// The latency that `share` of all do not exceed; zero without any.
+    /// Returns the latency in milliseconds at the quantile `share` (0 to 1), or zero if the histogram is
+    /// empty.
     pub(crate) fn percentile_ms(&self, share: f64) -> f64 {
         let wanted = (self.total as f64 * share).ceil() as u64;
         let mut seen = 0;
@@ -104,7 +105,7 @@ impl Histogram {
     }
 }
 
-/// `1.25 (1.10 to 1.40)`
+/// Formats the median, minimum and maximum as `1.25 (1.10 to 1.40)`.
 pub(crate) fn spread(values: impl IntoIterator<Item = f64>) -> String {
     let values: Vec<f64> = values.into_iter().collect();
     Summary::of(&values).map_or_else(String::new, |of| {

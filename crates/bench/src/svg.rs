@@ -1,4 +1,5 @@
-//! Plots, drawn by hand: bars for a comparison, lines for growth. Readable on light and dark pages.
+//! Renders SVG bar charts for comparisons and line charts for scaling. The colours are readable on light and
+//! dark backgrounds.
 
 use std::fmt::Write;
 
@@ -12,7 +13,7 @@ const COLOURS: [&str; 8] = [
 pub(crate) struct Bar {
     pub label: String,
     pub value: f64,
-    /// The ends of a whisker.
+    /// The lower and upper ends of the error bar.
     pub min: f64,
     pub max: f64,
     pub colour: usize,
@@ -73,7 +74,7 @@ impl Picture {
     }
 }
 
-/// Horizontal bars in groups, each group on a scale of its own.
+/// Renders groups of horizontal bars. Each group has its own scale.
 pub(crate) fn bars(title: &str, groups: &[BarGroup]) -> String {
     const WIDTH: u32 = 760;
     const LEFT: f64 = 190.0;
@@ -112,7 +113,7 @@ pub(crate) fn bars(title: &str, groups: &[BarGroup]) -> String {
     picture.finish(y + 12.0)
 }
 
-/// Lines over a logarithmic x axis, the y axis from zero.
+/// Renders a line chart with a logarithmic x axis and a linear y axis that starts at zero.
 pub(crate) fn lines(title: &str, x_unit: &str, y_unit: &str, lines: &[Line]) -> String {
     const WIDTH: u32 = 760;
     const HEIGHT: f64 = 320.0;

@@ -1,7 +1,10 @@
-//! An index built while clients work: sysbench's read-write transactions, by a client of our own that takes the time
-//! of every single statement.
+//! Measures an index build under client load. The load consists of sysbench's read-write transactions, sent
+//! by a built-in client that times every statement.
 //!
-//! Three phases: full speed, to know what the machine can do; a share of it without a build; the same with the build.
+//! There are three phases:
+//! 1. The clients run at full speed to find the maximum throughput.
+//! 2. The clients run at a fraction of that rate without a build.
+//! 3. The clients run at the same reduced rate during the build.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,14 +21,14 @@ use crate::peers::{DATABASE, Peer, TABLE};
 use crate::stats::Histogram;
 use crate::workload::Index;
 
-/// How long clients run at full speed.
+/// The duration of the full-speed phase.
 const FULL_SPEED: Duration = Duration::from_secs(8);
-/// Rows of each range that is read.
+/// The number of rows in each range query.
 const RANGE: u64 = 100;
-/// Errors that applications repeat their transaction after: duplicate key of a row another client has just written
-/// again, record changed, lock wait timeout, deadlock.
+/// The error codes on which applications retry a transaction: duplicate key (another client has just
+/// reinserted the row), record changed, lock wait timeout, and deadlock.
 const RETRIED: [u16; 4] = [1062, 1020, 1205, 1213];
-/// A statement that takes longer is an error.
+/// The timeout for a single client statement.
 const STATEMENT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone)]
@@ -36,7 +39,7 @@ pub(crate) struct LoadOptions {
     pub share: f64,
 }
 
-/// What became of clients and build.
+/// The build time and the client measurements of all three phases.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Figures {
     pub build_seconds: f64,
@@ -45,7 +48,7 @@ pub(crate) struct Figures {
     pub with: Phase,
 }
 
-/// One phase of the clients' work.
+/// Client throughput and statement latency during one phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Phase {
     pub transactions_per_s: f64,
@@ -54,7 +57,7 @@ pub(crate) struct Phase {
 }
 
 impl Figures {
-    /// In percent of the transactions without a build.
+    /// Returns the throughput lost during the build, as a percentage of the throughput without a build.
     pub(crate) fn loss_percent(&self) -> f64 {
         if self.without.transactions_per_s == 0.0 {
             return 0.0;
@@ -76,7 +79,7 @@ impl Figures {
     }
 }
 
-/// `None`: the peer does not speak MySQL's protocol.
+/// Runs the three phases. Returns `None` if the server does not use the MySQL protocol.
 pub(crate) async fn run(
     peer: &mut dyn Peer,
     variant: &str,
@@ -114,7 +117,8 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// `rate`: transactions a second of all together; `None`: as fast as they can.
+    /// Starts `threads` clients, spread across `nodes`. `rate` is their combined number of transactions per
+    /// second, and `None` means unlimited.
     pub(crate) async fn start(
         nodes: &[Address],
         table: &str,
@@ -158,7 +162,8 @@ impl Clients {
     }
 }
 
-/// The statements of sysbench's oltp_read_write, and how often each is in a transaction.
+/// The index of the point query in `STATEMENTS`, which lists the statements of sysbench's `oltp_read_write`.
+/// A transaction runs the point query `POINTS` times and every other statement once.
 const POINT: usize = 0;
 const STATEMENTS: [&str; 9] = [
     "SELECT c FROM {t} WHERE id = ?",
@@ -178,7 +183,8 @@ const DELETE: usize = 7;
 const INSERT: usize = 8;
 const POINTS: u32 = 10;
 
-/// So far: each goes to other rows than those before it, which would be in the caches.
+/// The number of clients created so far. It seeds each client's RNG, so that a new client does not repeat the
+/// accesses of earlier clients, whose rows would already be cached.
 static CLIENTS: AtomicU64 = AtomicU64::new(0);
 
 struct Client {

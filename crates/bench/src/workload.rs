@@ -1,4 +1,4 @@
-//! What is measured: indexes to be built, OLTP mixes, and the bulk load.
+//! Defines the benchmark workloads: index builds, OLTP mixes and the bulk load.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,7 +10,8 @@ pub(crate) enum Workload {
     BulkLoad,
 }
 
-/// An index build: one statement, or in PostgreSQL one for each index.
+/// An index build workload. It is a single statement, except in PostgreSQL, which needs one statement per
+/// index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Index {
     K,
@@ -20,7 +21,7 @@ pub(crate) enum Index {
     Three,
 }
 
-/// sysbench's scripts of these names.
+/// The OLTP workloads, named after the corresponding sysbench scripts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Oltp {
     PointSelect,
@@ -67,7 +68,8 @@ impl FromStr for Workload {
     }
 }
 
-/// One index of a build: its name, whether it is unique, and its columns as MySQL and as PostgreSQL write them.
+/// The definition of one index in a build: its name, its uniqueness, and its column list in MySQL and
+/// PostgreSQL syntax.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Part {
     pub name: &'static str,
@@ -87,7 +89,7 @@ const fn part(name: &'static str, unique: bool, mysql: &'static str, postgres: &
 
 const BY_K: Part = part("i_k", false, "k", "k");
 const BY_C: Part = part("i_c", false, "c", "c");
-/// PostgreSQL has no prefixes of columns; an index on the expression is what is used there instead.
+/// PostgreSQL has no prefix indexes, so it uses the equivalent expression index.
 const BY_K_C20: Part = part("i_k_c", false, "k, c(20)", "k, left(c, 20)");
 const BY_UNIQUE_U: Part = part("u_u", true, "u", "u");
 const BY_U: Part = part("i_u", false, "u", "u");
@@ -100,7 +102,8 @@ impl Index {
             Index::C => &[BY_C],
             Index::Composite => &[BY_K_C20],
             Index::Unique => &[BY_UNIQUE_U],
-            // All of about the length of one on `k`, so that the two compare.
+            // All three indexes have keys of about the same length as the index on `k`, so that the two
+            // workloads are comparable.
             Index::Three => &[BY_K, BY_U, BY_K_U],
         }
     }
@@ -154,7 +157,7 @@ impl Oltp {
     }
 }
 
-/// The places of `count` systems in the order in which they run in a round: each round begins with the next one.
+/// Returns the order in which `count` systems run in a round. Each round starts with the next system.
 pub(crate) fn rotation(round: usize, count: usize) -> impl Iterator<Item = usize> {
     (0..count).map(move |n| (n + round) % count.max(1))
 }

@@ -1,4 +1,5 @@
-//! Clients beside builds, with and without thirty tables being analysed as well, in turns.
+//! Measures client latency during index builds, alternating between runs with and without a concurrent
+//! ANALYZE of 30 tables.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -14,23 +15,23 @@ use crate::workload::Index;
 
 #[derive(Debug, Args)]
 pub(super) struct AnalyzeArgs {
-    /// Of each table
+    /// Number of rows in each table
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(10..))]
     rows: u64,
 
-    /// Pairs of turns; medians of them are reported
+    /// Number of paired runs, with and without ANALYZE; medians are reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
 }
 
 const TABLES: u64 = 30;
-/// Of a turn without ANALYZE.
+/// The duration of a run without ANALYZE.
 const TURN: Duration = Duration::from_secs(6);
 
 pub(super) async fn run(server: &Ilmenite, args: &AnalyzeArgs) -> Result<String, String> {
     let mut tables = Vec::new();
     for nth in 0..TABLES {
-        // They are named by their rows.
+        // Each table needs a different row count, because its name is derived from the row count.
         tables.push(Table::load(server, args.rows + nth).await?);
     }
     let rate = tables[0].rate_of_half().await?;
@@ -65,7 +66,8 @@ pub(super) async fn run(server: &Ilmenite, args: &AnalyzeArgs) -> Result<String,
     ))
 }
 
-/// Clients work on one table and another gets index after index, for as long as `meanwhile` takes.
+/// Runs clients against the table `used` and repeatedly builds an index on the table `built` until
+/// `meanwhile` completes. Returns the clients' throughput and latency.
 async fn turn(
     used: &Table<'_>,
     built: &Table<'_>,

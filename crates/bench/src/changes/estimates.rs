@@ -1,4 +1,5 @@
-//! What `EXPLAIN ALTER TABLE` foretells, beside what the build takes right afterwards.
+//! Compares the estimates of `EXPLAIN ALTER TABLE` with the actual cost of running the same index build
+//! immediately afterwards.
 
 use std::time::Duration;
 
@@ -14,15 +15,17 @@ use crate::workload::{Index, Workload};
 
 #[derive(Debug, Args)]
 pub(super) struct EstimatesArgs {
-    /// Rows of the largest table; the others have a tenth, a hundredth and a thousandth
+    /// Number of rows in the largest table; the other tables have 1/10, 1/100 and 1/1000 as many
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1000..))]
     rows: u64,
 }
 
-/// The index, where it is sorted, and whether clients take half of the machine meanwhile.
+/// A benchmark case: the index, the storage for its sort runs, and whether clients keep the machine 50 % busy
+/// during the build.
 type Case = (Index, &'static str, bool);
 
-/// Of the largest table the last two are left out, for their time: 30 builds in all.
+/// The cases to run on each table. The largest table skips the last two because they take too long, which
+/// leaves 30 builds in total.
 const CASES: [Case; 8] = [
     (Index::K, "none", false),
     (Index::C, "file", false),
@@ -34,7 +37,7 @@ const CASES: [Case; 8] = [
     (Index::Unique, "file", true),
 ];
 
-/// What is compared, and by how much it may be off.
+/// The compared quantities, each with its allowed relative error.
 const FIGURES: [(&str, f64); 5] = [
     ("rows", 0.1),
     ("bytes", 0.1),
@@ -43,7 +46,8 @@ const FIGURES: [(&str, f64); 5] = [
     ("seconds", 0.4),
 ];
 
-/// Clients are at work, or gone, for so long before anything is asked: a server goes by the load of the last second or two.
+/// The time to wait after starting or stopping clients before running EXPLAIN. The server bases its estimates
+/// on the load of the last second or two.
 const WARM_UP: Duration = Duration::from_millis(2500);
 
 pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<String, String> {
@@ -51,7 +55,8 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
     for part in [10, 1000, 100, 1] {
         tables.push(Table::load(server, args.rows / part).await?);
     }
-    // No time is foretold before the first build.
+    // Run a warm-up build on each storage, because the server cannot estimate durations before its first
+    // build.
     for storage in ["none", "file"] {
         server.sort_through(storage).await?;
         tables[0].build(Index::Three).await?;
@@ -105,7 +110,8 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
     Ok(report::table(&header, &lines))
 }
 
-/// `FIGURES`, as foretold and as taken.
+/// Explains and then runs an index build. Returns the estimated and the actual values, in the order of
+/// `FIGURES`.
 async fn compare(table: &Table<'_>, index: Index) -> Result<([f64; 5], [f64; 5]), String> {
     let mut conn = table.server.address()?.connect(Some(DATABASE)).await?;
     let sql = format!("EXPLAIN FORMAT = JSON {}", index.add_mysql(&table.name, ""));
@@ -128,7 +134,7 @@ async fn compare(table: &Table<'_>, index: Index) -> Result<([f64; 5], [f64; 5])
     Ok((foretold, [rows, bytes, objects, requests, built.seconds]))
 }
 
-/// As a share of what was taken.
+/// Returns the error of an estimate as a fraction of the actual value.
 fn error(foretold: f64, taken: f64) -> f64 {
     match foretold == taken {
         true => 0.0,

@@ -1,5 +1,6 @@
-//! `bench changes`: what schema changes promise, held against what they do. Nothing is compared with a peer here: each figure
-//! stands beside what was foretold, or beside the same run without a build.
+//! `bench changes`: measures whether schema changes behave as documented. No other database takes part. Each
+//! measurement is compared with Ilmenite's own estimate, or with the same workload when no index build is
+//! running.
 
 mod analyze;
 mod estimates;
@@ -23,32 +24,33 @@ pub(crate) struct ChangesArgs {
     #[command(subcommand)]
     what: What,
 
-    /// The server to measure [default: `ilmenite` beside this program]
+    /// The server binary to measure [default: `ilmenite` in this program's directory]
     #[arg(long, value_name = "PATH", global = true)]
     binary: Option<PathBuf>,
 
-    /// How Ilmenite keeps its data; over a store there are two nodes
+    /// Ilmenite's storage mode; `store` runs two SQL nodes
     #[arg(long, value_enum, default_value = "embedded", global = true)]
     engine: Engine,
 
-    /// Where servers keep their data meanwhile [default: the system's temporary directory]
+    /// Directory for the servers' temporary data [default: the system's temporary directory]
     #[arg(long, value_name = "DIR", global = true)]
     dir: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// What EXPLAIN foretells of 30 builds, beside what they take
+    /// Compare EXPLAIN's estimates with the actual cost of 30 index builds
     Estimates(estimates::EstimatesArgs),
-    /// How clients fare beside builds that are held to a target, and how true their progress is
+    /// Measure client latency during throttled index builds, and the accuracy of their progress reports
     Pacing(pacing::PacingArgs),
-    /// How long it takes to undo DROP INDEX, and what a postponed index costs writers
+    /// Measure the time to undo DROP INDEX, and the write overhead of an index whose publication is postponed
     Undo(undo::UndoArgs),
-    /// Builds one after the other beside clients, for half an hour: no statement and no build may stand still
+    /// Run index builds back to back under client load (30 minutes by default), and fail if a statement or
+    /// build stalls
     Soak(soak::SoakArgs),
-    /// What 500 open pages of a job cost the server, and a build
+    /// Measure how 500 open job pages in the web console affect the server and an index build
     Viewers(viewers::ViewersArgs),
-    /// What ANALYZE of 30 tables costs clients, beside builds
+    /// Measure how ANALYZE of 30 tables affects client latency during index builds
     Analyze(analyze::AnalyzeArgs),
 }
 

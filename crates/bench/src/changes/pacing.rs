@@ -1,5 +1,9 @@
-//! Clients beside a build, and the same clients without one, in turns. A shared machine gives twice as much in one minute as in the
-//! next, so each round has all that it is compared with: the build alone, the rate of clients, and these before and after the build.
+//! Measures how a throttled index build affects clients, alternating between phases with and without the
+//! build.
+//!
+//! The speed of a shared machine can vary by a factor of two from one minute to the next. Each round
+//! therefore measures its own baselines: the build time without clients, the client request rate, and client
+//! latency before and after the build.
 
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
@@ -22,15 +26,16 @@ pub(super) struct PacingArgs {
     #[arg(long, default_value_t = 3_000_000)]
     rows: u64,
 
-    /// Rounds; medians of them are reported
+    /// Number of rounds; medians are reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
 
-    /// What the clients take of the machine
+    /// How much of the machine's CPU capacity the clients use
     #[arg(long, value_enum, value_delimiter = ',', default_value = "half,all")]
     load: Vec<Load>,
 
-    /// `ilmenite_ddl_target_p99_ms`, in times of what the nodes show without a build; 0: none
+    /// `ilmenite_ddl_target_p99_ms` as a multiple of the p99 latency that the nodes report without a build; 0
+    /// disables the target
     #[arg(long, default_value_t = 1.3)]
     target: f64,
 }
@@ -41,7 +46,7 @@ enum Load {
     All,
 }
 
-/// Of clients without a build.
+/// The duration of each client phase that runs without an index build.
 const WITHOUT: Duration = Duration::from_secs(5);
 
 struct Round {
@@ -49,16 +54,17 @@ struct Round {
     without: Phase,
     with: Phase,
     built: Watched,
-    /// See `beside_a_loop`. `None`: clients leave it no processor.
+    /// The result of `beside_a_loop`. `None` if the clients saturate the machine and leave no CPU for the
+    /// loop.
     limit: Option<(Phase, f64)>,
 }
 
 pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, String> {
     let table = Table::load(server, args.rows).await?;
-    // A table in use has an index, which its writers keep up.
+    // Add an index that the writers must maintain, as a production table would have.
     table.run(&Index::Unique.add_mysql(&table.name, "")).await?;
     if server.engine() == Engine::Store {
-        // So that both nodes work on it.
+        // Configure shared storage so that both nodes take part in the build.
         server.set("tidb_cloud_storage_uri", &server.uri("file")).await?;
     }
     let mut lines = Vec::new();
@@ -130,7 +136,7 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
     let built = table.build(Index::K).await?;
     let with = clients.stop().await?;
     table.drop_indexes(Index::K).await?;
-    // Or removing the index would count for the time without a build.
+    // Wait for the index data to be deleted, so that the deletion does not distort the phase without a build.
     table.settle().await;
     let limit = match load {
         Load::Half => Some(beside_a_loop(table, rate).await?),
@@ -155,8 +161,11 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
     })
 }
 
-/// The least that a build could do to clients: a thread that is placed and takes turns as its threads do, and only computes. No memory,
-/// no disk, no lock. With how they fared, the share of one processor that it got.
+/// Measures the smallest possible impact of a build on clients. The clients run concurrently with a thread
+/// that is scheduled like a build thread (same CPU placement and yielding) but only computes, using no
+/// memory, disk or locks.
+///
+/// Returns the clients' throughput and latency, and the fraction of one CPU that the thread received.
 async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(Phase, f64), String> {
     background::start_steward();
     let (stop, stops) = mpsc::channel::<()>();
@@ -165,7 +174,8 @@ async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(Phase, f
         let began = Instant::now();
         while stops.try_recv() == Err(TryRecvError::Empty) {
             (0..10_000_u64).for_each(|n| _ = std::hint::black_box(n));
-            // The server's are not counted in this process.
+            // Simulate statement traffic for the background scheduler, which cannot see the server's
+            // statements from this process.
             background::note_statement();
             background::let_others_run();
         }
@@ -179,7 +189,8 @@ async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(Phase, f
     Ok((phase?, share.ok_or("this system does not tell a thread's time")?))
 }
 
-/// What an operator would set the target by: of each second the worst node's, and of those the median.
+/// Returns the p99 latency that an operator would base the target on. Samples the slowest node's p99 once per
+/// second and takes the median.
 async fn p99_shown_ms(server: &Ilmenite) -> Result<f64, String> {
     let mut conn = server.address()?.connect(None).await?;
     let sql = "SELECT IFNULL(MAX(STATEMENT_P99_SECONDS), 0) * 1000 FROM information_schema.cluster_info";

@@ -1,5 +1,5 @@
-//! Builds without end beside clients without a pause: whether anything piles up that a short run does not show. Against F455 of
-//! docs/faults.md.
+//! A soak test that runs index builds back to back under continuous client load. It detects backlogs that a
+//! short run does not reveal, such as statements stalling after 15 minutes of low-priority background work.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -22,29 +22,29 @@ pub(super) struct SoakArgs {
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
 
-    /// A statement that takes longer fails the run
+    /// Fail the run if any statement takes longer than this many milliseconds
     #[arg(long, default_value_t = 1000.0)]
     longest_ms: f64,
 }
 
 const MINUTE: Duration = Duration::from_secs(60);
-/// Built and dropped in turn.
+/// The indexes that are built and dropped in rotation.
 const INDEXES: [Index; 3] = [Index::K, Index::C, Index::Composite];
 
 #[derive(Clone, Copy, Default)]
 struct Minute {
     clients: Phase,
-    /// Ended so far, and the percentage of the one at work.
+    /// The number of completed builds, and the progress percentage of the running build.
     builds: (u32, f64),
     resident_bytes: u64,
 }
 
 pub(super) async fn run(server: &Ilmenite, args: &SoakArgs) -> Result<String, String> {
     let table = Table::load(server, args.rows).await?;
-    // A table in use has an index, which its writers keep up.
+    // Add an index that the writers must maintain, as a production table would have.
     table.run(&Index::Unique.add_mysql(&table.name, "")).await?;
     if server.engine() == Engine::Store {
-        // So that both nodes work on it.
+        // Configure shared storage so that both nodes take part in the build.
         server.set("tidb_cloud_storage_uri", &server.uri("file")).await?;
     }
     table.settle().await;
@@ -54,7 +54,7 @@ pub(super) async fn run(server: &Ilmenite, args: &SoakArgs) -> Result<String, St
         for index in INDEXES.into_iter().cycle() {
             table.build(index).await?;
             built.set(built.get() + 1);
-            // The last one stays, to be checked.
+            // Keep the last index so that `ADMIN CHECK TABLE` can verify it.
             if is_over.get() {
                 break;
             }
@@ -65,7 +65,7 @@ pub(super) async fn run(server: &Ilmenite, args: &SoakArgs) -> Result<String, St
     let clients = async {
         let (minutes, clients) = work(&table, rate, args.minutes, &built).await?;
         is_over.set(true);
-        // Before the last build is waited for, which may be the one that stands still.
+        // Report failures before waiting for the last build, because that build may be stalled.
         let (lines, faults) = (lines(&minutes), faults(&minutes, args.longest_ms));
         match faults.is_empty() {
             true => Ok((lines, clients)),
@@ -79,7 +79,8 @@ pub(super) async fn run(server: &Ilmenite, args: &SoakArgs) -> Result<String, St
     Ok(format!("{lines}ADMIN CHECK TABLE finds nothing."))
 }
 
-/// The minutes, and the clients, who are still at work.
+/// Runs clients for `count` minutes. Returns the measurements of each minute, and the clients, which are
+/// still running.
 async fn work(
     table: &Table<'_>,
     rate: f64,
@@ -91,7 +92,8 @@ async fn work(
     let (mut minutes, mut clients) = (Vec::new(), table.clients(Some(rate)).await?);
     for nth in 1..=count {
         tokio::time::sleep(MINUTE).await;
-        // The next have begun when these stop: there is no moment in which the server could catch up.
+        // Start the next clients before stopping the current ones, so that the server has no idle moment in
+        // which to clear a backlog.
         let next = table.clients(Some(rate)).await?;
         let phase = std::mem::replace(&mut clients, next).stop().await?;
         let percent: Option<f64> = conn.query_first(sql).await.map_err(|e| format!("{sql}: {e}"))?;

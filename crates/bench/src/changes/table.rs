@@ -1,4 +1,4 @@
-//! The table whose schema is changed, and the clients that work on it meanwhile.
+//! The table that schema change benchmarks alter, and the client load that runs against it.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use crate::workload::Index;
 use crate::{data, report};
 
 const THREADS: u32 = 16;
-/// Of each try while the rate of clients is looked for.
+/// The duration of each trial run while calibrating the client request rate.
 const TRY: Duration = Duration::from_secs(2);
 
-/// A table of sysbench's shape on the server.
+/// A table on the server with sysbench's schema.
 pub(super) struct Table<'a> {
     pub(super) server: &'a Ilmenite,
     pub(super) name: String,
@@ -29,7 +29,7 @@ impl<'a> Table<'a> {
         mysql::run(&mut conn, &data::create_table(&name)).await?;
         mysql::load(&mut conn, &name, rows).await?;
         let table = Table { server, name, rows };
-        // Or it would be gathered by itself, beside what is measured.
+        // Analyze the table here, or auto-analyze would run during the measurement.
         table.run(&format!("ANALYZE TABLE {}", table.name)).await?;
         table.settle().await;
         let seconds = began.elapsed().as_secs();
@@ -51,7 +51,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// sysbench's read-write transactions on all nodes, so many a second; `None`: as many as there can be.
+    /// Starts clients that run sysbench's read-write transactions on all nodes. `rate` is in transactions per
+    /// second, and `None` means unlimited.
     pub(super) async fn clients(&self, rate: Option<f64>) -> Result<Clients, String> {
         Clients::start(&self.server.addresses(), &self.name, self.rows, THREADS, rate).await
     }
@@ -62,7 +63,8 @@ impl<'a> Table<'a> {
         clients.stop().await
     }
 
-    /// Transactions a second with which the processors are busy half of the time, the clients' own work included.
+    /// Finds the rate, in transactions per second, that keeps the CPUs 50 % busy. The clients' own CPU time
+    /// is included.
     pub(super) async fn rate_of_half(&self) -> Result<f64, String> {
         let mut rate = self.work_for(TRY, None).await?.transactions_per_s / 2.0;
         let mut share = 0.0;

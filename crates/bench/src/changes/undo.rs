@@ -1,4 +1,5 @@
-//! Taking DROP INDEX back, and writers beside an index whose publish is postponed.
+//! Measures the time to undo DROP INDEX, and write throughput on a table with an index whose publication is
+//! postponed.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ pub(super) struct UndoArgs {
 }
 
 const ROUNDS: usize = 5;
-/// Of clients, at each turn.
+/// The duration of each client run.
 const TURN: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(server: &Ilmenite, args: &UndoArgs) -> Result<String, String> {
@@ -34,13 +35,14 @@ pub(super) async fn run(server: &Ilmenite, args: &UndoArgs) -> Result<String, St
         let began = Instant::now();
         mysql::run(&mut conn, &undo).await?;
         undo_ms.push(began.elapsed().as_secs_f64() * 1000.0);
-        // It fails where the index is not back.
+        // This query fails if the index was not restored.
         table
             .run(&format!("SELECT k FROM {} FORCE INDEX (i_k) LIMIT 1", table.name))
             .await?;
     }
 
-    // Two tables alike, in turns: one has its index for queries, the other's waits.
+    // Alternate between two nearly identical tables. One has a public index, and the other has an index that
+    // is waiting to be published.
     let public = Table::load(server, args.rows / 10).await?;
     let postponed = Table::load(server, args.rows / 10 + 1).await?;
     public.build(Index::K).await?;

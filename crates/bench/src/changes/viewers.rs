@@ -1,5 +1,8 @@
-//! What open pages of a job cost. The time of a build is too uneven to show one in a hundred; the server's processor time beside a
-//! build that is held back to almost nothing shows it, and is all that viewers can take from one that is not.
+//! Measures the cost of open job pages in the web console.
+//!
+//! Build times are too noisy to reveal a 1 % overhead. The benchmark therefore measures the server's CPU time
+//! while a build is throttled to almost zero. That CPU time is an upper bound on the time that viewers can
+//! take from an unthrottled build.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,23 +23,24 @@ use crate::{machine, report};
 
 #[derive(Debug, Args)]
 pub(super) struct ViewersArgs {
-    /// Each with a login of its own, all to one account and at one node
+    /// Number of viewers; each logs in separately, to the same account on the same node
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     viewers: u32,
 
-    /// Of the builds that are timed
+    /// Number of rows in the table used for the timed builds
     #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(WATCHED_ROWS + 1..))]
     rows: u64,
 
-    /// Pairs, with viewers and without; medians of them are reported
+    /// Number of paired runs, with and without viewers; medians are reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=10))]
     runs: u32,
 }
 
-/// The build that is watched: at this speed it outlasts all rounds.
+/// The size of the build that the viewers watch. At `WATCHED_BYTES_PER_S`, it runs longer than all rounds
+/// together.
 const WATCHED_ROWS: u64 = 200_000;
 const WATCHED_BYTES_PER_S: &str = "30000";
-/// After pages were opened or closed, which is not what holding them costs.
+/// The time to wait after opening or closing pages, so that only the cost of keeping them open is measured.
 const CALM: Duration = Duration::from_secs(3);
 const MEASURED: Duration = Duration::from_secs(15);
 
@@ -75,7 +79,8 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
         renewals.push(MEASURED.as_secs_f64() * f64::from(args.viewers) / pages as f64);
     }
 
-    // The id of a build is known when it has begun, too late for so many to open its page: they stay with this one.
+    // A build's job ID is known only after it starts, which is too late for all viewers to open its page. The
+    // viewers keep watching this paused job during the timed builds.
     mysql::run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await?;
     let sql = format!("SELECT 1 FROM information_schema.ddl_jobs WHERE JOB_ID = {id} AND END_TIME IS NULL");
     let live: Option<i64> = conn.query_first(&sql).await.map_err(|e| format!("{sql}: {e}"))?;
@@ -110,16 +115,16 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
     ))
 }
 
-/// What the processes take of all processors from now on.
+/// Measures the CPU usage of the processes for `MEASURED`, as a percentage of all CPUs.
 async fn percent_of_machine(pids: &[u32]) -> f64 {
     let (began, before) = (Instant::now(), process::ticks_of(pids));
     tokio::time::sleep(MEASURED).await;
-    // A tick is a hundredth of a second.
+    // A tick is 1/100 of a second, so ticks per second equal the percentage of one CPU.
     let ticks = process::ticks_of(pids).saturating_sub(before);
     ticks as f64 / began.elapsed().as_secs_f64() / machine::cores() as f64
 }
 
-/// The connection, when the answer's head has come, and that head.
+/// Sends an HTTP request and reads the response headers. Returns the open connection and the headers.
 async fn request(port: u16, first: &str, rest: &str) -> Result<(BufReader<TcpStream>, String), String> {
     let asked = async {
         let mut socket = BufReader::new(TcpStream::connect(("127.0.0.1", port)).await?);
@@ -132,7 +137,7 @@ async fn request(port: u16, first: &str, rest: &str) -> Result<(BufReader<TcpStr
     asked.await.map_err(|e| format!("{first}: {e}"))
 }
 
-/// The cookie of a new visit.
+/// Logs in to the web console and returns the session cookie.
 async fn login(port: u16) -> Result<String, String> {
     let (_, head) = request(port, "POST /login", "Content-Length: 9\r\n\r\nuser=root").await?;
     let cookie = head
@@ -143,13 +148,13 @@ async fn login(port: u16) -> Result<String, String> {
 }
 
 struct Viewers {
-    /// That have come, to all together.
+    /// The total number of page updates that all viewers have received.
     pages: Arc<AtomicU64>,
     reading: JoinSet<()>,
 }
 
 impl Viewers {
-    /// Each as the script of a job's page does.
+    /// Opens one event stream per cookie, as the JavaScript on a job's page does.
     async fn open(port: u16, job: i64, cookies: &[String]) -> Result<Viewers, String> {
         let (pages, mut reading) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
         for cookie in cookies {
@@ -161,7 +166,7 @@ impl Viewers {
             let pages = pages.clone();
             reading.spawn(async move {
                 let mut line = Vec::new();
-                // Until the chunk of no length, which ends the answer.
+                // Read until the zero-length chunk that ends the response.
                 while socket
                     .read_until(b'\n', &mut line)
                     .await

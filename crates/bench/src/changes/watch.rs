@@ -1,4 +1,4 @@
-//! One build, watched as a person would.
+//! Runs an index build and polls its progress, as an operator would.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const LOOK: Duration = Duration::from_millis(200);
 
 pub(super) struct Watched {
     pub seconds: f64,
-    /// The job's row in the end.
+    /// The job's final record, from the HTTP API.
     pub job: Value,
     looks: Vec<Look>,
 }
@@ -68,14 +68,14 @@ impl Watched {
         self.looks.is_sorted_by(|a, b| a.percent <= b.percent)
     }
 
-    /// The longest time for which the percentage stood still.
+    /// Returns the longest time, in seconds, for which the progress percentage did not change.
     pub(super) fn still_seconds(&self) -> f64 {
         let same = self.looks.chunk_by(|a, b| a.percent == b.percent);
         let spans = same.map(|same| same[same.len() - 1].at_seconds - same[0].at_seconds);
         spans.fold(0.0, f64::max)
     }
 
-    /// The time to go that was told when half was done, in times of what it came to.
+    /// Returns the ETA reported at 50 % progress, divided by the actual remaining time.
     pub(super) fn eta_at_half(&self) -> Option<f64> {
         let look = self.looks.iter().find(|look| look.percent >= 50.0)?;
         Some(look.eta_seconds? / (self.seconds - look.at_seconds))

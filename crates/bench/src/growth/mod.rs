@@ -1,5 +1,6 @@
-//! `bench growth`: builds far larger than a machine at hand holds, calculated from the constants the code goes by and
-//! checked against builds that were measured; and what was measured, plotted against rows.
+//! `bench growth`: models index builds that are too large to measure on the available hardware. The model
+//! uses the same constants as the production code and is checked against measured builds. The command also
+//! plots measured results against row count.
 
 mod model;
 mod sample;
@@ -17,36 +18,38 @@ use sample::Sample;
 
 #[derive(Debug, Args)]
 pub(crate) struct GrowthArgs {
-    /// Sizes of the index in terabytes, its keys and values
+    /// Index sizes to model, in terabytes of keys and values
     #[arg(long, value_delimiter = ',', default_value = "1,10,100")]
     terabytes: Vec<u64>,
 
-    /// Nodes over which the time is calculated
+    /// Cluster sizes, in nodes, for which to estimate the build time
     #[arg(long, value_delimiter = ',', default_value = "1,4,16,64")]
     nodes: Vec<u64>,
 
-    /// Cores of a node: a slot each
+    /// Number of cores per node; each core provides one task slot
     #[arg(long, default_value_t = 16)]
     cores: u64,
 
-    /// Memory of a slot: `ilmenite_ddl_memory_budget` by the cores
+    /// Memory per task slot in bytes: `ilmenite_ddl_memory_budget` divided by the number of cores
     #[arg(long, default_value_t = 1 << 30)]
     slot_bytes: u64,
 
-    /// Bytes of a row as stored
+    /// Stored size of a row in bytes
     #[arg(long, default_value_t = 200)]
     row_bytes: u64,
 
-    /// Entries that a core builds a second [default: as measured, of the most rows there are results for]
+    /// Index entries built per core per second [default: the rate of the largest measured build]
     #[arg(long)]
     entries_per_core_s: Option<f64>,
 
-    /// Where results are and the plots are written [default: docs/bench of the repository]
+    /// Directory to read results from and write plots to [default: the repository's benchmark results
+    /// directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
 
-/// The build whose speed and requests are used: through object storage, fully verified.
+/// The measured configuration that supplies the model's speed and request counts: a build through object
+/// storage with full verification.
 const SYSTEM: &str = "ilmenite-file-full";
 const WORKLOAD: &str = "k";
 const PLOTTED: [&str; 6] = [
@@ -77,7 +80,7 @@ pub(crate) async fn run(args: &GrowthArgs) -> Result<(), String> {
     report::print(&text)
 }
 
-/// Results of a system for the workload, the newest of each number of rows, ascending.
+/// Returns the newest result for each row count of one system and workload, ordered by row count.
 fn newest<'r>(records: &'r [Record], workload: &str, system: &str) -> Vec<&'r Record> {
     let mut found: Vec<&Record> = Vec::new();
     for record in records {
@@ -94,7 +97,7 @@ fn newest<'r>(records: &'r [Record], workload: &str, system: &str) -> Vec<&'r Re
     found
 }
 
-/// The calculation beside what was counted.
+/// Appends a table that compares the model's request and byte counts with the measured counts.
 fn checked(sample: &Sample, records: &[Record], args: &GrowthArgs, text: &mut String) -> Result<(), String> {
     let measured = newest(records, WORKLOAD, SYSTEM);
     if measured.is_empty() {
@@ -263,7 +266,7 @@ fn times(args: &GrowthArgs, sample: &Sample, machinery: &Machinery, setup: &Setu
     report::table(&header, &rows)
 }
 
-/// Time and memory against rows.
+/// Plots build time and peak memory against row count.
 fn plots(records: &[Record], out: &Path, text: &mut String) -> Result<(), String> {
     for workload in ["k", "c"] {
         let of = |value: &dyn Fn(&Record) -> Option<f64>| -> Vec<Line> {

@@ -1,5 +1,5 @@
-//! The arithmetic of a build of any size: pure. What it needs of planning it asks of the planner's own functions, by
-//! way of a `Sample`.
+//! A cost model for index builds of any size. For sizing decisions it calls the real build planner's
+//! functions through a `Sample`.
 
 use ilmenite_ddl::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, part_bytes};
 use ilmenite_embedded::EmbeddedOptions;
@@ -7,29 +7,30 @@ use ilmenite_sort::TARGET_RUN_BYTES;
 
 use super::sample::Sample;
 
-/// S3's list prices (us-east-1, 2025-09): a put, copy, post or list; a get; a gigabyte for a month. Deletes are free,
-/// and so is traffic within the region.
+/// S3 list prices (us-east-1, September 2025): per PUT, COPY, POST or LIST request, per GET request, and for
+/// storage (listed per GB-month). Deletes and traffic within the region are free.
 const DOLLARS_PER_PUT: f64 = 0.005 / 1000.0;
 const DOLLARS_PER_GET: f64 = 0.0004 / 1000.0;
 const DOLLARS_PER_BYTE_HOUR: f64 = 0.023 / 1e9 / (30.0 * 24.0);
-/// What S3 lets through under one prefix, a second, before it slows down.
+/// The number of requests per second that S3 allows under one prefix before it throttles.
 const PUTS_PER_S: f64 = 3500.0;
 const GETS_PER_S: f64 = 5500.0;
-/// What a ranged get reads when as many runs as possible are read at once; with fewer it is up to eight times that.
+/// The size of a ranged GET when a merge reads the maximum number of runs concurrently. With fewer runs, each
+/// GET is up to eight times larger.
 const GET_BYTES: u64 = 1 << 20;
 
-/// What is built, and on what.
+/// The size of the modelled index and the cluster that builds it.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Setup {
     pub entries: u64,
-    /// Bytes of the table, as stored, for each entry.
+    /// The stored size of the table per index entry, in bytes.
     pub row_bytes: u64,
     pub nodes: u64,
     pub slots_per_node: u64,
     pub slot_bytes: u64,
 }
 
-/// What planning depends on besides: the same for all sizes of a table.
+/// The inputs of the cost model that do not depend on the table size.
 #[derive(Debug, Clone)]
 pub(super) struct Machinery {
     pub sample: Sample,
@@ -38,27 +39,29 @@ pub(super) struct Machinery {
     buffered_entries: u64,
 }
 
-/// A build, in figures.
+/// The modelled sizes, subtask counts and request counts of one index build.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Build {
     pub raw_bytes: u64,
     pub stored_bytes: u64,
     pub read_subtasks: u64,
-    /// Run files that read-index leaves, and their length.
+    /// The number of run files that the read-index step writes. `object_bytes` is the size of each file.
     pub objects: u64,
     pub object_bytes: u64,
-    /// Runs over one key, and how many can be read at once.
+    /// The number of runs that overlap at any key. `fan_in` is the maximum number of runs that can be read
+    /// concurrently.
     pub overlap: u64,
     pub fan_in: u64,
-    /// Subtasks of merge-sort; zero: it is left out.
+    /// The number of merge-sort subtasks. Zero means that the step is skipped.
     pub merges: u64,
     pub merged_objects: u64,
-    /// A second round would be needed, which is not planned.
+    /// Whether the build would need a second merge-sort pass, which the planner does not support.
     pub too_many: bool,
     pub ingests: u64,
     pub puts: u64,
     pub gets: u64,
-    /// Bytes of the transaction that writes the plan: of merge-sort, of write&ingest.
+    /// The size of the transaction that stores the merge-sort step's plan. `ingest_plan_bytes` is the same
+    /// for the write&ingest step.
     pub merge_plan_bytes: u64,
     pub ingest_plan_bytes: u64,
 }
@@ -73,7 +76,7 @@ impl Machinery {
         })
     }
 
-    /// Requests that put a run file.
+    /// Returns the number of PUT requests needed to upload a run file.
     fn puts(&self, file_bytes: u64) -> u64 {
         file_bytes / self.part_bytes + 1
     }
@@ -90,20 +93,22 @@ impl Machinery {
         let target = part_bytes(table_bytes, slots as u32);
         let read_subtasks = table_bytes.div_ceil(target).max(1);
         let entries_each = setup.entries.div_ceil(read_subtasks);
-        // Each full buffer is a run of its own, over all keys of the index.
+        // Each full sort buffer becomes a separate run that spans the index's whole key range.
         let spills = entries_each.div_ceil(self.buffered_entries).max(1);
         let overlap = read_subtasks * spills;
         let run_bytes = stored(entries_each.div_ceil(spills));
         let objects_each = run_bytes.div_ceil(TARGET_RUN_BYTES).max(1);
         let object_bytes = run_bytes.div_ceil(objects_each);
-        // All in one subtask's memory is ingested at once.
+        // If the whole index fits in one subtask's memory, it is ingested directly and no objects are
+        // written.
         let objects = if overlap == 1 { 0 } else { overlap * objects_each };
         let mut puts = objects * self.puts(object_bytes);
         let mut gets = 0;
 
         let fan_in = sample.fan_in(object_bytes.max(1), self.slot_bytes);
         let (mut merges, mut merged_objects, mut too_many) = (0, 0, false);
-        // Chains of objects one after the other, each over all keys: what write&ingest reads side by side.
+        // A chain is a sequence of non-overlapping objects that spans the whole key range. The write&ingest
+        // step reads all chains concurrently.
         let (mut chains, mut objects_in_chain) = (overlap, objects_each);
         if overlap > fan_in {
             let at_once = sample.merge_fan_in(object_bytes.max(1), self.slot_bytes).max(2);
@@ -122,7 +127,8 @@ impl Machinery {
         let ingests = raw_bytes.div_ceil(target).max(1);
         let mut pieces = 0;
         if objects > 0 {
-            // A row of objects cut into ranges: each cut, too, makes one more piece of an object and a range.
+            // Each chain is split into ingest ranges. Every object boundary and every range boundary adds one
+            // (object, range) pair to the plan.
             pieces = chains * (objects_in_chain + ingests - 1);
             let range_bytes = stored_bytes / chains / ingests;
             gets += pieces + chains * ingests * range_bytes.div_ceil(GET_BYTES).max(1);
@@ -150,7 +156,7 @@ impl Machinery {
         }
     }
 
-    /// What stands in the way of a build, at most one line each.
+    /// Returns the limits that the build would exceed, without duplicates.
     pub(super) fn obstacles(&self, build: &Build) -> Vec<Obstacle> {
         let most = EmbeddedOptions::default().max_transaction_bytes as u64;
         let mut found = Vec::new();
@@ -166,7 +172,8 @@ impl Machinery {
         found
     }
 
-    /// The entries up to which an obstacle does not show, to 2 %; `None`: it does not up to `most`.
+    /// Returns the largest entry count that stays within the limit `obstacle`, accurate to 2 %. Returns
+    /// `None` if the limit is not reached with `most` entries.
     pub(super) fn reach(&self, setup: &Setup, obstacle: Obstacle, most: u64) -> Option<u64> {
         let meets = |entries: u64| {
             let build = self.build(&Setup { entries, ..*setup });
@@ -218,13 +225,15 @@ impl Build {
         self.puts as f64 * DOLLARS_PER_PUT + self.gets as f64 * DOLLARS_PER_GET
     }
 
-    /// Objects are kept until what was made of them is recorded: twice, where they are merged.
+    /// Returns the storage cost in dollars. Input objects are retained until the output made from them is
+    /// recorded, so a build with a merge-sort step stores the data twice.
     pub(super) fn storage_dollars(&self, hours: f64) -> f64 {
         let copies = if self.merges > 0 { 2.0 } else { 1.0 };
         copies * self.stored_bytes as f64 * hours * DOLLARS_PER_BYTE_HOUR
     }
 
-    /// Seconds that S3 takes for the requests under one prefix, whatever the nodes do.
+    /// Returns the minimum time, in seconds, that S3's per-prefix rate limit imposes on the build, regardless
+    /// of the number of nodes.
     pub(super) fn request_seconds(&self) -> f64 {
         (self.puts as f64 / PUTS_PER_S).max(self.gets as f64 / GETS_PER_S)
     }
@@ -250,11 +259,12 @@ mod tests {
     async fn a_small_build_by_hand() {
         let machinery = machinery().await;
         let build = machinery.build(&SETUP);
-        // 200 MB of rows for two slots, four subtasks each: 25 MB, each one run of one object in one put or a few parts.
+        // 200 MB of rows on two slots with four subtasks each gives 25 MB per subtask. Each subtask writes
+        // one run as a single object.
         assert_eq!(build.read_subtasks, 8);
         assert_eq!((build.overlap, build.objects), (8, 8));
         assert_eq!(build.raw_bytes, 19_000_000);
-        // 19 MB are less than an ingest is planned for.
+        // 19 MB is below the minimum size of an ingest subtask, so one subtask is enough.
         assert_eq!((build.merges, build.ingests), (0, 1));
         assert_eq!(build.puts, 8);
         let got = build.gets;
@@ -262,7 +272,7 @@ mod tests {
         assert_eq!(got, 8 * (1 + each));
         assert_eq!(build.ingest_plan_bytes, 8 * machinery.sample.planned_bytes);
         assert!(machinery.obstacles(&build).is_empty());
-        // Less than is worth two subtasks is built in memory.
+        // A table that is too small for two subtasks is sorted in memory.
         let little = machinery.build(&Setup {
             entries: 1000,
             ..SETUP
@@ -272,7 +282,8 @@ mod tests {
         assert!((build.request_dollars() - dollars).abs() < 1e-12);
     }
 
-    /// Against I04 of docs/faults.md.
+    /// Checks how the modelled costs grow with index size, and that `reach` finds the size at which each
+    /// limit is first exceeded.
     #[tokio::test]
     async fn what_grows_and_where_it_ends() {
         let machinery = machinery().await;

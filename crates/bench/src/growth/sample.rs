@@ -1,4 +1,4 @@
-//! What entries become in run files: measured on a sample, written by the sorter itself.
+//! Measures how index entries are laid out in run files, by writing a sample with the real sorter.
 
 use std::path::Path;
 
@@ -11,15 +11,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::data;
 
-/// Enough for a run with its full histogram.
+/// The sample size, which is large enough to fill a run's histogram.
 const ENTRIES: u64 = 1_000_000;
 const BUDGET_BYTES: usize = 256 << 20;
 
-/// A run of the index on `k`, and what follows for others like it.
+/// A sample run of the index on `k`, used to extrapolate to runs of other sizes.
 #[derive(Debug, Clone)]
 pub(super) struct Sample {
     pub run: RunMeta,
-    /// Of a run's description in the row of the subtask that wrote it, and in plans, which leave the histogram out.
+    /// The size of a run's metadata as stored in the row of the subtask that wrote the run. `planned_bytes`
+    /// is its size in a step's plan, which omits the histogram.
     pub described_bytes: u64,
     pub planned_bytes: u64,
 }
@@ -69,17 +70,17 @@ impl Sample {
         })
     }
 
-    /// Key and value.
+    /// Returns the average size of an entry's key and value, in bytes.
     pub(super) fn entry_bytes(&self) -> f64 {
         self.run.raw_bytes() as f64 / self.run.entries() as f64
     }
 
-    /// Stored bytes for each raw one.
+    /// Returns the ratio of stored bytes to raw bytes.
     pub(super) fn stored_share(&self) -> f64 {
         self.run.stored_bytes as f64 / self.run.raw_bytes() as f64
     }
 
-    /// The description of a run of another length, without histogram.
+    /// Returns the sample's run metadata scaled to `stored_bytes`, without the histogram.
     pub(super) fn run_of(&self, stored_bytes: u64) -> RunMeta {
         let times = stored_bytes as f64 / self.run.stored_bytes as f64;
         let scaled = |n: u64| (n as f64 * times).ceil() as u64;
@@ -93,27 +94,27 @@ impl Sample {
         run
     }
 
-    /// How many runs of this length can be read at once with a slot's memory: asked of the planner.
+    /// Returns how many runs of this size the planner allows one slot to read concurrently.
     pub(super) fn fan_in(&self, run_bytes: u64, slot_bytes: u64) -> u64 {
         let budget = sizing::merge_budget_bytes(slot_bytes);
         let run = self.run_of(run_bytes);
         most(|n| !ilmenite_sort::needs_merge(&vec![run.clone(); n], budget).merge)
     }
 
-    /// How many one subtask of merge-sort takes.
+    /// Returns how many runs of this size one merge-sort subtask accepts.
     pub(super) fn merge_fan_in(&self, run_bytes: u64, slot_bytes: u64) -> u64 {
         let run = self.run_of(run_bytes);
         most(|n| ilmenite_sort::merge_groups(&vec![run.clone(); n], slot_bytes as usize).len() <= 1)
     }
 
-    /// The parts in which a run goes up.
+    /// Returns the part size for the multipart upload of a run.
     pub(super) fn part_bytes(slot_bytes: u64) -> Result<u64, String> {
         let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
         let storage = uncompressed(dir.path())?;
         Ok(WriterOptions::for_budget(slot_bytes as usize, &storage).part_bytes as u64)
     }
 
-    /// Entries that a sorter holds at once, with 24 bytes beside each.
+    /// Returns the number of entries that fit in a sorter's buffer, allowing 24 bytes of overhead per entry.
     pub(super) fn buffered_entries(&self, slot_bytes: u64) -> Result<u64, String> {
         let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
         let storage = uncompressed(dir.path())?;
@@ -123,12 +124,13 @@ impl Sample {
     }
 }
 
-/// Runs are as long here as they can be: elsewhere blocks are compressed while the storage is slower than the sorter.
+/// Opens a storage that writes uncompressed runs, which is the worst case for size. Other storages compress
+/// blocks whenever the storage is slower than the sorter.
 fn uncompressed(path: &Path) -> Result<ObjectStorage, String> {
     ObjectStorage::local(path).map_err(|e| e.to_string())
 }
 
-/// The key of row `id` in the index on `k`, as it is sorted.
+/// Writes the sort key of row `id` for the index on `k`.
 fn entry(id: u64, key: &mut Vec<u8>) {
     key.clear();
     for value in [data::k(id, 1 << 31) as i64, id as i64] {
@@ -137,7 +139,8 @@ fn entry(id: u64, key: &mut Vec<u8>) {
     }
 }
 
-/// The greatest number for which `fits`, which is true for small ones; bounded.
+/// Returns the largest `n` below 65,536 for which `fits(n)` holds. `fits` must be true up to some value and
+/// false above it.
 fn most(fits: impl Fn(usize) -> bool) -> u64 {
     const MOST: usize = 1 << 16;
     let (mut yes, mut no) = (1, 2);

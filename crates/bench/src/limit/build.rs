@@ -1,4 +1,5 @@
-//! The phases, each on all cores.
+//! The phases of the lower-bound index build: read and sort, merge and write, and verify. Each phase uses all
+//! cores.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,19 +16,19 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::entries::{Column, Entries, HANDLE_BYTES, PUT, SUFFIX_BYTES, encode};
 use crate::machine;
 
-/// The value of an entry of a non-unique index.
+/// The value of a non-unique index entry.
 const VALUE: [u8; 2] = [PUT, b'0'];
-/// The version that entries get: any will do.
+/// The MVCC version suffix of every index entry. The value is arbitrary.
 const SUFFIX: [u8; SUFFIX_BYTES] = [0x7f; SUFFIX_BYTES];
 const INDEX_NAME: &str = "limit";
 
-/// What a build took.
+/// The timings and peak memory of one lower-bound build.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub rows: u64,
-    /// Reading rows, extracting and sorting keys.
+    /// The time spent reading rows and extracting and sorting keys.
     pub read_seconds: f64,
-    /// Merging the cores' parts, and writing the entries.
+    /// The time spent merging the per-core runs and writing the entries.
     pub write_seconds: f64,
     pub verify_seconds: f64,
     pub peak_bytes: Option<u64>,
@@ -52,7 +53,8 @@ pub(super) fn run(
         .keyspace(INDEX_NAME, || index_options(column))
         .map_err(failed)?;
     let parts = handle_parts(&table, machine::cores())?;
-    // The servers have their caches filled; so it has.
+    // Scan the table once to warm the block cache, because the servers under comparison also run with warm
+    // caches.
     each(&parts, |part| scan(&table, part, |_, _| Ok(())))?;
 
     let began = Instant::now();
@@ -88,7 +90,8 @@ pub(super) fn run(
     })
 }
 
-/// Nobody looks for single keys; and digits hardly compress.
+/// Returns the keyspace options for the index. Bloom filters are disabled because there are no point lookups.
+/// The index on `c` is uncompressed because random digits compress poorly.
 fn index_options(column: Column) -> KeyspaceCreateOptions {
     let compression = match column {
         Column::K => CompressionType::Lz4,
@@ -100,7 +103,7 @@ fn index_options(column: Column) -> KeyspaceCreateOptions {
         .data_block_compression_policy(CompressionPolicy::all(compression))
 }
 
-/// Runs `work` for every item on a thread of its own.
+/// Runs `work` on each item, with one thread per item.
 fn each<I: Sync, T: Send>(
     items: &[I],
     work: impl Fn(&I) -> Result<T, String> + Sync,
@@ -114,7 +117,8 @@ fn each<I: Sync, T: Send>(
     })
 }
 
-/// The keyspace of the table's rows: Ilmenite names it by its prefix, in hexadecimal.
+/// Finds the keyspace that holds the table's rows. Ilmenite names each keyspace after its key prefix in
+/// hexadecimal.
 fn find_table(db: &Database, table_id: Option<i64>) -> Result<Keyspace, String> {
     let wanted = table_id.map(|id| format!("p{}", hex::encode(record_prefix(id))));
     let mut found: Option<(usize, Keyspace)> = None;
@@ -138,13 +142,13 @@ fn find_table(db: &Database, table_id: Option<i64>) -> Result<Keyspace, String> 
         .ok_or_else(|| "there is no such table in the store".into())
 }
 
-/// Handles from, inclusive, to, exclusive.
+/// A half-open range of row handles, `from..to`.
 struct Part {
     from: i64,
     to: i64,
 }
 
-/// Cuts the table's handles into as many equal parts.
+/// Splits the table's handle range into `count` ranges of equal width.
 fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<Part>, String> {
     let (Some(first), Some(last)) = (table.first_key_value(), table.last_key_value()) else {
         return Err("the table has no rows".into());
@@ -166,7 +170,7 @@ fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<Part>, String> {
         .collect())
 }
 
-/// Calls `row` with handle and encoded row of each live row, the newest version.
+/// Calls `row` with the handle and the newest encoded version of each row, skipping deleted rows.
 fn scan(
     table: &Keyspace,
     part: &Part,
@@ -202,10 +206,10 @@ fn read_sorted(table: &Keyspace, part: &Part, column: Column) -> Result<Entries,
     Ok(entries)
 }
 
-/// A piece of the index: of each run of sorted entries, those from here to there.
+/// A key range of the index, given as a half-open range of positions in each sorted run.
 type Cut = Vec<(usize, usize)>;
 
-/// Cuts the runs into `count` pieces of about equal size, each a range of keys.
+/// Splits the runs into `count` key ranges of roughly equal size.
 fn cuts(sorted: &[Entries], count: usize) -> Vec<Cut> {
     let Some(longest) = sorted.iter().max_by_key(|run| run.len()) else {
         return Vec::new();
@@ -230,10 +234,11 @@ fn cuts(sorted: &[Entries], count: usize) -> Vec<Cut> {
     (0..count).map(cut).collect()
 }
 
-/// Where a run stands in the merge: its next key's word, the key, the run's number, and the key's place in it.
+/// A run's cursor in the merge heap: the next key's 8-byte prefix, that key, the run's number, and the key's
+/// position in the run.
 type Head<'a> = Reverse<(u64, &'a [u8], usize, usize)>;
 
-/// Merges one piece, and writes it.
+/// Merges one key range of the runs and ingests it into the index.
 fn write(index: &Keyspace, sorted: &[Entries], cut: &Cut) -> Result<(), String> {
     let mut heads: BinaryHeap<Head> = BinaryHeap::new();
     for (run, &(from, to)) in cut.iter().enumerate() {
@@ -269,7 +274,7 @@ fn write(index: &Keyspace, sorted: &[Entries], cut: &Cut) -> Result<(), String> 
     ingestion.finish().map_err(failed)
 }
 
-/// First key of a piece, and whether there is one.
+/// The half-open range of stored keys that a `Cut` covers. Both bounds are empty if the range has no entries.
 struct Bound {
     from: Vec<u8>,
     to: Vec<u8>,
@@ -281,12 +286,12 @@ fn bound_of(sorted: &[Entries], cut: &Cut) -> Bound {
     let to = pieces().map(|(run, &(_, to))| run.key(to - 1)).max();
     Bound {
         from: from.unwrap_or_default().to_vec(),
-        // Past all versions of the last key.
+        // The upper bound sorts after all versions of the last key.
         to: to.map_or(Vec::new(), |key| [key, &[0xff; SUFFIX_BYTES]].concat()),
     }
 }
 
-/// Count, and the sum of hashes, in which order does not matter.
+/// An order-independent checksum: the number of keys and the sum of their hashes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Sum {
     count: u64,

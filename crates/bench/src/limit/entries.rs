@@ -1,31 +1,31 @@
-//! Index entries in memory: extracted from encoded rows, sorted by (8 bytes, place) pairs.
+//! Extracts index entries from encoded rows and sorts them in memory as (8-byte key prefix, offset) pairs.
 
 use ilmenite_codec::row::Cell;
 use ilmenite_codec::{RowView, encode_bytes, memcomparable};
 
-/// A row's handle in its key: eight bytes that compare as they are.
+/// The length of the row handle in a key. Handles are encoded to compare bytewise.
 pub(super) const HANDLE_BYTES: usize = 8;
-/// Of a version's key, behind the key itself.
+/// The length of the MVCC version suffix that follows each stored key.
 pub(super) const SUFFIX_BYTES: usize = 8;
-/// The first byte of the value of a version that is no delete marker.
+/// The first byte of a stored value that is not a tombstone.
 pub(super) const PUT: u8 = 1;
-/// How values begin in a key: integers and strings.
+/// The type flags that precede integers and strings in an encoded key.
 const INT_FLAG: u8 = 3;
 const BYTES_FLAG: u8 = 1;
-/// Ids of the columns in a table made as the harness makes it.
+/// The column IDs of `k` and `c` in the benchmark table.
 const K_ID: i64 = 2;
 const C_ID: i64 = 3;
 
 /// An indexed column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Column {
-    /// an integer
+    /// An integer column
     K,
-    /// a string of 119 characters
+    /// A string column of 119 characters
     C,
 }
 
-/// Writes the entry's key, without the index's prefix, for the row stored as `row` under `handle`.
+/// Encodes the index key, without the index prefix, for the row `row` with the handle `handle`.
 pub(super) fn encode(column: Column, handle: &[u8], row: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     let view = RowView::new(row).map_err(|e| e.to_string())?;
     let id = match column {
@@ -54,7 +54,7 @@ pub(super) fn encode(column: Column, handle: &[u8], row: &[u8], out: &mut Vec<u8
     Ok(())
 }
 
-/// An integer as rows hold it: 1, 2, 4 or 8 bytes.
+/// Decodes an integer from the row format, which uses 1, 2, 4 or 8 little-endian bytes.
 fn int(cell: &[u8]) -> Option<i64> {
     Some(match *cell {
         [a] => i64::from(a as i8),
@@ -64,17 +64,17 @@ fn int(cell: &[u8]) -> Option<i64> {
     })
 }
 
-/// Keys in one buffer; what the sort moves is 16 bytes an entry.
+/// Index keys stored in one buffer. Sorting moves only a 16-byte slot per entry.
 #[derive(Default)]
 pub(super) struct Entries {
-    /// Each key with its length before it.
+    /// The keys, each preceded by its length.
     data: Vec<u8>,
     slots: Vec<Slot>,
 }
 
 #[derive(Clone, Copy)]
 struct Slot {
-    /// The key's bytes after the flag that all of them begin with.
+    /// The first eight bytes of the key after its type flag, which is the same in all keys.
     word: u64,
     offset: u64,
 }
@@ -121,7 +121,7 @@ impl Entries {
         });
     }
 
-    /// In sorted entries: how many have keys less than `key`.
+    /// Returns the number of keys less than `key`. The entries must be sorted.
     pub(super) fn rank(&self, key: &[u8]) -> usize {
         self.slots
             .partition_point(|slot| Self::key_of(&self.data, *slot) < key)

@@ -1,7 +1,10 @@
-//! The limit: the work that no index build can do without, with no database around it. The encoded rows are read once
-//! from the storage engine, the keys extracted and sorted, and the entries written once by the engine's own bulk
-//! path; on all cores, everything in memory. Verification (as `ilmenite_ddl_verify = full` does it: count and sum of
-//! hashes of the index against those of the table) is timed apart.
+//! `bench limit`: a lower bound for index build time. It does only the unavoidable work, directly on the
+//! storage engine and without a database server.
+//!
+//! It reads the encoded rows once, extracts and sorts the keys in memory, and writes the entries once through
+//! the engine's bulk ingestion path, using all cores. Verification is timed separately. Like
+//! `ilmenite_ddl_verify = full`, it compares the entry count and hash sum of the index with those of the
+//! table.
 
 mod build;
 mod entries;
@@ -19,20 +22,20 @@ pub(crate) use build::Report;
 
 #[derive(Debug, Args)]
 pub(crate) struct LimitArgs {
-    /// Data directory of an `ilmenite server` that has been stopped. It is not changed: the work is done on a copy
-    /// beside it that shares the table files
+    /// Data directory of a stopped `ilmenite server`. It is not modified: the build runs on a temporary copy
+    /// in the parent directory, which hard-links the table files
     #[arg(long, value_name = "DIR")]
     store: PathBuf,
 
-    /// Indexes to build, of sysbench's columns
+    /// The sysbench columns to build indexes on
     #[arg(long = "index", value_enum, value_delimiter = ',', default_values_t = [Column::K, Column::C])]
     indexes: Vec<Column>,
 
-    /// The table's id [default: the one with the most rows]
+    /// Table ID [default: the table with the most rows]
     #[arg(long)]
     table_id: Option<i64>,
 
-    /// Bytes of the engine's block cache
+    /// Size of the storage engine's block cache in bytes
     #[arg(long, default_value_t = 1 << 30)]
     cache_bytes: u64,
 
@@ -62,7 +65,8 @@ pub(crate) fn run(args: &LimitArgs) -> Result<(), String> {
     Ok(())
 }
 
-/// A copy of files that change meanwhile would be none.
+/// Fails if a server has the store open, because a copy of files that are being modified would be
+/// inconsistent.
 fn check_stopped(store: &Path) -> Result<(), String> {
     let path = store.join(LOCK);
     let file = std::fs::File::open(&path)
@@ -93,13 +97,12 @@ fn describe(column: Column, report: &Report) -> String {
     )
 }
 
-/// Locked by whoever has the store open.
+/// The lock file, held by the process that has the store open.
 const LOCK: &str = "store.lock";
-/// The folders whose files the engine writes once and never changes.
+/// The name of the directories that contain the engine's immutable files.
 const IMMUTABLE: &str = "tables";
 
-/// Copies the files of a store that nobody has open. Those that never change are shared, by hard links, where the file
-/// system has them.
+/// Copies a closed store. Immutable files are hard-linked if the file system supports it.
 pub(crate) fn clone_store(from: &Path, to: &Path) -> Result<(), String> {
     let failed = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());
     std::fs::create_dir(to).map_err(|e| failed(to, e))?;

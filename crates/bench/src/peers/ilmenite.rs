@@ -1,4 +1,5 @@
-//! Ilmenite itself: the binary that is given, with the embedded store or as a node over `ilmenite store`.
+//! Runs an Ilmenite binary as a benchmark system, either with the embedded store or as SQL nodes connected to
+//! `ilmenite store`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,9 +17,9 @@ use crate::{data, machine};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Engine {
-    /// `ilmenite server --store DIR`
+    /// The embedded store: `ilmenite server --store DIR`
     Embedded,
-    /// `ilmenite store`, and `ilmenite server --store tikv://…` over it
+    /// A separate store process: `ilmenite store` with `ilmenite server --store tikv://…`
     Store,
 }
 
@@ -28,11 +29,11 @@ pub(crate) struct IlmeniteOptions {
     pub engine: Engine,
     pub cache_bytes: u64,
     pub budget_bytes: u64,
-    /// `--memory-limit`
+    /// The value of the server's `--memory-limit` flag.
     pub memory_limit: Option<u64>,
-    /// For builds through S3; without it they are left out.
+    /// The storage URI for builds that sort through S3. These builds are skipped if it is `None`.
     pub s3_uri: Option<String>,
-    /// Further global variables, `name=value`.
+    /// Additional global variables, each as `name=value`.
     pub variables: Vec<String>,
 }
 
@@ -43,9 +44,9 @@ pub(crate) struct Ilmenite {
 }
 
 struct Running {
-    /// The first is the one that is asked.
+    /// The SQL nodes. Administrative statements and HTTP requests go to the first node.
     nodes: Vec<Node>,
-    /// With its URL.
+    /// The separate store process, if any, and its URL.
     store: Option<(Server, String)>,
 }
 
@@ -105,7 +106,7 @@ impl Ilmenite {
         self.add_node().await
     }
 
-    /// Over a store of its own there may be several.
+    /// Starts a SQL node. Multiple nodes require a separate store process.
     pub(crate) async fn add_node(&mut self) -> Result<(), String> {
         let (port, status_port) = (process::free_port()?, process::free_port()?);
         let mut command = Command::new(&self.options.binary);
@@ -163,7 +164,7 @@ impl Ilmenite {
         Ok((store, format!("tikv://{listen}")))
     }
 
-    /// Ends the processes; the data stay.
+    /// Stops all processes and keeps their data.
     pub(crate) async fn halt(&mut self) -> Result<(), String> {
         let Some(running) = self.running.take() else {
             return Ok(());
@@ -193,13 +194,13 @@ impl Ilmenite {
         Ok(self.node()?.status_port)
     }
 
-    /// Of all nodes.
+    /// Returns the addresses of all nodes.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let nodes = self.running.iter().flat_map(|running| &running.nodes);
         nodes.map(|node| node.address).collect()
     }
 
-    /// The body of what the status port has there.
+    /// Sends a GET request to the status port and returns the response body.
     pub(crate) async fn get(&self, path: &str) -> Result<String, String> {
         let answer = get(self.status_port()?, path).await;
         let answer = answer.map_err(|e| format!("{path}: {e}"))?;
@@ -217,7 +218,7 @@ impl Ilmenite {
             .await
     }
 
-    /// Where builds of this variant sort.
+    /// Returns the `tidb_cloud_storage_uri` for a storage name: `none`, `file` or `s3`.
     pub(crate) fn uri(&self, storage: &str) -> String {
         match storage {
             "file" => format!("file://{}", self.dir.join("objects").display()),
@@ -226,7 +227,8 @@ impl Ilmenite {
         }
     }
 
-    /// What is to be sorted through a storage is, though it would fit in memory.
+    /// Selects the storage for sort runs. With an object storage, shuffling is disabled so that builds use
+    /// that storage even if the index fits in memory.
     pub(crate) async fn sort_through(&self, storage: &str) -> Result<(), String> {
         let uri = self.uri(storage);
         self.set("ilmenite_ddl_shuffle", if uri.is_empty() { "ON" } else { "OFF" })
@@ -234,7 +236,7 @@ impl Ilmenite {
         self.set("tidb_cloud_storage_uri", &uri).await
     }
 
-    /// Requests to object storage and their bytes since the server started.
+    /// Returns the object storage request and byte counts since the server started.
     async fn objects(&self) -> Result<BTreeMap<String, u64>, String> {
         Ok(object_metrics(&self.get("/metrics").await?))
     }
@@ -249,7 +251,8 @@ async fn get(port: u16, path: &str) -> std::io::Result<String> {
     Ok(answer)
 }
 
-/// Of the metrics text: `get`, `put`, … with requests, and bytes by direction.
+/// Parses the object storage counters from Prometheus text: requests by operation (`get`, `put`, …) and bytes
+/// by direction.
 fn object_metrics(text: &str) -> BTreeMap<String, u64> {
     let sample = |line: &str| {
         let rest = ["requests", "bytes"]
@@ -297,7 +300,7 @@ impl Peer for Ilmenite {
         settings
     }
 
-    /// Storage and verification.
+    /// Returns one variant for each combination of sort storage and verification level.
     fn variants(&self) -> Vec<String> {
         let mut storages = vec!["none", "file"];
         if self.options.s3_uri.is_some() {
@@ -344,7 +347,8 @@ impl Peer for Ilmenite {
         pids.iter().copied().for_each(process::reset_peak);
         let sql = index.add_mysql(TABLE, "");
         let (_, seconds) = timed(&sql, self.address()?.run(Some(DATABASE), &sql)).await?;
-        // With a store of its own the two peaks need not have been at the same time: at most their sum.
+        // With a separate store process, the two peaks may not have coincided, so their sum is an upper
+        // bound.
         let peak_bytes = pids.iter().copied().map(process::peak_bytes).sum();
         let mut objects = self.objects().await?;
         for (name, value) in &mut objects {

@@ -1,4 +1,5 @@
-//! The limit program as one of the systems: a process of its own for each build, over a copy of Ilmenite's data files.
+//! Runs `bench limit` as one of the compared systems. Each build runs in a new process, on a copy of
+//! Ilmenite's data files.
 
 use std::path::PathBuf;
 
@@ -11,7 +12,7 @@ use crate::process;
 use crate::workload::{Index, Workload};
 
 pub(crate) struct Limit {
-    /// As `clone_store` made it.
+    /// The data directory created by `clone_store`.
     snapshot: PathBuf,
     cache_bytes: u64,
 }
@@ -92,7 +93,7 @@ impl Peer for Limit {
     }
 
     async fn drop_indexes(&mut self, _: Index) -> Result<(), String> {
-        // It works on a copy that it removes.
+        // There is nothing to drop, because `bench limit` builds on a temporary copy.
         Ok(())
     }
 

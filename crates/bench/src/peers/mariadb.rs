@@ -1,4 +1,4 @@
-//! MariaDB, as Debian's `mariadb-server` installs it.
+//! Runs MariaDB, as installed by Debian's `mariadb-server` package, as a benchmark system.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,8 +13,9 @@ use crate::process::{self, Server};
 use crate::workload::Index;
 use crate::{data, machine};
 
-/// A crash loses no transaction (`innodb_flush_log_at_trx_commit`), as with Ilmenite's `--sync=on`; there is no binary
-/// log. Buffer pool and redo log as large as the other systems' caches.
+/// The server settings. Commits are durable (`innodb_flush_log_at_trx_commit`), as with Ilmenite's
+/// `--sync=on`, and the binary log is off. The buffer pool and redo log are sized to match the other systems'
+/// caches.
 const SETTINGS: [&str; 5] = [
     "innodb_buffer_pool_size=1G",
     "innodb_flush_log_at_trx_commit=1",
@@ -37,7 +38,7 @@ fn places() -> [PathBuf; 2] {
 }
 
 impl MariaDb {
-    /// `None`: it is not installed. `extra`: settings besides ours.
+    /// Starts MariaDB with the default settings plus `extra`. Returns `None` if MariaDB is not installed.
     pub(crate) async fn start(base: &Path, extra: &[String]) -> Result<Option<MariaDb>, String> {
         let (Some(program), Some(init)) = (
             process::installed("mariadbd", &places()),
@@ -46,7 +47,7 @@ impl MariaDb {
             return Ok(None);
         };
         let dir = make_dir(base, "mariadb", None)?;
-        // The server refuses to run as root unless told so; the directory is ours alone.
+        // MariaDB runs as root only with `--user=root`. The data directory is private to this benchmark.
         let root = rustix::process::geteuid().is_root();
         let user: &[&str] = if root { &["--user=root"] } else { &[] };
         let data_dir = format!("--datadir={}", dir.join("data").display());

@@ -1,4 +1,4 @@
-//! The systems that are compared, each behind the same few calls.
+//! The database systems under comparison, behind the common `Peer` trait.
 
 mod ilmenite;
 mod limit;
@@ -20,55 +20,56 @@ pub(crate) use limit::Limit;
 pub(crate) use mariadb::MariaDb;
 pub(crate) use postgres::{BLOCKING, CONCURRENTLY, Postgres};
 
-/// The database and table of the builds.
+/// The database and table used for index builds.
 pub(crate) const DATABASE: &str = "bench";
 pub(crate) const TABLE: &str = "sbtest1";
-/// A server that takes longer to start has failed.
+/// The timeout for server startup.
 pub(crate) const START: Duration = Duration::from_secs(60);
-/// A statement that takes longer has failed.
+/// The timeout for a single statement.
 pub(crate) const STATEMENT: Duration = Duration::from_secs(4 * 3600);
 
-/// What a build took.
+/// The measurements of one index build.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Built {
     pub seconds: f64,
-    /// The most memory that was resident meanwhile; `None` where processes share it and no sum is true.
+    /// The peak resident memory during the build. `None` if the server's processes share memory, because a
+    /// sum would then be misleading.
     pub peak_bytes: Option<u64>,
-    /// Requests to object storage by operation, and bytes by direction.
+    /// The number of object storage requests by operation, and of bytes transferred by direction.
     pub objects: BTreeMap<String, u64>,
 }
 
-/// A database server that the harness made, with its data, for itself.
+/// A database server, with its own data directory, that the benchmark starts and controls.
 #[async_trait]
 pub(crate) trait Peer: Send {
     fn name(&self) -> &'static str;
     fn version(&self) -> String;
-    /// For the report: all that was not left at its default.
+    /// Returns all non-default settings, for the report.
     fn settings(&self) -> Vec<String>;
-    /// Ways to build an index that are compared as systems of their own.
+    /// Returns the names of this server's index build methods. Each method is compared as a separate system.
     fn variants(&self) -> Vec<String>;
-    /// Whether it can build such an index at all.
+    /// Returns whether this server supports building the given index.
     fn builds(&self, _index: Index) -> bool {
         true
     }
     fn pids(&self) -> Vec<u32>;
-    /// For those that speak MySQL's protocol.
+    /// Returns the server's address if it uses the MySQL protocol.
     fn mysql(&self) -> Option<mysql::Address>;
-    /// Creates the table of the builds and fills it.
+    /// Creates and loads the table used for index builds.
     async fn load(&mut self, rows: u64) -> Result<(), String>;
-    /// Creates a table with `rows` rows, says how many seconds filling it took, and drops it.
+    /// Creates a table, loads `rows` rows, and drops the table. Returns the load time in seconds.
     async fn bulk_load(&mut self, rows: u64) -> Result<f64, String>;
     async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String>;
     async fn drop_indexes(&mut self, index: Index) -> Result<(), String>;
-    /// Copies its data files for the limit program into a directory that does not exist yet; `false`: they are none that
-    /// it can read.
+    /// Copies the server's data files into a new directory for `bench limit`. Returns `false` if
+    /// `bench limit` cannot read this server's format.
     async fn snapshot(&mut self, _to: &Path) -> Result<bool, String> {
         Ok(false)
     }
     async fn stop(self: Box<Self>) -> Result<(), String>;
 }
 
-/// Stops all servers and removes their data; what goes wrong is said.
+/// Stops all servers and removes their data. Errors are printed and otherwise ignored.
 pub(crate) async fn clear(peers: Vec<Box<dyn Peer>>, base: tempfile::TempDir) {
     for peer in peers {
         let name = peer.name();
@@ -81,7 +82,7 @@ pub(crate) async fn clear(peers: Vec<Box<dyn Peer>>, base: tempfile::TempDir) {
     }
 }
 
-/// Makes a directory in the harness's own, with access for a server that runs as another user.
+/// Creates a subdirectory of `base`. `owner` is set for a server that runs as a different user.
 fn make_dir(base: &Path, name: &str, owner: Option<Owner>) -> Result<PathBuf, String> {
     let dir = base.join(name);
     let made = std::fs::create_dir(&dir).and_then(|()| match owner {
@@ -98,7 +99,7 @@ struct Owner {
     group: u32,
 }
 
-/// The user of this name in the text of `/etc/passwd`.
+/// Looks up a user by name in the contents of `/etc/passwd`.
 fn find_user(passwd: &str, name: &str) -> Option<Owner> {
     passwd.lines().find_map(|line| {
         let mut fields = line.split(':');
@@ -111,7 +112,7 @@ fn find_user(passwd: &str, name: &str) -> Option<Owner> {
     })
 }
 
-/// `seconds` of a future's work, or that it took longer than any statement may.
+/// Awaits `work` and returns its result and duration in seconds. Fails if it exceeds the statement timeout.
 async fn timed<T>(what: &str, work: impl Future<Output = Result<T, String>>) -> Result<(T, f64), String> {
     let began = std::time::Instant::now();
     let result = tokio::time::timeout(STATEMENT, work)

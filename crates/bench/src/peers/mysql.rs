@@ -1,4 +1,4 @@
-//! What MariaDB and Ilmenite have in common: MySQL's protocol.
+//! MySQL protocol helpers shared by the MariaDB and Ilmenite systems.
 
 use futures::StreamExt;
 use mysql_async::prelude::Queryable;
@@ -34,7 +34,7 @@ impl Address {
         conn.query_drop("SELECT 1").await.is_ok()
     }
 
-    /// One statement on a connection of its own.
+    /// Runs one statement on a new connection.
     pub(crate) async fn run(self, database: Option<&str>, sql: &str) -> Result<(), String> {
         let mut conn = self.connect(database).await?;
         run(&mut conn, sql).await?;
@@ -46,10 +46,11 @@ pub(crate) async fn run(conn: &mut Conn, sql: &str) -> Result<(), String> {
     conn.query_drop(sql).await.map_err(|e| format!("{sql}: {e}"))
 }
 
-/// Fills a table of `data`'s shape, over one connection, in statements of a bounded number of rows.
+/// Loads generated rows into a benchmark table over one connection, with a bounded number of rows per
+/// statement.
 pub(crate) async fn load(conn: &mut Conn, table: &str, rows: u64) -> Result<(), String> {
     for (from, to) in data::statements(rows) {
-        // Made on another thread while the server takes the pieces before.
+        // Generate chunks on another thread while the server consumes the earlier chunks.
         let (sender, receiver) = mpsc::channel(4);
         let maker = tokio::task::spawn_blocking(move || {
             data::pieces(from, to, rows).all(|piece| sender.blocking_send(piece).is_ok())
@@ -72,7 +73,7 @@ pub(crate) async fn load(conn: &mut Conn, table: &str, rows: u64) -> Result<(), 
     Ok(())
 }
 
-/// See `Peer::bulk_load`.
+/// Implements `Peer::bulk_load` for servers that use the MySQL protocol.
 pub(crate) async fn bulk_load(address: Address, rows: u64) -> Result<f64, String> {
     const LOADED: &str = "loaded";
     let mut conn = address.connect(Some(DATABASE)).await?;

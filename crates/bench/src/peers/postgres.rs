@@ -1,4 +1,5 @@
-//! PostgreSQL, as Debian's `postgresql` installs it, by way of `psql`.
+//! Runs PostgreSQL, as installed by Debian's `postgresql` package, as a benchmark system. Statements are sent
+//! through `psql`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,8 +15,9 @@ use crate::process::{self, Server};
 use crate::workload::Index;
 use crate::{data, machine};
 
-/// As in the comparison that the project's targets were set by: memory for a parallel build, everything durable, and
-/// no checkpoint forced by the log's size in the middle of a build.
+/// The server settings, which match the comparison that the project's performance targets are based on. They
+/// provide memory for a parallel build, keep full durability, and prevent WAL size from forcing a checkpoint
+/// during a build.
 const SETTINGS: [&str; 6] = [
     "shared_buffers=1GB",
     "maintenance_work_mem=1GB",
@@ -36,7 +38,7 @@ pub(crate) struct Postgres {
     extra: Vec<String>,
 }
 
-/// The newest version's programs.
+/// Finds the `bin` directory of the newest installed PostgreSQL version.
 fn find_bin() -> Option<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").ok();
     let mut bins: Vec<(u32, PathBuf)> = versions
@@ -58,7 +60,7 @@ fn find_bin() -> Option<PathBuf> {
 }
 
 impl Postgres {
-    /// `None`: it is not installed.
+    /// Starts PostgreSQL. Returns `None` if it is not installed.
     pub(crate) async fn start(
         base: &Path,
         locale: &str,
@@ -67,7 +69,7 @@ impl Postgres {
         let Some(bin) = find_bin() else {
             return Ok(None);
         };
-        // It refuses to run as root.
+        // PostgreSQL refuses to run as root.
         let owner = match rustix::process::geteuid().is_root() {
             true => {
                 let passwd =
@@ -128,7 +130,7 @@ impl Postgres {
         Ok(Some(peer))
     }
 
-    /// Runs statements one after another; the seconds that the client saw for all of them.
+    /// Runs the statements in order and returns their total duration in seconds, as measured by `psql`.
     async fn run(&self, statements: &[String]) -> Result<f64, String> {
         let mut command = psql(&self.bin, self.port, DATABASE);
         command.args(["-c", "\\timing on"]);
@@ -164,7 +166,7 @@ impl Postgres {
         });
         while let Some(piece) = receiver.recv().await {
             if stdin.write_all(&piece).await.is_err() {
-                // psql says why.
+                // `psql` reports the cause in its output, which is checked below.
                 break;
             }
         }
@@ -195,7 +197,7 @@ fn psql(bin: &Path, port: u16, database: &str) -> Command {
     command
 }
 
-/// How many `Time: 12.345 ms` psql said, and their sum in seconds.
+/// Returns the number of `Time: 12.345 ms` lines in `psql` output, and their sum in seconds.
 fn times(said: &str) -> (usize, f64) {
     let each = said.lines().filter_map(|line| {
         let rest = line.strip_prefix("Time: ")?;
@@ -236,7 +238,8 @@ impl Peer for Postgres {
     async fn load(&mut self, rows: u64) -> Result<(), String> {
         self.run(&[data::create_table_postgres(TABLE)]).await?;
         self.copy(TABLE, rows).await?;
-        // The first reader of rows marks them as committed, and writes them again: not the first index, please.
+        // The first scan of new rows sets hint bits and rewrites their pages. Vacuum here so that the first
+        // index build does not pay that cost.
         self.run(&[format!("VACUUM ANALYZE {TABLE}"), "CHECKPOINT".into()])
             .await?;
         Ok(())
@@ -265,7 +268,7 @@ impl Peer for Postgres {
     }
 
     async fn stop(self: Box<Self>) -> Result<(), String> {
-        // SIGINT: disconnect clients, write everything, end.
+        // SIGINT requests a fast shutdown: disconnect clients, flush all data and exit.
         self.server.stop(Signal::INT).await
     }
 }

@@ -1,4 +1,4 @@
-//! What `bench run` can be told.
+//! The command-line arguments of `bench run`.
 
 use std::path::PathBuf;
 
@@ -9,97 +9,100 @@ use crate::workload::Workload;
 
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// Rows of the table that indexes are built on
+    /// Number of rows in the table that indexes are built on
     #[arg(long, default_value_t = 1_000_000)]
     pub rows: u64,
 
-    /// Rounds; medians of them are reported
+    /// Number of rounds; medians are reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub runs: u32,
 
-    /// Of k, c, composite, unique, three, point_select, read_only, read_write, write_only, insert, update_index,
-    /// random_ranges, bulk_load
+    /// Workloads to run: k, c, composite, unique, three, point_select, read_only, read_write, write_only,
+    /// insert, update_index, random_ranges, bulk_load
     #[arg(long, value_delimiter = ',', default_value = "k,c,unique,three")]
     pub workloads: Vec<Workload>,
 
-    /// Only systems of these names, or whose names begin with them: mariadb, postgres-blocking, postgres-concurrently,
-    /// limit-sort, limit-full, ilmenite-{none,file,s3}-{sort,full}, with --engine store ilmenite-store-… [default: all]
+    /// Systems to run, by name or name prefix: mariadb, postgres-blocking, postgres-concurrently, limit-sort,
+    /// limit-full, ilmenite-{none,file,s3}-{sort,full}, or ilmenite-store-… with --engine store [default:
+    /// all]
     #[arg(long, value_delimiter = ',')]
     pub systems: Vec<String>,
 
-    /// The server to measure [default: `ilmenite` beside this program]
+    /// The server binary to measure [default: `ilmenite` in this program's directory]
     #[arg(long, value_name = "PATH")]
     pub binary: Option<PathBuf>,
 
-    /// How Ilmenite keeps its data
+    /// Ilmenite's storage mode
     #[arg(long, value_enum, default_value = "embedded")]
     pub engine: Engine,
 
-    /// Bytes of Ilmenite's block cache, and of the limit's
+    /// Block cache size in bytes, for Ilmenite and the `limit` baseline
     #[arg(long, default_value_t = 1 << 30)]
     pub cache_bytes: u64,
 
-    /// `ilmenite_ddl_memory_budget`
+    /// Value of `ilmenite_ddl_memory_budget`, in bytes
     #[arg(long, default_value_t = 1 << 30)]
     pub budget_bytes: u64,
 
-    /// Also build through this S3 storage (a `tidb_cloud_storage_uri`)
+    /// Also run builds that sort through this S3 location (a `tidb_cloud_storage_uri`)
     #[arg(long, value_name = "URI", env = "BENCH_S3_URI", hide_env_values = true)]
     pub s3_uri: Option<String>,
 
-    /// Build the indexes while clients read and write, and measure those; changes the rows
+    /// Build the indexes under a read-write client load and measure the clients too; this modifies the rows
     #[arg(long)]
     pub load: bool,
 
-    /// Share of the clients' full speed at which they work under --load
+    /// Client request rate under --load, as a fraction of the maximum throughput
     #[arg(long, default_value_t = 0.7)]
     pub load_share: f64,
 
-    /// Seconds of each OLTP run, and of the clients' work without a build under --load
+    /// Duration in seconds of each OLTP run, and of the phase without a build under --load
     #[arg(long, default_value_t = 20)]
     pub seconds: u64,
 
-    /// Connections of OLTP runs and under --load
+    /// Number of client connections for OLTP runs and for --load
     #[arg(long, default_value_t = 16)]
     pub threads: u32,
 
-    /// Rows of the table of the OLTP runs
+    /// Number of rows in the table for OLTP runs
     #[arg(long, default_value_t = 1_000_000)]
     pub oltp_rows: u64,
 
-    /// Further settings of MariaDB, `name=value`
+    /// Additional MariaDB setting, as `name=value`
     #[arg(long = "mariadb-set", value_name = "SETTING")]
     pub mariadb_settings: Vec<String>,
 
-    /// Further settings of PostgreSQL, `name=value`
+    /// Additional PostgreSQL setting, as `name=value`
     #[arg(long = "postgres-set", value_name = "SETTING")]
     pub postgres_settings: Vec<String>,
 
-    /// PostgreSQL's locale. C compares strings by bytes, as the other systems do here, and is faster
+    /// PostgreSQL's locale. The C locale compares strings bytewise, like the other systems in this benchmark,
+    /// and is faster
     #[arg(long, default_value = "C.UTF-8")]
     pub postgres_locale: String,
 
-    /// Where servers keep their data meanwhile [default: the system's temporary directory]
+    /// Directory for the servers' temporary data [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
 
-    /// Where results are appended and the plot is written [default: docs/bench of the repository]
+    /// Directory to append results and write the plot to [default: the repository's benchmark results
+    /// directory]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
 
-    /// Keep no result: for trials
+    /// Do not store the results, for trial runs
     #[arg(long)]
     pub no_record: bool,
 }
 
 impl RunArgs {
-    /// Whether the system takes part.
+    /// Returns whether `--systems` selects this system.
     pub(crate) fn wants(&self, system: &str) -> bool {
         is_wanted(&self.systems, system)
     }
 
-    /// Whether any system of a server takes part; either name may be the longer one: `ilmenite-none` asks for the
-    /// server `ilmenite`.
+    /// Returns whether `--systems` selects any variant of a server. The filter may be longer than the server
+    /// name: `ilmenite-none` selects the server `ilmenite`.
     pub(crate) fn wants_any_of(&self, server: &str) -> bool {
         self.wants(server) || self.systems.iter().any(|s| is_wanted(&[server.into()], s))
     }

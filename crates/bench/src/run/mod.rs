@@ -1,7 +1,9 @@
-//! `bench run`: rounds in which each system does each workload once, in an order that turns from round to round.
+//! `bench run`: runs rounds in which each system executes each workload once. The order of the systems
+//! rotates between rounds.
 //!
-//! All servers stay up: a server that is started for its turn has empty caches, and its first build measures the disk.
-//! One at rest takes next to nothing, which is seen to before each turn (`settle`).
+//! All servers stay up throughout, because a freshly started server has cold caches and its first build would
+//! measure the disk. Idle servers use almost no CPU, and `settle` waits for all servers to become idle before
+//! each measurement.
 
 mod args;
 mod plot;
@@ -21,16 +23,17 @@ use crate::under_load::{self, LoadOptions};
 use crate::workload::{Index, Oltp, Workload, rotation};
 pub(crate) use args::{RunArgs, find_binary};
 
-/// How long a server may be busy after its turn before it is said and passed over.
+/// The maximum time to wait for servers to become idle. After this time, the benchmark prints a warning and
+/// continues.
 pub(crate) const SETTLE: Duration = Duration::from_secs(60);
 
-/// A peer's way of doing things.
+/// A compared system: a server (an index into `Bench::peers`) and the name of one of its variants.
 struct System {
     peer: usize,
     name: String,
 }
 
-/// All measurements of one workload by one system.
+/// All measurements of one workload on one system.
 #[derive(Default)]
 struct Samples {
     values: Vec<f64>,
@@ -61,7 +64,7 @@ pub(crate) async fn run(args: &RunArgs) -> Result<(), String> {
     let records = bench.records();
     peers::clear(std::mem::take(&mut bench.peers), base).await;
     let records = records?;
-    // What was measured is shown, whatever came then.
+    // Print the completed measurements even if the run failed or was interrupted later.
     report::print(&report::comparison(&records))?;
     worked?;
     if args.no_record {
@@ -86,7 +89,7 @@ impl Bench<'_> {
         self.rounds().await
     }
 
-    /// Starts the servers of all systems that are wanted.
+    /// Starts the servers of all selected systems.
     async fn start(&mut self, base: &Path) -> Result<(), String> {
         let args = self.args;
         if args.wants_any_of("mariadb") {
@@ -103,7 +106,7 @@ impl Bench<'_> {
                 None => say("postgres: left out, it is not installed (Debian's postgresql)"),
             }
         }
-        // The limit works on its data.
+        // The `limit` baseline needs an Ilmenite server too, because it builds on a copy of Ilmenite's data.
         if args.wants_any_of("ilmenite") || args.wants_any_of("limit") {
             let options = IlmeniteOptions {
                 binary: find_binary(args.binary.as_ref())?,
@@ -138,7 +141,7 @@ impl Bench<'_> {
         mixes.collect()
     }
 
-    /// Data in every server, and the systems that take part.
+    /// Loads the data into every server and determines the systems to compare.
     async fn prepare(&mut self, base: &Path) -> Result<(), String> {
         for peer in &self.peers {
             say(&format!("{}: {}", peer.name(), peer.version()));
@@ -223,10 +226,10 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// One system's run of one workload; `false`: it is none of its.
+    /// Runs one workload once on one system. Returns `false` if the workload does not apply to that system.
     async fn turn(&mut self, workload: Workload, at: usize) -> Result<bool, String> {
         let System { peer: number, name } = &self.systems[at];
-        // Variants are ways to build indexes: what is none is done once for each peer.
+        // Variants differ only in how they build indexes, so other workloads run once per server.
         let first = self.systems.iter().position(|s| s.peer == *number) == Some(at);
         let peer = &mut self.peers[*number];
         let samples = match workload {

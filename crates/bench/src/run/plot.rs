@@ -1,4 +1,4 @@
-//! The plot of a run.
+//! Draws the bar chart for `bench run`.
 
 use crate::peers::Engine;
 use crate::report;

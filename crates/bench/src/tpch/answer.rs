@@ -1,14 +1,14 @@
-//! What a system says to a query, and whether two say the same.
+//! Compares query results between systems.
 
 use std::cmp::Ordering;
 
-/// The text of each value; `None` for NULL.
+/// A result row with each value as text, and `None` for NULL.
 pub(super) type Row = Vec<Option<String>>;
 
-/// Systems give averages and quotients with different numbers of digits: MySQL's quotients have four more than the
-/// dividend.
+/// The absolute tolerance for numbers. Systems return averages and quotients with different precision: a
+/// MySQL quotient has four more decimal digits than its dividend.
 const NEAR: f64 = 0.005;
-/// Sums of doubles differ in their last digits.
+/// The relative tolerance for numbers, because floating-point sums differ in their last digits.
 const RELATIVELY_NEAR: f64 = 1e-9;
 
 fn number(value: &str) -> Option<f64> {
@@ -40,7 +40,8 @@ fn order(a: &Row, b: &Row) -> Ordering {
     by_value.fold(Ordering::Equal, Ordering::then)
 }
 
-/// The first row that one has and the other has not, if there is any. What ORDER BY leaves open may differ.
+/// Describes the first difference between two results, if any. Row order is ignored, because ORDER BY leaves
+/// ties unspecified.
 pub(super) fn difference(ours: &[Row], theirs: &[Row]) -> Option<String> {
     if ours.len() != theirs.len() {
         return Some(format!("{} rows and {}", ours.len(), theirs.len()));

@@ -1,4 +1,5 @@
-//! The eight tables as text: files of bounded size, written once, that every system loads.
+//! Generates the eight TPC-H tables as text files of bounded size. The files are written once and loaded by
+//! every system.
 
 use std::fmt::{Display, Write as _};
 use std::io::Write as _;
@@ -9,23 +10,24 @@ use tpchgen::generators::{
     RegionGenerator, SupplierGenerator,
 };
 
-/// Keys first, then the tables that refer to them.
+/// The `CREATE TABLE` statements. Referenced tables come before the tables that refer to them.
 const SCHEMA: &str = include_str!("../../tpch/schema.sql");
-/// About so many are in a file: each is loaded by one statement, and so by one transaction.
+/// The approximate number of rows per file. Each file is loaded by one statement, and therefore in one
+/// transaction.
 const ROWS_PER_FILE: f64 = 100_000.0;
-/// A buffer is written out when it has come to this.
+/// The buffer size at which generated text is flushed to the file.
 const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) struct Table {
     pub name: &'static str,
-    /// What makes it, for MySQL's dialect.
+    /// The `CREATE TABLE` statement in MySQL's dialect.
     pub create: &'static str,
-    /// Fields are separated by `|`.
+    /// The data files, with fields separated by `|`.
     pub files: Vec<PathBuf>,
 }
 
 impl Table {
-    /// For systems that know no KEY in CREATE TABLE.
+    /// Returns the `CREATE TABLE` statement without `KEY` clauses, for systems that do not support them.
     pub(super) fn create_without_keys(&self) -> String {
         let lines = self
             .create
@@ -35,7 +37,7 @@ impl Table {
     }
 }
 
-/// Writes all tables at a scale factor into a directory.
+/// Generates all tables at the given scale factor and writes them to `dir`.
 pub(super) fn write(dir: &Path, scale: f64) -> Result<Vec<Table>, String> {
     let created = SCHEMA.split(';').map(str::trim).filter(|text| !text.is_empty());
     let tables = created.map(|create| {
@@ -47,7 +49,7 @@ pub(super) fn write(dir: &Path, scale: f64) -> Result<Vec<Table>, String> {
 }
 
 fn write_table(dir: &Path, name: &str, scale: f64) -> std::io::Result<Vec<PathBuf>> {
-    // The rows at scale factor 1, by which a table is parted.
+    // Compute a table's number of files from its row count at scale factor 1.
     let parts = |rows: f64| ((rows * scale / ROWS_PER_FILE).ceil() as i32).max(1);
     let dir = |part| dir.join(format!("{name}-{part}.tbl"));
     match name {
@@ -101,7 +103,7 @@ fn write_parts<R: Display, I: Iterator<Item = R>>(
         for row in make(part) {
             // Writing to a String cannot fail.
             let _ = write!(text, "{row}");
-            // Each field has its `|`, the last one as well, which would be read as one field more.
+            // Remove the trailing `|`, which loaders would read as an extra field.
             text.pop();
             text.push('\n');
             if text.len() >= PIECE_BYTES {

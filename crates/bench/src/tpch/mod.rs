@@ -1,7 +1,7 @@
-//! `bench tpch`: the 22 queries of TPC-H, with the parameters that the specification validates with, on the same rows in
-//! every system.
+//! `bench tpch`: runs the 22 TPC-H queries, with the specification's validation parameters, on the same data
+//! in every system.
 //!
-//! `data` writes the tables as files, `system` loads them and asks, `answer` holds what came back against each other.
+//! `data` generates the tables as files, `system` loads and queries them, and `answer` compares the results.
 
 mod answer;
 mod data;
@@ -29,55 +29,55 @@ pub(crate) struct TpchArgs {
     #[arg(long, default_value_t = 0.1)]
     scale: f64,
 
-    /// Rounds after the one that warms up; medians of them are reported
+    /// Number of rounds after the warm-up round; medians are reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
 
-    /// Only these queries [default: all]
+    /// Query numbers to run [default: all]
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u8).range(1..=22))]
     queries: Vec<u8>,
 
-    /// Seconds that a query may take
+    /// Timeout for each query, in seconds
     #[arg(long, default_value_t = 60)]
     limit_s: u64,
 
-    /// Only these systems: ilmenite, mariadb, duckdb [default: all]
+    /// Systems to run: ilmenite, mariadb, duckdb [default: all]
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
 
-    /// A Python that has the module `duckdb`, which then takes part
+    /// Include DuckDB, using this Python interpreter, which must have the `duckdb` module
     #[arg(long, value_name = "PYTHON")]
     duckdb: Option<PathBuf>,
 
-    /// The server to measure [default: `ilmenite` beside this program]
+    /// The server binary to measure [default: `ilmenite` in this program's directory]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
 
-    /// Bytes of Ilmenite's block cache
+    /// Size of Ilmenite's block cache in bytes
     #[arg(long, default_value_t = 1 << 30)]
     cache_bytes: u64,
 
-    /// Bytes that Ilmenite may take in all
+    /// Ilmenite's total memory limit in bytes
     #[arg(long, value_name = "BYTES")]
     memory_limit: Option<u64>,
 
-    /// Further global variables of Ilmenite, `name=value`
+    /// Additional Ilmenite global variable, as `name=value`
     #[arg(long = "ilmenite-set", value_name = "SETTING")]
     ilmenite_settings: Vec<String>,
 
-    /// Further settings of MariaDB, `name=value`
+    /// Additional MariaDB setting, as `name=value`
     #[arg(long = "mariadb-set", value_name = "SETTING")]
     mariadb_settings: Vec<String>,
 
-    /// Where servers keep their data meanwhile [default: the system's temporary directory]
+    /// Directory for the servers' temporary data [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
-    /// Where results are appended [default: docs/bench of the repository]
+    /// Directory to append results to [default: the repository's benchmark results directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Keep no result: for trials
+    /// Do not store the results, for trial runs
     #[arg(long)]
     no_record: bool,
 }
@@ -107,10 +107,11 @@ const QUERIES: [&str; 22] = [
     include_str!("../../tpch/q22.sql"),
 ];
 
-/// Reads all rows of `lineitem` and no column of them: what the store of rows allows queries 1 and 6 at most.
+/// A query that scans all rows of `lineitem` without decoding any column. Its speed is the upper bound that
+/// the row store allows for queries 1 and 6.
 const BARE_SCAN: &str = "SELECT COUNT(*) FROM lineitem USE INDEX (PRIMARY)";
 
-/// The text of a query. Query 11 looks for a share of all that shrinks as the scale grows.
+/// Returns the SQL text of a query. Query 11's threshold fraction is divided by the scale factor.
 fn query(number: u8, scale: f64) -> String {
     let text = QUERIES[usize::from(number) - 1];
     match number {
@@ -119,13 +120,13 @@ fn query(number: u8, scale: f64) -> String {
     }
 }
 
-/// One that takes part, with all that it said.
+/// A system under test, with its timings and query results.
 struct Participant {
     name: &'static str,
     version: String,
     settings: Vec<String>,
     system: Box<dyn System>,
-    /// By query: seconds of each round, or why there are none.
+    /// For each query, the duration of each round in seconds, or the reason that the query has no timings.
     times: BTreeMap<u8, Result<Vec<f64>, String>>,
     answers: BTreeMap<u8, Vec<Row>>,
 }
@@ -142,7 +143,7 @@ impl Participant {
         }
     }
 
-    /// One run of a query; the first warms up, and its answer is kept.
+    /// Runs a query once. The first run is an untimed warm-up whose result is saved for comparison.
     async fn turn(&mut self, number: u8, sql: &str, limit: Duration) {
         let times = self.times.entry(number).or_insert_with(|| Ok(Vec::new()));
         let Ok(seconds_before) = times else {
@@ -240,7 +241,8 @@ async fn work(
     Ok(participants)
 }
 
-/// Their spread over so many pairs, or why there is none.
+/// Measures a query's speed as a percentage of the speed of `BARE_SCAN`, over `pairs` paired runs. Returns
+/// the formatted median and range, or an error message.
 async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: Duration) -> String {
     let mut shares = Vec::new();
     for _ in 0..pairs {
@@ -257,7 +259,8 @@ async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: D
     spread(shares)
 }
 
-/// MariaDB first: others are held against it.
+/// Starts the selected systems. MariaDB comes first because the other systems are compared with the first
+/// one.
 async fn start(
     args: &TpchArgs,
     base: &Path,
@@ -301,7 +304,8 @@ async fn start(
     Ok(participants)
 }
 
-/// The geometric mean of a query's median times, over those queries that all have answered.
+/// Returns the number of queries that all systems completed, and each system's geometric mean of its median
+/// times on those queries.
 fn means(participants: &[Participant], numbers: &[u8]) -> (usize, Vec<f64>) {
     let medians =
         |number: &u8| -> Option<Vec<f64>> { participants.iter().map(|p| p.median(*number)).collect() };
@@ -313,8 +317,8 @@ fn means(participants: &[Participant], numbers: &[u8]) -> (usize, Vec<f64>) {
     (all.len(), (0..participants.len()).map(mean).collect())
 }
 
-/// Median seconds of each query by each system; of all but the first also how many times the first's speed it has, and
-/// whether it says the same.
+/// Formats the median time of each query on each system. For every system after the first, also shows the
+/// speedup over the first system and whether the query results match.
 fn table(participants: &[Participant], numbers: &[u8]) -> String {
     let Some((first, others)) = participants.split_first() else {
         return String::new();
@@ -368,7 +372,8 @@ fn table(participants: &[Participant], numbers: &[u8]) -> String {
     format!("\n{}\n{differences}", report::table(&header, &rows))
 }
 
-/// A line for the results: the geometric mean over the answered queries of each round, and all medians.
+/// Builds the stored record: each round's geometric mean over the completed queries, and each query's median
+/// time.
 fn record(args: &TpchArgs, participant: &Participant, numbers: &[u8]) -> Option<Record> {
     let answered: Vec<&Vec<f64>> = participant
         .times

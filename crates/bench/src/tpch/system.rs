@@ -1,4 +1,5 @@
-//! Those that are asked: servers that speak MySQL's protocol, and DuckDB in a process of Python's.
+//! Adapters for the systems that run TPC-H: servers that use the MySQL protocol, and DuckDB in a Python
+//! process.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -17,19 +18,20 @@ use super::answer::Row;
 use super::data::Table;
 use crate::peers::mysql::{self, Address};
 
-/// After a query's limit, for its end: a system that takes longer does not end what is killed.
+/// The time that a query is given to stop after it is killed at its timeout. A query that runs longer is
+/// reported as failed.
 const GRACE: Duration = Duration::from_secs(30);
 const DATABASE: &str = "tpch";
 const PIECE_BYTES: usize = 256 << 10;
 
-/// What became of a query.
+/// The outcome of a query.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Outcome {
     Answered {
         seconds: f64,
         rows: Vec<Row>,
     },
-    /// Ended at the limit.
+    /// The query was stopped at its timeout.
     TooLong,
     Failed(String),
 }
@@ -55,7 +57,8 @@ impl MySql {
         })
     }
 
-    /// Runs it to its end, which `KILL QUERY` brings at the limit. On an error the connection is of no use any more.
+    /// Runs a query, and stops it with `KILL QUERY` if it exceeds `limit`. After an error, the connection
+    /// must not be reused.
     async fn answer(&mut self, sql: &str, limit: Duration) -> Result<Outcome, String> {
         let kill = format!("KILL QUERY {}", self.conn.id());
         let began = Instant::now();
@@ -87,7 +90,7 @@ impl MySql {
     }
 }
 
-/// Values of the text protocol are texts already.
+/// Converts a value to a string. The text protocol already sends non-NULL values as strings.
 fn text(value: Value) -> Option<String> {
     match value {
         Value::NULL => None,
@@ -136,14 +139,14 @@ impl System for MySql {
     }
 }
 
-/// What the process of Python's runs.
+/// The Python script that executes queries in DuckDB.
 const DRIVER: &str = include_str!("../../tpch/duckdb_driver.py");
 
 pub(super) struct DuckDb {
     pub version: String,
     stdin: ChildStdin,
     stdout: Lines<BufReader<ChildStdout>>,
-    /// Killed when dropped.
+    /// The Python process, which is killed on drop.
     _child: Child,
 }
 
