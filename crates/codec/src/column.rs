@@ -1,4 +1,6 @@
-//! How the values of one column look in rows and in keys, worked out once from its type.
+//! Encodes and decodes the values of one column, both in rows and in keys.
+//!
+//! The encoding is derived once from the column's type. A *cell* is a column's encoded value inside a row.
 
 use bytes::Bytes;
 use jiff::tz::TimeZone;
@@ -11,10 +13,10 @@ use ilmenite_types::{
     Collation, Datum, Decimal, Duration, Error, FieldType, Json, Result, Time, TimeKind, TypeCode,
 };
 
-/// A column's number within its table; never reused.
+/// A column's id within its table. Ids are never reused.
 pub type ColumnId = i64;
 
-/// What a column's values are, as far as encoding goes.
+/// The class of column types that share an encoding, with the type parameters that affect the encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Int,
@@ -31,17 +33,19 @@ pub(crate) enum Shape {
     Json,
 }
 
-/// A column's encoding: its shape, and for strings the collation and how long a prefix an index takes.
+/// The encoder and decoder for one column. For strings, it also holds the collation and the index prefix
+/// length.
 #[derive(Debug, Clone)]
 pub struct ColumnCodec {
     pub(crate) shape: Shape,
     pub(crate) collation: Collation,
-    /// Prefix length; in bytes when `prefix_in_bytes`, otherwise in characters.
+    /// The index prefix length: in bytes if `prefix_in_bytes` is set, otherwise in characters.
     prefix_len: Option<usize>,
     prefix_in_bytes: bool,
-    /// The sort key alone does not give the string back.
+    /// Whether the original string cannot be recovered from its sort key, so that index values must carry
+    /// TiDB's "restored data".
     pub(crate) needs_restoring: bool,
-    /// All of this is of the elements of an array.
+    /// Whether the column is an array. If so, the other fields describe the array's elements.
     pub(crate) is_array: bool,
 }
 
@@ -50,7 +54,8 @@ impl ColumnCodec {
         ColumnCodec::with_prefix(field_type, None)
     }
 
-    /// For an index on the first `prefix_len` characters (bytes for binary strings) of a column.
+    /// Creates a codec for an index on the first `prefix_len` characters of a column (bytes, for a binary
+    /// string).
     pub fn with_prefix(field_type: &FieldType, prefix_len: Option<usize>) -> Result<ColumnCodec> {
         let fsp = field_type.decimal.clamp(0, 6) as u8;
         let shape = match field_type.tp {
@@ -114,30 +119,30 @@ impl ColumnCodec {
         })
     }
 
-    /// Does a value that columns of both types can have look the same in the rows of both?
+    /// Returns whether a value that is valid for both column types has a compatible row encoding in both.
     pub fn has_cells_of(&self, other: &ColumnCodec) -> bool {
         let is_text = |codec: &ColumnCodec| codec.collation != Collation::BINARY;
         match (self.shape, other.shape) {
-            // They bring their precision with them.
+            // A decimal cell stores its own precision, so only the scales must match.
             (Shape::Decimal { scale, .. }, Shape::Decimal { scale: others, .. }) => scale == others,
             (Shape::Str, Shape::Str) => is_text(self) == is_text(other),
             (own, others) => own == others,
         }
     }
 
-    /// The same for the entries of indexes over both.
+    /// Returns whether a value that is valid for both column types is encoded identically in index entries.
     pub fn has_keys_of(&self, other: &ColumnCodec) -> bool {
         self.shape == other.shape
             && self.needs_restoring == other.needs_restoring
             && self.collation.has_keys_of(other.collation)
     }
 
-    /// Does an index take a prefix of the column only?
+    /// Returns whether only a prefix of the column is indexed.
     pub(crate) fn has_prefix(&self) -> bool {
         self.prefix_len.is_some()
     }
 
-    /// The part of a string that an index on a prefix takes: by characters, or by bytes for binary strings.
+    /// Truncates a string to the index prefix length, which counts characters (bytes, for a binary string).
     pub(crate) fn truncate<'a>(&self, text: &'a [u8]) -> &'a [u8] {
         let Some(max) = self.prefix_len else {
             return text;
@@ -148,7 +153,7 @@ impl ColumnCodec {
         if self.prefix_in_bytes {
             return &text[..max];
         }
-        // Characters begin at every byte that is not a continuation.
+        // In UTF-8, every byte that is not a continuation byte starts a character.
         let end = text
             .iter()
             .enumerate()
@@ -158,8 +163,11 @@ impl ColumnCodec {
         &text[..end]
     }
 
-    /// Appends a value as a row's cell holds it. TIMESTAMPs are taken to be in `zone`, or in UTC without one.
-    /// `Invalid` when the value is not of the column's type; NULL has no cell.
+    /// Appends a value in its row encoding. A TIMESTAMP is interpreted in `zone`, or in UTC if `zone` is
+    /// `None`.
+    ///
+    /// Fails with `Invalid` if the value does not match the column's type. That includes NULL, which has no
+    /// cell.
     pub fn encode_cell(&self, value: &Datum, zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
         match (self.shape, value) {
             (Shape::Int, Datum::Int(n)) => put_int(*n, out),
@@ -188,8 +196,8 @@ impl ColumnCodec {
         Ok(())
     }
 
-    /// Reads a row's cell. Strings and JSON are slices of `row`, of which `cell` must be a part. TIMESTAMPs are given
-    /// in `zone`, or left in UTC without one.
+    /// Decodes a cell of a row. `cell` must be a subslice of `row`, because strings and JSON are returned as
+    /// slices of `row`. A TIMESTAMP is converted to `zone`, or left in UTC if `zone` is `None`.
     pub fn decode_cell(&self, cell: &[u8], row: &Bytes, zone: Option<&TimeZone>) -> Result<Datum> {
         let bad_float = || corrupt("a float is cut short");
         Ok(match self.shape {
@@ -208,7 +216,8 @@ impl ColumnCodec {
         })
     }
 
-    /// Appends a cell's value as a key holds it. `scratch` is for sort keys.
+    /// Converts a row cell to its key encoding and appends the result to `out`. `scratch` is a buffer for
+    /// collation sort keys.
     pub(crate) fn cell_to_key(&self, cell: &[u8], scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<()> {
         match self.shape {
             Shape::Int => put_flagged(INT_FLAG, i64_bytes(get_int(cell)?), out),
@@ -228,7 +237,8 @@ impl ColumnCodec {
                     out.push(DECIMAL_FLAG);
                     out.extend_from_slice(bytes);
                 }
-                // Written under another definition of the column: brought to the one that the index sorts by.
+                // The cell was written with another precision or scale. Re-encode it with the index column's,
+                // so that all keys are comparable.
                 _ => {
                     let (value, ..) = Decimal::decode(cell)?;
                     out.push(DECIMAL_FLAG);
@@ -257,8 +267,9 @@ impl ColumnCodec {
         }
     }
 
-    /// Appends a value as a key holds it, NULL too: flag and body, strings truncated to the prefix and turned into
-    /// sort keys. TIMESTAMPs are taken to be in `zone`, or in UTC without one.
+    /// Appends a value, which may be NULL, in its key encoding: a flag byte and a body. Strings are truncated
+    /// to the index prefix and converted to sort keys. A TIMESTAMP is interpreted in `zone`, or in UTC if
+    /// `zone` is `None`.
     pub fn encode_key(&self, value: &Datum, zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
         match (self.shape, value) {
             (_, Datum::Null) => out.push(NULL_FLAG),
@@ -273,8 +284,11 @@ impl ColumnCodec {
         Ok(())
     }
 
-    /// Appends the least key that an index on a prefix can have for a value that equals `value` or, if `or_after`, for one
-    /// behind it. (The greatest is that of the whole value: a prefix is never behind what it begins.)
+    /// Appends the lower bound for a range scan on a prefix index: the smallest key of any value that equals
+    /// `value` or, if `or_after` is set, that sorts after `value`.
+    ///
+    /// The matching upper bound is the key of the whole value, because a prefix never sorts after the full
+    /// string.
     pub fn encode_least_key(&self, value: &Datum, or_after: bool, out: &mut Vec<u8>) -> Result<()> {
         let (Shape::Str, Datum::Bytes(text), Some(len)) = (self.shape, value, self.prefix_len) else {
             return self.encode_key(value, None, out);
@@ -287,8 +301,8 @@ impl ColumnCodec {
         Ok(())
     }
 
-    /// The keys of all strings whose first characters count as those of `text`: from the first to before the second. `None`: they
-    /// may be any.
+    /// Returns the half-open key range `[start, end)` that covers all strings starting with `text` under the
+    /// column's collation. Returns `None` if such strings may have any key.
     pub fn keys_beginning_with(&self, text: &[u8]) -> Option<[Vec<u8>; 2]> {
         let mut least = Vec::new();
         let len = self.prefix_len.unwrap_or(usize::MAX);
@@ -304,8 +318,10 @@ impl ColumnCodec {
         })
     }
 
-    /// Reads the value at the start of `key`, and returns it with the bytes it took. A string is given as its sort
-    /// key, which is the string itself only where `Collation::has_text_as_key` says so (trailing spaces aside).
+    /// Decodes the first value in `key` and returns it with its encoded length.
+    ///
+    /// A string is returned as its sort key. The sort key equals the string (apart from trailing spaces) only
+    /// if `Collation::has_text_as_key` is true.
     pub fn decode_key(&self, key: &[u8], zone: Option<&TimeZone>) -> Result<(Datum, usize)> {
         let len = skip_one(key)?;
         let (flag, body) = (key[0], &key[1..len]);
@@ -335,7 +351,7 @@ impl ColumnCodec {
         Ok((value, len))
     }
 
-    /// A value as stored, in `zone` if it is a TIMESTAMP.
+    /// Converts a stored TIMESTAMP from UTC to `zone`. Returns other values unchanged.
     pub(crate) fn localized(&self, value: &Datum, zone: Option<&TimeZone>) -> Result<Datum> {
         match (self.shape, value, zone) {
             (
@@ -350,7 +366,8 @@ impl ColumnCodec {
         }
     }
 
-    /// Appends a key's part (flag and body) as a row's cell; false, and nothing, for NULL.
+    /// Converts one key part (flag and body) to a row cell and appends the cell to `out`. For NULL, appends
+    /// nothing and returns `false`.
     pub(crate) fn key_to_cell(&self, part: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let (value, _) = self.decode_key(part, None)?;
         if matches!(value, Datum::Null) {
@@ -368,7 +385,7 @@ impl ColumnCodec {
     }
 }
 
-/// The packed form as stored: a TIMESTAMP in UTC.
+/// Returns the packed integer that is stored for a date or time. A TIMESTAMP is first converted to UTC.
 fn stored_time(time: &Time, kind: TimeKind, zone: Option<&TimeZone>) -> Result<u64> {
     match zone {
         Some(zone) if kind == TimeKind::Timestamp => Ok(time.convert_zone(zone, &TimeZone::UTC)?.to_packed()),
@@ -390,7 +407,7 @@ fn put_flagged(flag: u8, body: [u8; 8], out: &mut Vec<u8>) {
     out.extend_from_slice(&bytes);
 }
 
-/// Appends an integer in the fewest of 1, 2, 4 or 8 little-endian bytes.
+/// Appends an integer in little-endian order, using the shortest of 1, 2, 4 or 8 bytes that fits.
 pub(crate) fn put_int(n: i64, out: &mut Vec<u8>) {
     if let Ok(n) = i8::try_from(n) {
         out.push(n as u8);
@@ -403,7 +420,7 @@ pub(crate) fn put_int(n: i64, out: &mut Vec<u8>) {
     }
 }
 
-/// Like [`put_int`], unsigned.
+/// Appends an unsigned integer in the same variable-width format as [`put_int`].
 pub(crate) fn put_uint(n: u64, out: &mut Vec<u8>) {
     if let Ok(n) = u8::try_from(n) {
         out.push(n);

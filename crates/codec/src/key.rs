@@ -1,35 +1,39 @@
-//! Keys of rows, index entries and metadata.
+//! Encodes and decodes the keys of rows, index entries and metadata.
 //!
-//! * a row: `t` table `_r` handle
-//! * an index entry: `t` table `_i` index values… (handle)
-//! * metadata: `m` name type (field)
+//! - Row: `t{table id}_r{handle}`
+//! - Index entry: `t{table id}_i{index id}{values}`, followed by the handle unless the values identify the
+//!   row
+//! - Metadata: `m{name}{type}`, followed by the field name for a hash
 //!
-//! Table and index ids and integer handles are eight bytes that compare as signed integers do.
+//! Table ids, index ids and integer handles are encoded in eight bytes whose byte order matches signed
+//! integer order.
 
 use bytes::Bytes;
 
 use crate::memcomparable::{MAX_FLAG, UINT_FLAG, decode_bytes, encode_bytes, i64_bytes, read_i64};
 use ilmenite_types::{Error, Result};
 
-/// Length of `t` table.
+/// The length of the key prefix `t{table id}`.
 pub const TABLE_PREFIX_LEN: usize = 9;
-/// Length of `t` table `_r`.
+/// The length of the key prefix `t{table id}_r`.
 pub const RECORD_PREFIX_LEN: usize = 11;
-/// Length of `t` table `_i` index.
+/// The length of the key prefix `t{table id}_i{index id}`.
 pub const INDEX_PREFIX_LEN: usize = 19;
-/// Common handles are padded with zeros to this length, so that none is as short as an integer handle.
+/// The minimum length of a common handle. Shorter ones are zero-padded so that they cannot be mistaken for
+/// 8-byte integer handles.
 pub const COMMON_HANDLE_MIN_LEN: usize = 9;
 
-/// What identifies a row of a table.
+/// The identifier of a row within a table, which forms the end of the row's key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Handle {
-    /// An integer primary key (an unsigned one with its bits as they are), or the hidden row id.
+    /// An integer primary key or the hidden row id. An unsigned key is reinterpreted as `i64` bit for bit.
     Int(i64),
-    /// The columns of a clustered primary key, encoded as in an index key; or what is left of one that is gone.
+    /// The columns of a clustered primary key, encoded as in an index key. If the clustered key has been
+    /// dropped, the bytes are an opaque row identifier.
     Common(Bytes),
 }
 
-/// A [`Handle`] that borrows.
+/// A borrowed [`Handle`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum HandleRef<'a> {
     Int(i64),
@@ -37,7 +41,8 @@ pub enum HandleRef<'a> {
 }
 
 impl Handle {
-    /// From the encoded columns of a clustered primary key.
+    /// Creates a handle from the encoded columns of a clustered primary key, padding it to the minimum
+    /// length.
     pub fn common(encoded: &[u8]) -> Handle {
         let mut padded = encoded.to_vec();
         if padded.len() < COMMON_HANDLE_MIN_LEN {
@@ -46,15 +51,18 @@ impl Handle {
         Handle::Common(padded.into())
     }
 
-    /// Of a new row in a table whose other rows still have keys that were once made of columns.
+    /// Creates the handle for a new row in a table whose clustered key was dropped, and whose older rows
+    /// still have common handles.
     pub fn common_row_id(id: i64) -> Handle {
-        // The key of no column begins so.
+        // No encoded column value starts with this flag, so the handle cannot collide with an older row's
+        // handle.
         let mut bytes = vec![MAX_FLAG];
         bytes.extend_from_slice(&i64_bytes(id));
         Handle::Common(bytes.into())
     }
 
-    /// The row id that it is, in a table without a clustered key.
+    /// Returns the hidden row id in this handle, for a table without a clustered key. Returns `None` if the
+    /// handle consists of encoded columns.
     pub fn row_id(&self) -> Option<i64> {
         match self {
             Handle::Int(id) => Some(*id),
@@ -78,7 +86,7 @@ impl HandleRef<'_> {
         }
     }
 
-    /// Appends the handle as a row's key ends with it.
+    /// Appends the handle in the encoding used at the end of a row's key.
     pub fn encode(self, out: &mut Vec<u8>) {
         match self {
             HandleRef::Int(id) => out.extend_from_slice(&i64_bytes(id)),
@@ -87,14 +95,14 @@ impl HandleRef<'_> {
     }
 }
 
-/// `t` table: what all keys of a table begin with.
+/// Returns `t{table id}`, the prefix of all keys of a table.
 pub fn table_prefix(table_id: i64) -> [u8; TABLE_PREFIX_LEN] {
     let mut prefix = [b't'; TABLE_PREFIX_LEN];
     prefix[1..].copy_from_slice(&i64_bytes(table_id));
     prefix
 }
 
-/// `t` table `_r`: what the keys of a table's rows begin with.
+/// Returns `t{table id}_r`, the prefix of all row keys of a table.
 pub fn record_prefix(table_id: i64) -> [u8; RECORD_PREFIX_LEN] {
     let mut prefix = [0; RECORD_PREFIX_LEN];
     prefix[..9].copy_from_slice(&table_prefix(table_id));
@@ -102,7 +110,7 @@ pub fn record_prefix(table_id: i64) -> [u8; RECORD_PREFIX_LEN] {
     prefix
 }
 
-/// `t` table `_i` index: what the keys of an index begin with.
+/// Returns `t{table id}_i{index id}`, the prefix of all keys of an index.
 pub fn index_prefix(table_id: i64, index_id: i64) -> [u8; INDEX_PREFIX_LEN] {
     let mut prefix = [0; INDEX_PREFIX_LEN];
     prefix[..9].copy_from_slice(&table_prefix(table_id));
@@ -111,20 +119,20 @@ pub fn index_prefix(table_id: i64, index_id: i64) -> [u8; INDEX_PREFIX_LEN] {
     prefix
 }
 
-/// The key of a row, in a buffer of its own.
+/// Returns the key of a row in a newly allocated buffer.
 pub fn record_key(table_id: i64, handle: HandleRef<'_>) -> Vec<u8> {
     let mut key = Vec::with_capacity(RECORD_PREFIX_LEN + 9);
     encode_record_key(table_id, handle, &mut key);
     key
 }
 
-/// Appends the key of a row.
+/// Appends the key of a row to `out`.
 pub fn encode_record_key(table_id: i64, handle: HandleRef<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(&record_prefix(table_id));
     handle.encode(out);
 }
 
-/// The key of the row with this handle, in the table or partition that another key is of.
+/// Returns the key of the row with `handle` in the same table or partition as the key `other`.
 pub fn record_key_beside(other: &[u8], handle: HandleRef<'_>) -> Vec<u8> {
     let mut key = Vec::with_capacity(RECORD_PREFIX_LEN + 9);
     key.extend_from_slice(&other[..TABLE_PREFIX_LEN]);
@@ -133,8 +141,11 @@ pub fn record_key_beside(other: &[u8], handle: HandleRef<'_>) -> Vec<u8> {
     key
 }
 
-/// Makes the key of a distinct entry into that of the row whose clustered key has the entry's values, or, where that has more
-/// columns, into what the keys of such rows begin with. `whole`: it has no more.
+/// Converts the key of a distinct index entry, in place, to the key of the row whose clustered key has the
+/// same values.
+///
+/// `whole` means that the values cover all clustered key columns. Otherwise the result is the key prefix of
+/// all matching rows.
 pub fn entry_to_record_key(key: &mut Vec<u8>, whole: bool) {
     key[9..RECORD_PREFIX_LEN].copy_from_slice(b"_r");
     key.drain(RECORD_PREFIX_LEN..INDEX_PREFIX_LEN);
@@ -144,21 +155,23 @@ pub fn entry_to_record_key(key: &mut Vec<u8>, whole: bool) {
     }
 }
 
-/// The same where the entry's only value is the row's integer handle.
+/// Converts the key of a distinct index entry, in place, to a row key. The entry's only value must be the
+/// row's integer handle.
 pub fn entry_to_int_record_key(key: &mut Vec<u8>) {
     entry_to_record_key(key, false);
     if key.remove(RECORD_PREFIX_LEN) == UINT_FLAG {
-        // Handles compare as signed integers do.
+        // Flip the sign bit, because integer handles are always encoded as signed.
         key[RECORD_PREFIX_LEN] ^= 0x80;
     }
 }
 
-/// The half-open range of all keys with a prefix.
+/// Returns the half-open range of all keys that start with `prefix`.
 pub fn prefix_range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
     (prefix.to_vec(), prefix_next(prefix))
 }
 
-/// The least key after all that begin with `prefix`; empty (no end) when there is none.
+/// Returns the smallest key that sorts after every key starting with `prefix`. If there is none, returns an
+/// empty key, which means unbounded.
 pub fn prefix_next(prefix: &[u8]) -> Vec<u8> {
     let mut next = prefix.to_vec();
     while let Some(last) = next.last_mut() {
@@ -171,29 +184,30 @@ pub fn prefix_next(prefix: &[u8]) -> Vec<u8> {
     next
 }
 
-/// The half-open range of a table's rows.
+/// Returns the half-open key range of a table's rows.
 pub fn record_range(table_id: i64) -> (Vec<u8>, Vec<u8>) {
     prefix_range(&record_prefix(table_id))
 }
 
-/// The half-open range of an index.
+/// Returns the half-open key range of an index.
 pub fn index_range(table_id: i64, index_id: i64) -> (Vec<u8>, Vec<u8>) {
     prefix_range(&index_prefix(table_id, index_id))
 }
 
-/// The half-open range of all of a table's keys: rows and indexes.
+/// Returns the half-open key range of a whole table, including its rows and indexes.
 pub fn table_range(table_id: i64) -> (Vec<u8>, Vec<u8>) {
     prefix_range(&table_prefix(table_id))
 }
 
-/// What a key under `t` is of.
+/// A decoded table key, which belongs to either a row or an index entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TableKey<'a> {
     Record {
         table_id: i64,
         handle: HandleRef<'a>,
     },
-    /// `values` is all after the prefix: the encoded columns, and the handle if it is part of the key.
+    /// The key of an index entry. `values` is everything after the prefix: the encoded columns, and the
+    /// handle if the key contains it.
     Index {
         table_id: i64,
         index_id: i64,
@@ -201,7 +215,7 @@ pub enum TableKey<'a> {
     },
 }
 
-/// Takes apart the key of a row or of an index entry.
+/// Parses the key of a row or index entry.
 pub fn decode_table_key(key: &[u8]) -> Result<TableKey<'_>> {
     let corrupt = || Error::Corrupt {
         what: "key",
@@ -222,12 +236,12 @@ pub fn decode_table_key(key: &[u8]) -> Result<TableKey<'_>> {
     })
 }
 
-/// The table a key belongs to; `None` when it is no table's.
+/// Returns the id of the table that a key belongs to, or `None` if it is not a table key.
 pub fn decode_table_id(key: &[u8]) -> Option<i64> {
     key.strip_prefix(b"t").and_then(read_i64)
 }
 
-/// The handle of a row's key.
+/// Returns the handle in a row's key.
 pub fn decode_record_handle(key: &[u8]) -> Result<HandleRef<'_>> {
     match decode_table_key(key)? {
         TableKey::Record { handle, .. } => Ok(handle),
@@ -238,7 +252,8 @@ pub fn decode_record_handle(key: &[u8]) -> Result<HandleRef<'_>> {
     }
 }
 
-/// A handle as it ends a row's key: eight bytes are an integer, more are encoded columns.
+/// Decodes the handle at the end of a row's key. Eight bytes are an integer handle, and anything longer is a
+/// common handle.
 fn decode_handle(bytes: &[u8]) -> Option<HandleRef<'_>> {
     if bytes.len() == 8 {
         return read_i64(bytes).map(HandleRef::Int);
@@ -246,7 +261,8 @@ fn decode_handle(bytes: &[u8]) -> Option<HandleRef<'_>> {
     (bytes.len() >= COMMON_HANDLE_MIN_LEN).then_some(HandleRef::Common(bytes))
 }
 
-/// Length of the prefix that names the table's rows or the index a key belongs to, or `None` for all other keys.
+/// Returns the length of a key's record prefix or index prefix, or `None` if the key belongs to neither a row
+/// nor an index entry.
 pub fn partition_prefix_len(key: &[u8]) -> Option<usize> {
     if key.len() < RECORD_PREFIX_LEN || key[0] != b't' {
         return None;
@@ -258,7 +274,7 @@ pub fn partition_prefix_len(key: &[u8]) -> Option<usize> {
     }
 }
 
-/// Keys of metadata: single values, and the fields of hashes.
+/// Metadata keys, for single values and for the fields of hashes.
 pub mod meta {
     use super::*;
 
@@ -272,24 +288,24 @@ pub mod meta {
         key
     }
 
-    /// The key of a single value.
+    /// Returns the metadata key of a single value.
     pub fn string_key(name: &[u8]) -> Vec<u8> {
         prefix(name, STRING_DATA)
     }
 
-    /// The key of one field of a hash.
+    /// Returns the metadata key of one field of a hash.
     pub fn hash_key(name: &[u8], field: &[u8]) -> Vec<u8> {
         let mut key = prefix(name, HASH_DATA);
         encode_bytes(field, &mut key);
         key
     }
 
-    /// What the keys of all fields of a hash begin with.
+    /// Returns the common key prefix of all fields of a metadata hash.
     pub fn hash_prefix(name: &[u8]) -> Vec<u8> {
         prefix(name, HASH_DATA)
     }
 
-    /// The field that a key of the hash `name` is of.
+    /// Extracts the field name from a key of the metadata hash `name`.
     pub fn hash_field(name: &[u8], key: &[u8]) -> Result<Vec<u8>> {
         let corrupt = || Error::Corrupt {
             what: "metadata key",
@@ -331,7 +347,7 @@ mod tests {
         assert_eq!(hex::encode(end), "74800000000000002d5f73");
         assert_eq!(prefix_next(&[1, 0xff]), [2]);
         assert!(prefix_next(&[0xff]).is_empty());
-        // m + EncodeBytes("DBs") + 'h' + EncodeBytes("DB:1")
+        // The expected key is `m + EncodeBytes("DBs") + 'h' + EncodeBytes("DB:1")`, in TiDB's notation.
         let key = meta::hash_key(b"DBs", b"DB:1");
         assert_eq!(
             hex::encode(&key),

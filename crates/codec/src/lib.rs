@@ -1,7 +1,14 @@
-//! Bytes to keys, rows, index entries and back, in TiDB's storage format.
+//! Encodes and decodes keys, rows and index entries in TiDB's storage format.
 //!
-//! Pure functions: no I/O, no clock, no knowledge of schema changes. Everything here is checked against golden
-//! vectors, because another database may read what we write.
+//! - `key`: the keys of rows, index entries and metadata, and row handles
+//! - `memcomparable`: the order-preserving encoding of values in keys
+//! - `column`: the encoding of one column's values, derived from the column's type
+//! - `row`: TiDB's row format, version 2
+//! - `index`: the keys and values of index entries
+//! - `array`: the in-memory encoding of arrays for multi-valued indexes
+//!
+//! All functions are pure: they do no I/O, read no clock and know nothing about schema changes. The encodings
+//! are tested against golden vectors, because another database may read the data that Ilmenite writes.
 
 pub mod array;
 mod column;
@@ -21,5 +28,5 @@ pub use key::{
 pub use memcomparable::{decode_bytes, encode_bytes};
 pub use row::{HandleColumn, HandleLayout, RowColumn, RowDecoder, RowEncoder, RowView, StoredRows};
 
-/// The column id that stands for the hidden row id of tables without a clustered key.
+/// The column id of the hidden row id in tables without a clustered primary key.
 pub const HIDDEN_HANDLE_ID: ColumnId = -1;

@@ -1,7 +1,8 @@
-//! Values as bytes that compare the way the values do: what keys are made of.
+//! Implements the memcomparable encoding used in keys, in which byte order matches value order.
 //!
-//! Each value is a flag byte and a body. Signed integers have their sign bit flipped, floats likewise (negative ones
-//! inverted), byte strings are cut into groups of eight, each followed by a byte that tells how much of it is padding.
+//! Each value is a flag byte followed by a body. Signed integers and non-negative floats have their sign bit
+//! flipped, and negative floats have all bits inverted. Byte strings are split into groups of eight bytes,
+//! each followed by a marker byte that gives the amount of padding.
 
 use ilmenite_types::uvarint::read_uvarint;
 use ilmenite_types::{Error, Result};
@@ -17,35 +18,35 @@ pub const DURATION_FLAG: u8 = 7;
 pub const VARINT_FLAG: u8 = 8;
 pub const UVARINT_FLAG: u8 = 9;
 pub const JSON_FLAG: u8 = 10;
-/// Sorts after every value: the end of a range that has no other.
+/// The flag that sorts after every value. It serves as the upper bound of an open-ended range.
 pub const MAX_FLAG: u8 = 250;
 
 const GROUP: usize = 8;
 const SIGN: u64 = 1 << 63;
 
-/// Eight bytes that compare as signed integers do.
+/// Encodes a signed integer in eight bytes whose byte order matches numeric order.
 pub fn i64_bytes(value: i64) -> [u8; 8] {
     (value as u64 ^ SIGN).to_be_bytes()
 }
 
-/// The inverse of [`i64_bytes`]; `None` when `bytes` is shorter than eight.
+/// Decodes the output of [`i64_bytes`]. Returns `None` if there are fewer than eight bytes.
 pub fn read_i64(bytes: &[u8]) -> Option<i64> {
     read_u64(bytes).map(|n| (n ^ SIGN) as i64)
 }
 
-/// The first eight bytes as a big-endian number.
+/// Reads the first eight bytes as a big-endian integer.
 pub fn read_u64(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk::<8>().map(|b| u64::from_be_bytes(*b))
 }
 
-/// Eight bytes that compare as doubles do. -0.0 is stored as 0.0.
+/// Encodes a double in eight bytes whose byte order matches numeric order. -0.0 is stored as 0.0.
 pub fn f64_bytes(value: f64) -> [u8; 8] {
     let bits = (value + 0.0).to_bits();
     let ordered = if bits & SIGN == 0 { bits | SIGN } else { !bits };
     ordered.to_be_bytes()
 }
 
-/// The inverse of [`f64_bytes`].
+/// Decodes the output of [`f64_bytes`].
 pub fn read_f64(bytes: &[u8]) -> Option<f64> {
     let ordered = read_u64(bytes)?;
     let bits = if ordered & SIGN == 0 {
@@ -56,8 +57,9 @@ pub fn read_f64(bytes: &[u8]) -> Option<f64> {
     Some(f64::from_bits(bits))
 }
 
-/// Appends groups of eight bytes, zero-padded, each followed by 0xff less the count of padding bytes; a string whose
-/// length is a multiple of eight (so also an empty one) ends in a group that is all padding.
+/// Appends a byte string as zero-padded groups of eight bytes. Each group is followed by a marker: 0xff minus
+/// the number of padding bytes. If the length is a multiple of eight, including zero, the last group is all
+/// padding.
 pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     let (groups, rest) = bytes.as_chunks::<GROUP>();
@@ -73,10 +75,11 @@ pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Appends what [`encode_bytes`] encoded, and returns how many bytes of `encoded` it took.
+/// Decodes a string written by [`encode_bytes`] and appends it to `out`. Returns the number of bytes consumed
+/// from `encoded`.
 pub fn decode_bytes(encoded: &[u8], out: &mut Vec<u8>) -> Result<usize> {
     let mut at = 0;
-    // Full groups, most of a long string, are of a length known beforehand.
+    // Fast path: full groups make up most of a long string, and can be copied with a constant length.
     while let Some([group @ .., 0xff]) = encoded[at..].first_chunk::<{ GROUP + 1 }>() {
         out.extend_from_slice(group);
         at += GROUP + 1;
@@ -96,7 +99,7 @@ pub fn decode_bytes(encoded: &[u8], out: &mut Vec<u8>) -> Result<usize> {
     Ok(at + GROUP + 1)
 }
 
-/// Bytes of one encoded byte string at the start of `encoded`, without decoding it.
+/// Returns the encoded length of the byte string at the start of `encoded`, without decoding it.
 fn bytes_len(encoded: &[u8]) -> Result<usize> {
     let mut at = 0;
     loop {
@@ -109,7 +112,7 @@ fn bytes_len(encoded: &[u8]) -> Result<usize> {
     }
 }
 
-/// The length of the first encoded value, flag included.
+/// Returns the length of the first encoded value, including its flag byte.
 pub fn skip_one(encoded: &[u8]) -> Result<usize> {
     let Some((flag, body)) = encoded.split_first() else {
         return Err(corrupt("a value is missing"));
@@ -138,12 +141,12 @@ pub fn skip_one(encoded: &[u8]) -> Result<usize> {
     Ok(1 + len)
 }
 
-/// Splits off the first encoded value, flag included.
+/// Splits the input into the first encoded value, including its flag byte, and the remainder.
 pub fn cut_one(encoded: &[u8]) -> Result<(&[u8], &[u8])> {
     Ok(encoded.split_at(skip_one(encoded)?))
 }
 
-/// A zigzag LEB128 number and the bytes it took.
+/// Reads a zigzag LEB128 integer and returns it with its encoded length.
 pub fn read_varint(bytes: &[u8]) -> Result<(i64, usize)> {
     let (raw, used) = read_uvarint(bytes)?;
     Ok(((raw >> 1) as i64 ^ -((raw & 1) as i64), used))

@@ -1,4 +1,4 @@
-//! Reading index entries: for reads that need no row, and for telling which values collide.
+//! Decodes index entries, for covering index reads and for reporting the values of a duplicate key.
 
 use std::borrow::Cow;
 
@@ -19,7 +19,7 @@ use crate::row::{Cell, HandleLayout, RowView};
 use crate::{ColumnCodec, ColumnId, Handle, HandleRef};
 use ilmenite_types::{Datum, Error, FieldFlags, FieldType, Result, TypeCode};
 
-/// Where a wanted column is.
+/// The part of an index entry that holds a requested column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
     /// The n-th column of the index.
@@ -29,15 +29,15 @@ enum Source {
     Handle(usize),
 }
 
-/// How a string is given back.
+/// The method for recovering a column's original string from an index entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Restore {
-    /// The key has it.
+    /// The key contains the original value.
     No,
-    /// The restored data has it.
+    /// The restored data in the entry's value contains the original string.
     Cell,
-    /// The key has it without trailing spaces, the restored data how many there were; where that may be `plain`, none is
-    /// said by there being no restored data.
+    /// The key contains the string without trailing spaces, and the restored data contains the number of
+    /// spaces. If `plain` is set, an entry without restored data is valid and means zero spaces.
     Spaces { plain: bool },
 }
 
@@ -49,23 +49,26 @@ struct Wanted {
     restore: Restore,
 }
 
-/// Decodes the entries of one index; compiled once for the wanted columns.
+/// A decoder for the entries of one index, prepared once for a list of requested columns.
 #[derive(Debug)]
 pub struct IndexDecoder {
     prefix: [u8; INDEX_PREFIX_LEN],
     unique: bool,
     int_handle: bool,
-    /// The index is over all partitions.
+    /// Whether the index is global, that is, covers all partitions.
     global: bool,
     key_columns: usize,
-    /// As bits.
+    /// A bitmask of the descending columns.
     descending: u16,
     wanted: Vec<Wanted>,
 }
 
 impl IndexDecoder {
-    /// For these columns, in this order: columns of the index or of the handle. Of a column of which only a prefix is
-    /// there, that is given; [`IndexLayout::covers`] tells. `Invalid` when entries have nothing of a column.
+    /// Creates a decoder that returns the `wanted` columns in the given order. Each must be a column of the
+    /// index or of the handle, otherwise the result is `Invalid`.
+    ///
+    /// If entries contain only a prefix of a column, the decoder returns that prefix. Use
+    /// [`IndexLayout::covers`] to check for this.
     pub fn new(layout: &IndexLayout, wanted: &[ColumnId]) -> Result<IndexDecoder> {
         let wanted = wanted
             .iter()
@@ -87,14 +90,16 @@ impl IndexDecoder {
         })
     }
 
-    /// For all columns of the index, in its order and cut to its prefixes: what a message about a duplicate shows.
+    /// Creates a decoder for all index columns, in index order and truncated to their prefix lengths.
+    /// Duplicate key errors show these values.
     pub fn for_index_columns(layout: &IndexLayout) -> Result<IndexDecoder> {
         let wanted = layout
             .columns
             .iter()
             .map(|column| {
                 let mut wanted = Wanted::new(layout, column.id)?;
-                // The clustered key may have more of the column.
+                // Truncate to the index's prefix, because the clustered key may contain a longer part of the
+                // column.
                 wanted.codec = ColumnCodec::with_prefix(&column.field_type, column.prefix_len)?;
                 Ok(wanted)
             })
@@ -102,7 +107,7 @@ impl IndexDecoder {
         IndexDecoder::with_wanted(layout, wanted)
     }
 
-    /// The row's handle of an entry, without its columns.
+    /// Decodes only the row handle of an index entry.
     pub fn decode_handle(&self, key: &[u8], value: &[u8]) -> Result<Handle> {
         let key = &self.ascending(key)?;
         let (ends, distinct) = self.split_key(key)?;
@@ -111,7 +116,7 @@ impl IndexDecoder {
             .map(HandleRef::to_owned)
     }
 
-    /// The table, or the partition, that an entry's row is in.
+    /// Returns the id of the table or partition that contains the entry's row.
     #[inline]
     pub fn decode_table(&self, key: &[u8], value: &[u8]) -> Result<i64> {
         match self.global {
@@ -122,7 +127,7 @@ impl IndexDecoder {
         }
     }
 
-    /// The key of an entry's row, which has this handle.
+    /// Returns the record key of the entry's row, given the row's handle.
     #[inline]
     pub fn row_key(&self, key: &[u8], value: &[u8], handle: HandleRef<'_>) -> Result<Vec<u8>> {
         match self.global {
@@ -131,14 +136,15 @@ impl IndexDecoder {
         }
     }
 
-    /// Is the entry distinct (its key names one row only)? Told by the key alone.
+    /// Returns whether the entry is distinct: the index is unique and the key contains no NULL, so the key
+    /// identifies one row.
     pub fn is_distinct(&self, key: &[u8]) -> Result<bool> {
         self.split_key(&self.ascending(key)?)
             .map(|(_, distinct)| distinct)
     }
 
-    /// Appends the wanted columns of an entry, and returns its row's handle. Restored strings are slices of `value`.
-    /// TIMESTAMPs are given in `zone`, or left in UTC without one.
+    /// Appends the requested columns of an entry to `out` and returns the row's handle. Restored strings are
+    /// slices of `value`. A TIMESTAMP is converted to `zone`, or left in UTC if `zone` is `None`.
     pub fn decode(
         &self,
         key: &[u8],
@@ -179,12 +185,13 @@ impl IndexDecoder {
         Ok(handle.to_owned())
     }
 
-    /// Is it a key of the index, of whichever partition?
+    /// Returns whether the key belongs to this index. The table id is ignored, so keys of any partition
+    /// match.
     fn has(&self, key: &[u8]) -> bool {
         key.get(TABLE_PREFIX_LEN..INDEX_PREFIX_LEN) == self.prefix.get(TABLE_PREFIX_LEN..)
     }
 
-    /// The key as if no column were descending.
+    /// Returns the key with the byte inversion of descending columns undone.
     fn ascending<'k>(&self, key: &'k [u8]) -> Result<Cow<'k, [u8]>> {
         if self.descending == 0 || !self.has(key) {
             return Ok(Cow::Borrowed(key));
@@ -205,7 +212,7 @@ impl IndexDecoder {
         Ok(Cow::Owned(key))
     }
 
-    /// Where each column of the key begins and ends, and whether the entry is distinct.
+    /// Returns the byte offsets of the column boundaries in the key, and whether the entry is distinct.
     fn split_key(&self, key: &[u8]) -> Result<([usize; MAX_INDEX_COLUMNS + 1], bool)> {
         if !self.has(key) {
             return Err(corrupt("a key of another index"));
@@ -229,7 +236,7 @@ impl IndexDecoder {
         parts: &ValueParts<'a>,
     ) -> Result<HandleRef<'a>> {
         let tail = match &key[columns_end..] {
-            // The value has it, too.
+            // Skip the partition id in the key, because the value also contains it.
             [PARTITION_FLAG, rest @ ..] if self.global => rest.get(8..).unwrap_or_default(),
             tail => tail,
         };
@@ -286,7 +293,8 @@ impl Wanted {
         let index_column = in_index.map(|at| &layout.columns[at]);
         let (source, field_type) = match (in_index, index_column, in_handle, handle_column) {
             (Some(at), Some(index), Some(handle_at), Some(handle)) => {
-                // The one that has more of the column; but what the old layout restores is cut to the index's prefix.
+                // The column is in both the index and the handle, so read the copy with the longer prefix.
+                // The exception is version 0, whose restored data is truncated to the index's prefix.
                 let longest = longer(handle.prefix_len, Some(index.prefix_len));
                 let cut_in_value =
                     ColumnCodec::new(&index.field_type)?.needs_restoring && !layout.is_version_1();
@@ -329,7 +337,8 @@ impl Wanted {
         })
     }
 
-    /// The value of a key's part, restored, and cut where the decoder's codec has a prefix.
+    /// Decodes one key part, restores the original string if necessary, and truncates it to the codec's
+    /// prefix length.
     fn decode(
         &self,
         part: &[u8],
@@ -371,7 +380,7 @@ impl Wanted {
                 let Datum::Bytes(text) = trimmed else {
                     return Err(corrupt("not a string where one was expected"));
                 };
-                // A value that claims more spaces than a row can hold is damaged.
+                // A count of trailing spaces that exceeds the maximum row size indicates corruption.
                 let spaces = usize::try_from(spaces)
                     .ok()
                     .filter(|n| *n <= ilmenite_types::MAX_ROW_LEN)
@@ -387,7 +396,7 @@ impl Wanted {
     }
 }
 
-/// Where each column of a common handle begins and ends. Zeros at its end are padding.
+/// Returns the byte offsets of the column boundaries in a common handle. Trailing zero bytes are padding.
 fn split_handle(handle: &[u8]) -> Result<[usize; MAX_INDEX_COLUMNS + 1]> {
     let mut ends = [0; MAX_INDEX_COLUMNS + 1];
     let mut at = 0;
@@ -400,13 +409,13 @@ fn split_handle(handle: &[u8]) -> Result<[usize; MAX_INDEX_COLUMNS + 1]> {
     Ok(ends)
 }
 
-/// An entry's value taken apart.
+/// The parsed segments of an index entry's value.
 struct ValueParts<'a> {
-    /// Of a distinct entry.
+    /// The row's handle. Present only in distinct entries.
     handle: Option<HandleRef<'a>>,
-    /// Of an index over all partitions.
+    /// The partition id. Present only in entries of a global index.
     partition: Option<i64>,
-    /// A row of what restores strings.
+    /// The restored data: an encoded row from which the original strings are recovered.
     restored: Option<&'a [u8]>,
 }
 

@@ -1,4 +1,4 @@
-//! Writing index entries: the hot loop of building an index.
+//! Encodes index entries from stored rows. This is the hot loop of an index build.
 
 use jiff::tz::TimeZone;
 
@@ -13,88 +13,90 @@ use crate::row::{Cell, HandleColumn, HandleLayout, RowView, RowWriter, column_id
 use crate::{ColumnCodec, ColumnId, Handle, HandleRef};
 use ilmenite_types::{Datum, Error, Result};
 
-/// Where a column's value is to be found.
+/// The location of a column's value: the row or its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
     Row,
     IntHandle,
-    /// The row, and if not there the n-th column of the common handle.
+    /// The row or, if the row omits the column, the n-th column of the common handle.
     RowOrHandle(usize),
 }
 
-/// Used again for each value.
+/// Scratch buffers that are reused for every value.
 #[derive(Debug, Default)]
 pub(super) struct Buffers {
-    /// For sort keys.
+    /// The buffer for collation sort keys.
     scratch: Vec<u8>,
-    /// For a value of the handle as a row would have it.
+    /// The buffer for a handle column converted to the row encoding.
     cell: Vec<u8>,
 }
 
-/// A column as the encoder needs it; `codec` has the prefix.
+/// A column prepared for index encoding. `codec` applies the index prefix length.
 #[derive(Debug)]
 pub(super) struct Column {
     id: ColumnId,
     codec: ColumnCodec,
     source: Source,
     descending: bool,
-    /// The value of rows without the column, as a key's part and as a cell (`None` for NULL).
+    /// The value for rows that do not store the column, pre-encoded as a key part and as a row cell. The cell
+    /// is `None` for NULL.
     missing_part: Vec<u8>,
     missing_cell: Option<Vec<u8>>,
 }
 
-/// A column of the restored data.
+/// A column that is written to an entry's restored data, from which the decoder recovers original strings.
 #[derive(Debug)]
 struct Restored {
     row_id: u32,
     column: Column,
-    /// Only the count of trailing spaces is stored.
+    /// Whether only the number of trailing spaces is stored, instead of the string.
     as_spaces: bool,
 }
 
-/// What a row says of a column.
+/// The result of looking up a column in a row and its handle.
 enum Found<'a> {
     Null,
     Cell(&'a [u8]),
-    /// Encoded as in keys.
+    /// A column of the common handle, in key encoding.
     Part(&'a [u8]),
     Int(i64),
     Missing,
 }
 
-/// Makes the entries of one index from stored rows; compiled once, and without allocation per row.
+/// An encoder that builds the entries of one index from stored rows. It is prepared once and does not
+/// allocate per row.
 #[derive(Debug)]
 pub struct IndexEncoder {
     prefix: [u8; INDEX_PREFIX_LEN],
     unique: bool,
     columns: Vec<Column>,
-    /// By column id; empty when no string needs restoring.
+    /// The columns of the restored data, sorted by id. Empty if all strings can be recovered from the key.
     restored: Vec<Restored>,
     version_1: bool,
     int_handle: bool,
     partition_in: PartitionIn,
-    /// The table or partition that rows are of.
+    /// The id of the table or partition whose rows are being encoded.
     table: i64,
     buffers: Buffers,
     writer: RowWriter,
-    /// The column that is an array, if there is one.
+    /// The position of the array column, if this is a multi-valued index.
     array: Option<usize>,
-    /// Where in its cell the element is whose entry is made.
+    /// The byte offset, within the array cell, of the element that is being encoded.
     element: usize,
 }
 
-/// The entries that one row has in an index, one after the other.
+/// A cursor over the entries that one row has in an index.
 pub struct RowEntries<'a> {
     encoder: &'a mut IndexEncoder,
     row: RowView<'a>,
     handle: HandleRef<'a>,
-    /// Where the array's next element is; `None`: there are no more entries.
+    /// The byte offset of the next array element, or `None` if there are no more entries.
     next: Option<usize>,
 }
 
 impl RowEntries<'_> {
-    /// Puts the next entry into the buffers, in place of what they have. Returns whether it is distinct, as
-    /// [`IndexEncoder::encode_row`] does; `None` behind the last.
+    /// Overwrites `key` and `value` with the next entry. Returns whether the entry is distinct, like
+    /// [`IndexEncoder::encode_row`], or `None` after the last entry.
     #[inline]
     pub fn next(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<Option<bool>> {
         let Some(at) = self.next.take() else {
@@ -149,12 +151,13 @@ impl IndexEncoder {
         })
     }
 
-    /// What all keys of the index begin with.
+    /// Returns the common prefix of all keys of the index.
     pub fn prefix(&self) -> &[u8; INDEX_PREFIX_LEN] {
         &self.prefix
     }
 
-    /// Entries made from now on are of rows of this table: the layout's own, or one of its partitions.
+    /// Sets the table or partition that subsequent rows belong to. `table_id` is the layout's table or one of
+    /// its partitions.
     pub fn set_table(&mut self, table_id: i64) {
         self.table = table_id;
         if self.partition_in == PartitionIn::Prefix {
@@ -162,7 +165,7 @@ impl IndexEncoder {
         }
     }
 
-    /// All entries of a stored row.
+    /// Returns a cursor over all index entries of a stored row.
     #[inline]
     pub fn entries<'a>(&'a mut self, row: &'a [u8], handle: HandleRef<'a>) -> Result<RowEntries<'a>> {
         Ok(RowEntries {
@@ -173,8 +176,10 @@ impl IndexEncoder {
         })
     }
 
-    /// Appends the key and the value of a stored row's only entry. Returns whether the entry is distinct: of a unique index
-    /// and without a NULL, so that no other row may have the same key. After an error the buffers may hold part of it.
+    /// Appends the key and value of a row's entry, for an index with one entry per row.
+    ///
+    /// Returns whether the entry is distinct: the index is unique and no value is NULL, so no other row may
+    /// have the same key. After an error, the buffers may contain a partial entry.
     pub fn encode_row(
         &mut self,
         row: &[u8],
@@ -188,7 +193,7 @@ impl IndexEncoder {
         Ok(distinct)
     }
 
-    /// Appends the key alone.
+    /// Appends only the key of a row's index entry, and returns whether the entry is distinct.
     pub fn encode_row_key(&mut self, row: &[u8], handle: HandleRef<'_>, key: &mut Vec<u8>) -> Result<bool> {
         self.encode_key(&RowView::new(row)?, handle, key)
     }
@@ -230,9 +235,11 @@ impl IndexEncoder {
         out.extend_from_slice(&i64_bytes(self.table));
     }
 
-    /// Appends the index's prefix and the encoded values, of the first columns or of all: the key of a distinct entry,
-    /// or what a range of keys begins with. Returns whether a NULL is among the values. TIMESTAMPs are taken to be in
-    /// `zone`, or in UTC without one.
+    /// Appends the index prefix and the encoded `values`, which may cover all columns or only the leading
+    /// ones. The result is the key of a distinct entry, or the prefix of a key range.
+    ///
+    /// Returns whether any value is NULL. A TIMESTAMP is interpreted in `zone`, or in UTC if `zone` is
+    /// `None`.
     pub fn encode_values(
         &self,
         values: &[Datum],
@@ -266,7 +273,8 @@ impl IndexEncoder {
         value: &mut Vec<u8>,
     ) -> Result<()> {
         let start = value.len();
-        // Clustered keys say also that there were no spaces.
+        // With a common handle, restored data is written even if it only records zero trailing spaces, as in
+        // TiDB.
         let restores = !self.restored.is_empty() && (self.gather_restored(row, handle)? || !self.int_handle);
         let of_partition = self.partition_in != PartitionIn::Prefix;
         if !restores && !of_partition && (self.int_handle || !self.version_1) {
@@ -305,14 +313,16 @@ impl IndexEncoder {
         match handle {
             HandleRef::Int(id) if distinct => value.extend_from_slice(&id.to_be_bytes()),
             _ if self.version_1 => {}
-            // Longer than any plain value, so that the two cannot be taken for one another.
+            // Pad the value beyond the maximum plain length, because the decoder distinguishes the layouts by
+            // length.
             _ => value.resize(end.max(start + MAX_PLAIN_LEN + 1), 0),
         }
         value[start] = (value.len() - end) as u8;
         Ok(())
     }
 
-    /// Gives the writer what restores the row's strings. Returns whether their keys have lost anything.
+    /// Fills the row writer with the restored data for the row's strings. Returns whether the key alone is
+    /// insufficient to recover them.
     fn gather_restored(&mut self, row: &RowView<'_>, handle: HandleRef<'_>) -> Result<bool> {
         self.writer.clear();
         let mut lost = false;
@@ -362,7 +372,7 @@ impl IndexEncoder {
                         Ok(())
                     })?;
                 }
-                // A NULL has no trailing spaces.
+                // A NULL is recorded as having zero trailing spaces.
                 None if restored.as_spaces => self.writer.value(id, |data| {
                     put_uint(0, data);
                     Ok(())
@@ -378,7 +388,7 @@ fn trailing_spaces(text: &[u8]) -> u64 {
     text.iter().rev().take_while(|b| **b == b' ').count() as u64
 }
 
-/// The columns whose strings the value must give back, by column id.
+/// Returns the columns that must be written to an entry's restored data, sorted by column id.
 fn restored_columns(layout: &IndexLayout) -> Result<Vec<Restored>> {
     let mut restored = Vec::new();
     let is_handle = |id: ColumnId| match &layout.handle {
@@ -396,7 +406,7 @@ fn restored_columns(layout: &IndexLayout) -> Result<Vec<Restored>> {
     if layout.is_version_1() {
         for c in &layout.columns {
             let codec = ColumnCodec::with_prefix(&c.field_type, c.prefix_len)?;
-            // The clustered key's columns follow below, whether they are in the index or not.
+            // Clustered key columns are added by the next loop, whether or not they are in the index.
             if codec.needs_restoring && !is_handle(c.id) {
                 let as_spaces = codec.collation.has_text_as_key();
                 add(c.id, codec, &c.missing, as_spaces)?;
@@ -417,7 +427,7 @@ fn restored_columns(layout: &IndexLayout) -> Result<Vec<Restored>> {
         for c in &layout.columns {
             codecs.push(ColumnCodec::with_prefix(&c.field_type, c.prefix_len)?);
         }
-        // This layout stores all of the index's columns as soon as one needs it.
+        // Version 0 stores all index columns if any of them needs restored data.
         if codecs.iter().any(|c| c.needs_restoring) {
             for (c, codec) in layout.columns.iter().zip(codecs) {
                 add(c.id, codec, &c.missing, false)?;
@@ -428,7 +438,8 @@ fn restored_columns(layout: &IndexLayout) -> Result<Vec<Restored>> {
     Ok(restored)
 }
 
-/// The longer of a column's two prefix lengths, where it is in the handle and (`Some`) in the index.
+/// Returns the longer of a column's prefix lengths in the handle and in the index. A length of `None` means
+/// the whole column. The outer `Option` of `index` is `None` if the column is not in the index.
 pub(super) fn longer(handle: Option<usize>, index: Option<Option<usize>>) -> Option<usize> {
     match (handle, index) {
         (Some(handle), Some(Some(index))) => Some(handle.max(index)),
@@ -475,7 +486,8 @@ impl Column {
         })
     }
 
-    /// Appends what a row has of the column as keys hold it: flag and body. Returns how many bytes the row has of it.
+    /// Appends the row's value for this column in key encoding (flag and body). Returns the stored size of
+    /// the value in bytes.
     #[inline]
     pub(super) fn append_part(
         &self,
@@ -497,7 +509,7 @@ impl Column {
             }
             Found::Part(part) => {
                 if self.codec.has_prefix() {
-                    // The handle has the whole string, of which the index takes the beginning.
+                    // The handle contains the whole string, but the index needs only its prefix.
                     own.clear();
                     self.codec.key_to_cell(part, own)?;
                     self.codec.cell_to_key(own, scratch, key)?;
@@ -522,7 +534,8 @@ impl Column {
         })
     }
 
-    /// `element`: where it is in the cell of an array.
+    /// Looks up this column in a row and its handle. For an array column, `element` is the byte offset of the
+    /// element within the cell.
     fn find<'a>(&self, row: &RowView<'a>, handle: HandleRef<'a>, element: usize) -> Result<Found<'a>> {
         if let (Source::IntHandle, HandleRef::Int(id)) = (self.source, handle) {
             return Ok(Found::Int(id));
@@ -547,7 +560,7 @@ impl Column {
     }
 }
 
-/// Encodes the handles of a table with a clustered primary key of columns.
+/// An encoder for common handles, which are the encoded columns of a clustered primary key.
 #[derive(Debug)]
 pub struct HandleEncoder {
     codecs: Vec<ColumnCodec>,
@@ -562,7 +575,7 @@ impl HandleEncoder {
         Ok(HandleEncoder { codecs })
     }
 
-    /// The handle of a row with these values in its key's columns, none of them NULL.
+    /// Returns the handle of the row with these primary key values. Fails if a value is NULL.
     pub fn encode(&self, values: &[Datum], zone: Option<&TimeZone>) -> Result<Handle> {
         if values.len() != self.codecs.len() || values.iter().any(|v| matches!(v, Datum::Null)) {
             return Err(Error::Invalid {
@@ -579,7 +592,8 @@ impl HandleEncoder {
         Ok(Handle::common(&encoded))
     }
 
-    /// Appends the values of the first columns as handles begin: for ranges over rows. Not padded.
+    /// Appends the values of the leading key columns as a handle prefix, for range scans over rows. The
+    /// result is not padded.
     pub fn encode_prefix(&self, values: &[Datum], zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
         for (codec, value) in self.codecs.iter().zip(values) {
             codec.encode_key(value, zone, out)?;

@@ -1,25 +1,32 @@
-//! Entries of indexes.
+//! Encodes and decodes index entries.
 //!
-//! The key is `t table _i index`, the columns' values in a form that sorts, and, unless the entry is *distinct* (of a
-//! unique index, and without a NULL), the row's handle. The value has one of three layouts:
+//! An entry is *distinct* if it belongs to a unique index and none of its values is NULL. The key consists of
+//! `t{table id}_i{index id}`, the memcomparable column values and, unless the entry is distinct, the row's
+//! handle. For a descending column, all bytes are inverted, including the flag byte.
 //!
-//! * plain, with integer handles, when the key gives all strings back: the byte `0`, or for a distinct entry the handle
-//!   (8 bytes);
-//! * version 0: `tail length, segments, tail`, the tail being padding and, for a distinct entry, an integer handle;
-//! * version 1: `tail length, 125, 1, segments, tail`, the tail being the integer handle of a distinct entry, or nothing; without
-//!   a row among the segments and with integer handles the two bytes of the version are left out.
+//! The value has one of three layouts:
+//! - Plain, used with integer handles when all strings can be recovered from the key: the ASCII character `0`
+//!   or, for a distinct entry, the 8-byte handle.
+//! - Version 0: `tail length, segments, tail`. The tail is padding or, for a distinct entry, the integer
+//!   handle.
+//! - Version 1: `tail length, 125, 1, segments, tail`. The tail is the integer handle of a distinct entry,
+//!   and is otherwise empty. The two version bytes are omitted if the table has integer handles and the value
+//!   has no restored data.
 //!
-//! Of a column that is descending the key has the bytes inverted, from the flag on.
+//! Each segment starts with a flag byte:
+//! - 127: a `u16` length and the common handle, in distinct entries.
+//! - 126: the 8-byte partition id, in global indexes.
+//! - 128: the *restored data*, an encoded row that is used to recover strings whose sort key loses
+//!   information. In version 0 it contains the original values of all index columns. In version 1 it contains
+//!   only the affected strings. For `_bin` collations, whose keys lose only trailing spaces, version 1 stores
+//!   the number of trailing spaces instead of the string.
 //!
-//! Segments: 127, a u16 length and a common handle (distinct entries); 126 and the partition's id (8 bytes, indexes over all
-//! partitions); a row (it begins with 128) with what is needed
-//! to give strings back whose sort key does not. In version 0 that is all columns of the index as they were. In version 1
-//! it is the strings, or for `_bin` collations, whose keys lack nothing but trailing spaces, how many there were.
+//! TiDB uses version 1 only for tables with a clustered key. Those values must be decodable without the index
+//! definition, so they also record a count of zero trailing spaces. With integer handles, a version 1 entry
+//! uses the plain layout if its keys lose nothing, that is, if its `_bin` strings have no trailing spaces.
 //!
-//! TiDB has version 1 for clustered keys only, where it is to be understood without the index's definition, and says zero
-//! spaces, too. With integer handles an entry of version 1 whose strings had no trailing spaces is plain.
-//!
-//! A row has one entry; but of an index over an array, one for each element, and one with NULL where there is no array.
+//! A row normally has one entry per index. In a multi-valued index, a row has one entry per array element, or
+//! a single NULL entry if the array is NULL.
 
 mod decode;
 mod encode;
@@ -35,7 +42,7 @@ use crate::row::HandleLayout;
 use crate::{ColumnCodec, ColumnId};
 use ilmenite_types::{Datum, Error, FieldType, Result};
 
-/// Most columns of an index or of a clustered key, as in MySQL.
+/// The maximum number of columns in an index or clustered key, as in MySQL.
 pub const MAX_INDEX_COLUMNS: usize = 16;
 
 fn invert(bytes: &mut [u8]) {
@@ -48,35 +55,39 @@ const COMMON_HANDLE_FLAG: u8 = 127;
 const PARTITION_FLAG: u8 = 126;
 const VERSION_FLAG: u8 = 125;
 const RESTORED_FLAG: u8 = 128;
-/// Values up to this length are a plain handle or a placeholder.
+/// The maximum length of an index value in the plain layout, which holds an integer handle or a placeholder
+/// byte.
 const MAX_PLAIN_LEN: usize = 9;
 
-/// A column of an index.
+/// The description of an index column that the index encoder and decoder need.
 #[derive(Debug, Clone)]
 pub struct IndexColumn {
     pub id: ColumnId,
     pub field_type: FieldType,
-    /// Characters (bytes for binary strings) that the index takes; `None` for all.
+    /// The number of indexed characters (bytes, for a binary string), or `None` if the whole value is
+    /// indexed.
     pub prefix_len: Option<usize>,
-    /// What rows that have no such column read as; a TIMESTAMP in UTC.
+    /// The value to use for rows that do not store this column. A TIMESTAMP is in UTC.
     pub missing: Datum,
-    /// The greatest value comes first: its bytes in the key are inverted.
+    /// Whether the column sorts in descending order, which is implemented by inverting its bytes in the key.
     pub descending: bool,
 }
 
-/// Where an entry says which partition its row is in.
+/// The part of an index entry that identifies the partition of the entry's row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PartitionIn {
-    /// In its key's prefix: each partition has an index of its own, and so has a table in one piece.
+    /// The table id in the key prefix identifies the partition. Used by local indexes and by unpartitioned
+    /// tables.
     #[default]
     Prefix,
-    /// In its value: the index is over all partitions.
+    /// The entry's value contains the partition id. Used by global indexes.
     Value,
-    /// In its value, and in its key before the handle: rows of two partitions may have the same one.
+    /// The partition id is in the value, and also in the key before the handle. Used by global indexes if
+    /// rows in different partitions can have the same handle.
     KeyAndValue,
 }
 
-/// All that is to be known of an index to encode and decode its entries.
+/// The description of an index that is needed to encode and decode its entries.
 #[derive(Debug, Clone)]
 pub struct IndexLayout {
     pub table_id: i64,
@@ -84,7 +95,7 @@ pub struct IndexLayout {
     pub unique: bool,
     pub columns: Vec<IndexColumn>,
     pub handle: HandleLayout,
-    /// Of the layout of values: 0 or 1.
+    /// The version of the value layout: 0 or 1.
     pub version: u16,
     pub partition: PartitionIn,
 }
@@ -104,7 +115,7 @@ impl IndexLayout {
         Ok(())
     }
 
-    /// Do entries give back the whole value of a column (so that the row need not be read for it)?
+    /// Returns whether the column's full value can be decoded from an index entry, without reading the row.
     pub fn covers(&self, id: ColumnId) -> bool {
         if self.columns.iter().any(|c| c.id == id && c.prefix_len.is_none()) {
             return true;
@@ -119,7 +130,7 @@ impl IndexLayout {
         }
     }
 
-    /// Columns whose bytes in keys are inverted, as bits.
+    /// Returns a bitmask of the descending columns, whose bytes are inverted in keys.
     fn descending(&self) -> u16 {
         let columns = self.columns.iter().enumerate();
         columns.fold(0, |bits, (at, column)| bits | u16::from(column.descending) << at)

@@ -1,4 +1,5 @@
-//! Entries of an index over all partitions, for a copy of the table whose partitions have other ids.
+//! Rewrites the partition ids in global index entries, for a copy of a table whose partitions have different
+//! ids.
 
 use super::decode::corrupt;
 use super::{COMMON_HANDLE_FLAG, MAX_PLAIN_LEN, PARTITION_FLAG, VERSION_FLAG, invert};
@@ -6,8 +7,11 @@ use crate::key::INDEX_PREFIX_LEN;
 use crate::memcomparable::{i64_bytes, read_i64, skip_one};
 use ilmenite_types::Result;
 
-/// Has an entry say that its row is in the partition that `new_id` gives for the one it names: in its value, and, where the index has
-/// it there, too, in its key. `descending`: of each column of the index. `false`: `new_id` gives none, and nothing is changed.
+/// Replaces the partition id in a global index entry with the id that `new_id` maps it to. Updates the value,
+/// and also the key if the key contains the id.
+///
+/// `descending` gives the sort direction of each index column. Returns `false` and leaves the entry unchanged
+/// if `new_id` returns `None`.
 pub fn renumber_partition(
     descending: &[bool],
     key: &mut [u8],
@@ -44,7 +48,7 @@ fn renumber(bytes: &mut [u8], new_id: &impl Fn(i64) -> Option<i64>) -> Result<bo
     Ok(true)
 }
 
-/// Where an entry's value has the partition's id.
+/// Returns the byte offset of the partition id in an index entry's value.
 fn in_value(value: &[u8]) -> Option<usize> {
     if value.len() <= MAX_PLAIN_LEN {
         return None;

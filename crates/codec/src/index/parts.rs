@@ -1,11 +1,12 @@
-//! Values of single columns as keys hold them, from stored rows: what statistics are made of.
+//! Extracts single column values from stored rows in key encoding, as input for table statistics.
 
 use super::encode::{Buffers, Column};
 use crate::row::{HandleLayout, RowColumn, RowView};
 use crate::{ColumnCodec, HandleRef};
 use ilmenite_types::Result;
 
-/// Makes them for some columns of a table; compiled once, and without allocation per row.
+/// An encoder that converts selected columns of stored rows to key encoding. It is prepared once and does not
+/// allocate per row.
 #[derive(Debug)]
 pub struct KeyParts {
     columns: Vec<Column>,
@@ -13,7 +14,8 @@ pub struct KeyParts {
 }
 
 impl KeyParts {
-    /// Of strings only the first `prefix_len` characters (bytes of binary ones) are taken.
+    /// Creates an encoder for `columns`. Strings are truncated to `prefix_len` characters (bytes, for binary
+    /// strings).
     pub fn new(columns: &[RowColumn], handle: &HandleLayout, prefix_len: usize) -> Result<KeyParts> {
         let columns = columns.iter().map(|column| {
             let codec = ColumnCodec::with_prefix(&column.field_type, Some(prefix_len))?;
@@ -25,7 +27,7 @@ impl KeyParts {
         })
     }
 
-    /// How many columns there are.
+    /// Returns the number of columns.
     pub fn len(&self) -> usize {
         self.columns.len()
     }
@@ -34,7 +36,8 @@ impl KeyParts {
         self.columns.is_empty()
     }
 
-    /// Appends the value that a row has in one of the columns, NULL too. Returns how many bytes the row has of it.
+    /// Appends the row's value for one column, which may be NULL, in key encoding. Returns the stored size of
+    /// the value in bytes.
     #[inline]
     pub fn append(
         &mut self,

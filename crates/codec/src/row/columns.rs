@@ -1,4 +1,4 @@
-//! Reading one column of many rows.
+//! Decodes one column from many stored rows at a time, for vectorized execution.
 
 use std::ops::Range;
 
@@ -15,14 +15,15 @@ use ilmenite_types::column::{Texts, Values};
 use ilmenite_types::decimal::{ShortDecimals, SmallDecimals};
 use ilmenite_types::{Column, Result, Time, TimeKind};
 
-/// Cells that are read in one go.
+/// The maximum number of cells that one call of the inner loop decodes.
 const AT_ONCE: usize = 32;
 
-/// Rows as a scan gives them, one behind another.
+/// A batch of encoded rows from a scan, stored contiguously in one buffer.
 #[derive(Debug)]
 pub struct StoredRows {
     data: Bytes,
-    /// Of each: where in `data` its key begins, its value begins, and that ends.
+    /// The offsets of each row in `data`: the start of the key, the start of the value, and the end of the
+    /// value.
     entries: Vec<(u32, u32, u32)>,
 }
 
@@ -31,8 +32,12 @@ impl StoredRows {
         StoredRows { data, entries }
     }
 
-    /// Adds what `read` makes of `data` and the place of each row's cell in it, as long as the rows have the column as their `near`th
-    /// value and it makes something of them. How many those were.
+    /// Decodes a column from the rows listed in `named` and appends the values to `out`. Returns the number
+    /// of rows decoded.
+    ///
+    /// `place` holds the column's id and its expected position among a row's values. `read` receives the data
+    /// buffer and the cell's byte range. Decoding stops at the first row that lacks the column at that
+    /// position, or for which `read` returns `None`.
     fn cells_while<T: Copy + Default>(
         &self,
         named: &[u32],
@@ -48,8 +53,9 @@ impl StoredRows {
         named.len() - left.len()
     }
 
-    /// Of some of the first rows, which have one header.
-    // A function for each loop, and one that calls none: so it has the registers.
+    /// Decodes the column from up to `AT_ONCE` leading rows that have the same header. Returns the number of
+    /// rows decoded.
+    // Not inlined, so that each loop gets its own leaf function and can keep its state in registers.
     #[inline(never)]
     fn alike_cells<T>(
         &self,
@@ -74,7 +80,8 @@ impl StoredRows {
         Some(named.len())
     }
 
-    /// Adds what `read` makes of the rows' handles, as long as that is something. How many those were.
+    /// Decodes the handles of the rows in `named` with `read` and appends the results to `out`, until `read`
+    /// returns `None`. Returns the number of rows decoded.
     #[inline(never)]
     fn handles_while<T>(&self, named: &[u32], out: &mut Vec<T>, read: impl Fn(&[u8]) -> Option<T>) -> usize {
         let (data, entries) = (&self.data[..], &self.entries[..]);
@@ -107,7 +114,8 @@ impl StoredRows {
     }
 }
 
-/// Adds a value for each row, until there is none. How many there were.
+/// Appends the result of `read` for each row in `named`, until `read` returns `None`. Returns the number of
+/// values appended.
 #[inline(always)]
 fn push_while<T>(named: &[u32], out: &mut Vec<T>, mut read: impl FnMut(u32) -> Option<T>) -> usize {
     for (nth, row) in named.iter().enumerate() {
@@ -119,8 +127,11 @@ fn push_while<T>(named: &[u32], out: &mut Vec<T>, mut read: impl FnMut(u32) -> O
     named.len()
 }
 
-/// An integer's cell as the high bytes of a word, and the bits below them: shifted down it is the number, whatever its length,
-/// which changes from row to row as no branch is guessed. The header lies before every cell, so there are eight bytes.
+/// Loads the eight bytes that end with an integer cell, and returns them with the right shift that extracts
+/// the integer.
+///
+/// This avoids branching on the cell's length, which varies unpredictably between rows. The eight bytes
+/// always exist, because the row header precedes every cell.
 #[inline(always)]
 fn high_word(row: &[u8], cell: Range<usize>) -> Option<(u64, usize)> {
     let word = u64::from_le_bytes(*row.get(..cell.end)?.last_chunk::<8>()?);
@@ -138,7 +149,8 @@ fn uint_in_row(row: &[u8], cell: Range<usize>) -> Option<u64> {
     high_word(row, cell).map(|(word, below)| word >> below)
 }
 
-/// The `at`th column of a common handle, if it is a signed integer and only integers come before it.
+/// Returns column `at` of a common handle, if that column is a signed integer and all preceding columns are
+/// integers.
 #[inline]
 fn int_in_handle(handle: &[u8], at: usize) -> Option<i64> {
     let (last, before) = handle.as_chunks::<9>().0.get(..=at)?.split_last()?;
@@ -147,7 +159,7 @@ fn int_in_handle(handle: &[u8], at: usize) -> Option<i64> {
 }
 
 impl RowDecoder {
-    /// The `at`th of the wanted columns in the rows named. Strings are parts of the rows' memory.
+    /// Decodes the decoder's column `at` from the rows listed in `named`. Strings share the rows' buffer.
     pub fn column(&self, at: usize, rows: &StoredRows, named: &[u32], zone: &TimeZone) -> Result<Column> {
         let column = &self.columns[at];
         let mut values = Column::new(column.form(named.len(), &rows.data));
@@ -158,7 +170,8 @@ impl RowDecoder {
         let decimals = decimals.map(|small| (small, small.short()));
         let mut near = at;
         let mut left = named;
-        // Most rows have the column where the row before had it, and are read in a loop that knows of nothing else.
+        // Most rows store the column at the same position as the previous row, so a specialized loop decodes
+        // them. Any other row takes the general path below.
         loop {
             let read = column.push_alike(rows, left, near, decimals.as_ref(), &mut values.values);
             values.count_values();
@@ -190,8 +203,8 @@ impl RowDecoder {
 }
 
 impl DecoderColumn {
-    /// Adds the values of the first of the rows, as far as they are in the handle or the `near`th of the row, and nothing is
-    /// amiss with them. How many those were.
+    /// Decodes leading rows on the fast path and returns their number. The fast path applies while the value
+    /// is valid and is either in the handle or at position `near` among the row's values.
     fn push_alike(
         &self,
         rows: &StoredRows,
@@ -244,7 +257,7 @@ impl DecoderColumn {
         }
     }
 
-    /// As what its values are kept.
+    /// Creates an empty vector of the type that holds this column's decoded values.
     fn form(&self, capacity: usize, data: &Bytes) -> Values {
         match self.codec.shape {
             Shape::Int => Values::Int(Vec::with_capacity(capacity)),
@@ -267,7 +280,7 @@ impl DecoderColumn {
         }
     }
 
-    /// Adds a cell, which is a part of `data`.
+    /// Decodes a cell and appends its value to `out`. `cell` must be a subslice of `data`.
     #[inline]
     fn push_cell(&self, cell: &[u8], data: &Bytes, zone: &TimeZone, out: &mut Column) -> Result<()> {
         match &mut out.values {

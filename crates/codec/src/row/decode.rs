@@ -1,4 +1,4 @@
-//! Reading the wanted columns of rows.
+//! Decodes selected columns from stored rows.
 
 use bytes::Bytes;
 use jiff::tz::TimeZone;
@@ -17,31 +17,32 @@ pub(super) struct DecoderColumn {
     pub(super) source: Source,
 }
 
-/// Where a column's value is.
+/// The location of a column's value: the row or its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
     Row,
-    /// The integer handle is the value.
+    /// The column's value is the row's integer handle.
     Handle,
-    /// The row, and if not there the n-th column of the common handle.
+    /// The row or, if the row omits the column, the n-th column of the common handle.
     RowOrHandle(usize),
 }
 
-/// Decodes the wanted columns of a table's rows; compiled once for them.
+/// A decoder for a table's rows, prepared once for a list of requested columns.
 #[derive(Debug)]
 pub struct RowDecoder {
     pub(super) columns: Vec<DecoderColumn>,
 }
 
 impl RowDecoder {
-    /// For these columns, in this order. `handle` says which of them are read from a row's handle.
+    /// Creates a decoder that returns `columns` in the given order. `handle` determines which columns are
+    /// read from the row's handle.
     pub fn new(columns: &[RowColumn], handle: &HandleLayout) -> Result<RowDecoder> {
         let columns = columns
             .iter()
             .map(|column| {
                 let source = match handle {
                     HandleLayout::Int { column: Some(id), .. } if *id == column.id => Source::Handle,
-                    // The hidden row id goes by the number -1.
+                    // The hidden row id is requested as column id -1.
                     HandleLayout::Int { column: None, .. } if column.id == crate::HIDDEN_HANDLE_ID => {
                         Source::Handle
                     }
@@ -62,7 +63,8 @@ impl RowDecoder {
         Ok(RowDecoder { columns })
     }
 
-    /// For columns whose missing value is NULL, of a table without a clustered key.
+    /// Creates a decoder for a table without a clustered key. Columns that a row does not store are read as
+    /// NULL.
     pub fn for_columns(columns: &[(ColumnId, FieldType)]) -> Result<RowDecoder> {
         let columns: Vec<_> = columns
             .iter()
@@ -71,7 +73,7 @@ impl RowDecoder {
         RowDecoder::new(&columns, &HandleLayout::HIDDEN)
     }
 
-    /// Values given for each row.
+    /// Returns the number of columns decoded per row.
     pub fn len(&self) -> usize {
         self.columns.len()
     }
@@ -80,8 +82,8 @@ impl RowDecoder {
         self.columns.is_empty()
     }
 
-    /// Appends the wanted columns of a row. Strings are slices of `row`. TIMESTAMPs are given in `zone`, or left in
-    /// UTC without one.
+    /// Appends the requested columns of a row to `out`. Strings are slices of `row`. A TIMESTAMP is converted
+    /// to `zone`, or left in UTC if `zone` is `None`.
     pub fn decode(
         &self,
         row: &Bytes,
@@ -110,7 +112,8 @@ impl RowDecoder {
 }
 
 impl DecoderColumn {
-    /// What a row that has nothing of the column reads as.
+    /// Returns the value of a column that the row does not store: either a part of the common handle or the
+    /// column's `missing` value.
     pub(super) fn beside_row(&self, handle: HandleRef<'_>, zone: Option<&TimeZone>) -> Result<Datum> {
         match (self.source, handle) {
             (Source::RowOrHandle(at), HandleRef::Common(handle)) => {
@@ -129,7 +132,7 @@ impl DecoderColumn {
     }
 }
 
-/// The n-th encoded column of a common handle.
+/// Returns the n-th encoded column of a common handle.
 pub(crate) fn handle_column(handle: &[u8], at: usize) -> Result<&[u8]> {
     let mut rest = handle;
     for _ in 0..at {

@@ -1,4 +1,4 @@
-//! Writing rows.
+//! Encodes rows for storage.
 
 use jiff::tz::TimeZone;
 
@@ -6,7 +6,8 @@ use super::{FLAG_LARGE, RowColumn, VERSION};
 use crate::{ColumnCodec, ColumnId};
 use ilmenite_types::{Datum, Error, Result};
 
-/// Puts a row together from cells given by ascending column id. Its buffers are reused from row to row.
+/// A builder that assembles a row from cells, which must be added in ascending column id order. Its buffers
+/// are reused between rows.
 #[derive(Debug, Clone, Default)]
 pub struct RowWriter {
     value_ids: Vec<u32>,
@@ -31,7 +32,7 @@ impl RowWriter {
         self.null_ids.push(id);
     }
 
-    /// Adds a value, which `write` appends.
+    /// Adds a non-NULL column. `write` must append the encoded value to the buffer that it receives.
     pub fn value(&mut self, id: u32, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
         write(&mut self.data)?;
         let end = u32::try_from(self.data.len()).map_err(|_| Error::TooLong {
@@ -43,7 +44,7 @@ impl RowWriter {
         Ok(())
     }
 
-    /// Appends the row and clears the writer.
+    /// Appends the encoded row to `out` and clears the writer.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         let widest = |ids: &[u32]| ids.last().copied().unwrap_or(0);
         let large = widest(&self.value_ids).max(widest(&self.null_ids)) > 255
@@ -73,23 +74,24 @@ impl RowWriter {
 #[derive(Debug)]
 struct EncoderColumn {
     id: u32,
-    /// Place among the values handed to `encode`.
+    /// The column's position in the values passed to `encode`.
     position: usize,
     codec: ColumnCodec,
     skip_null: bool,
 }
 
-/// Encodes the rows of one table; compiled once for its columns.
+/// An encoder for the rows of one table, prepared once for the table's columns.
 #[derive(Debug)]
 pub struct RowEncoder {
-    /// By id.
+    /// The columns, sorted by id.
     columns: Vec<EncoderColumn>,
     writer: RowWriter,
 }
 
 impl RowEncoder {
-    /// For rows of these columns. Leave out those that the handle gives back whole: an integer primary key, and the
-    /// columns of a clustered one for which [`is_given_by_handle`](RowEncoder::is_given_by_handle) holds.
+    /// Creates an encoder for `columns`. The caller should omit columns that can be fully recovered from the
+    /// handle: an integer primary key, and clustered key columns for which
+    /// [`is_given_by_handle`](RowEncoder::is_given_by_handle) is true.
     pub fn new(columns: &[RowColumn]) -> Result<RowEncoder> {
         if columns.len() > usize::from(u16::MAX) {
             return Err(Error::TooLong {
@@ -122,15 +124,15 @@ impl RowEncoder {
         })
     }
 
-    /// Is a column of a clustered primary key read from the handle, and not stored in the row? It is when all of it is
-    /// in the key and the key's bytes give it back.
+    /// Returns whether a clustered key column is read from the handle instead of being stored in the row.
+    /// This is the case if the key contains the whole column and its key encoding is lossless.
     pub fn is_given_by_handle(column: &super::HandleColumn) -> Result<bool> {
         let codec = ColumnCodec::new(&column.field_type)?;
         Ok(column.prefix_len.is_none() && !codec.needs_restoring)
     }
 
-    /// Appends the row of `values`, one for each column in the order given to `new`. TIMESTAMPs are taken to be in
-    /// `zone`, or in UTC without one.
+    /// Encodes a row and appends it to `out`. `values` has one value per column, in the order passed to
+    /// `new`. A TIMESTAMP is interpreted in `zone`, or in UTC if `zone` is `None`.
     pub fn encode(&mut self, values: &[Datum], zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
         if values.len() != self.columns.len() {
             return Err(Error::Invalid {
@@ -153,7 +155,7 @@ impl RowEncoder {
     }
 }
 
-/// A column id as rows hold it.
+/// Converts a column id to the `u32` that rows store.
 pub(crate) fn column_id(id: ColumnId) -> Result<u32> {
     u32::try_from(id).map_err(|_| Error::OutOfRange {
         what: "column id",

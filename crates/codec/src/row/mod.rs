@@ -1,8 +1,10 @@
-//! Rows as stored: format version 2.
+//! Encodes and decodes stored rows in TiDB's row format, version 2.
 //!
-//! `128, flags, count of values (u16), count of NULLs (u16), ids of values, ids of NULLs, end offsets, data`, ids
-//! ascending and all numbers little-endian. Ids take one byte and offsets two, or four each in a large row (an id over
-//! 255, or more than 65535 bytes of data). A checksum may follow the data; it is not needed to read the row.
+//! The layout is `128, flags, value count (u16), NULL count (u16), ids of non-NULL columns, ids of NULL
+//! columns, end offsets, data`. Both id lists are ascending, and all numbers are little-endian.
+//!
+//! Ids take one byte and offsets take two. In a large row (an id above 255, or more than 65535 bytes of
+//! data), both take four bytes. A checksum may follow the data, and is ignored when reading.
 
 mod columns;
 mod decode;
@@ -23,18 +25,19 @@ const VERSION: u8 = 128;
 const FLAG_LARGE: u8 = 1;
 const HEADER_LEN: usize = 6;
 
-/// A column of a row.
+/// The description of a column that the row encoder and decoder need.
 #[derive(Debug, Clone)]
 pub struct RowColumn {
     pub id: ColumnId,
     pub field_type: FieldType,
-    /// What rows that have no such column read as: those written before it was added. (A TIMESTAMP in UTC.)
-    /// NULLs of a column whose missing value is NULL take no space.
+    /// The value of this column in rows that were written before it was added. A TIMESTAMP is in UTC.
+    ///
+    /// If this value is NULL, the encoder omits the column's NULLs from rows, so they take no space.
     pub missing: Datum,
 }
 
 impl RowColumn {
-    /// A column whose missing value is NULL.
+    /// Creates a column that reads as NULL in rows that do not store it.
     pub fn new(id: ColumnId, field_type: FieldType) -> RowColumn {
         RowColumn {
             id,
@@ -49,25 +52,27 @@ impl RowColumn {
 pub struct HandleColumn {
     pub id: ColumnId,
     pub field_type: FieldType,
-    /// Characters (bytes for binary strings) of the column that are part of the key; `None` for all of it.
+    /// The number of characters (bytes, for a binary string) that are part of the key, or `None` for the
+    /// whole value.
     pub prefix_len: Option<usize>,
 }
 
-/// What the handles of a table's rows are made of.
+/// The kind of handle that identifies a table's rows, and the columns that the handle encodes.
 #[derive(Debug, Clone)]
 pub enum HandleLayout {
-    /// An integer: of the primary key's column, or (`column` is `None`) a row id of no column. Its 64 bits are the same
-    /// either way; `unsigned` says how they read.
+    /// An integer handle: the primary key column or, if `column` is `None`, a hidden row id. `unsigned`
+    /// affects only how the 64 bits are interpreted, not how they are stored.
     Int {
         column: Option<ColumnId>,
         unsigned: bool,
     },
-    /// The encoded columns of a clustered primary key; without columns they are bytes that say nothing.
+    /// A common handle: the encoded columns of a clustered primary key. If `columns` is empty, the handle is
+    /// opaque.
     Common { columns: Vec<HandleColumn> },
 }
 
 impl HandleLayout {
-    /// No column: rows are told apart by a hidden id.
+    /// The layout for tables whose rows are identified by a hidden row id.
     pub const HIDDEN: HandleLayout = HandleLayout::Int {
         column: None,
         unsigned: false,

@@ -1,4 +1,4 @@
-//! Finding cells in a stored row without decoding it.
+//! Locates the cells of a stored row without decoding their values.
 
 use std::ops::Range;
 
@@ -6,22 +6,23 @@ use super::{FLAG_LARGE, HEADER_LEN, VERSION};
 use crate::ColumnId;
 use ilmenite_types::{Error, Result};
 
-/// What a row has of a column.
+/// The result of looking up a column in a stored row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cell<'a> {
-    /// Nothing: the column was added later, its NULL was left out, or it is part of the handle.
+    /// The row does not store the column, because the column was added later, its NULL was omitted, or it is
+    /// part of the handle.
     Missing,
     Null,
     Value(&'a [u8]),
 }
 
-/// A stored row, its parts told apart.
+/// A borrowed view of a stored row, split into its column ids, offsets and data.
 #[derive(Debug, Clone, Copy)]
 pub struct RowView<'a> {
     large: bool,
     values: usize,
     nulls: usize,
-    /// Ids of values, then ids of NULLs.
+    /// The ids of the non-NULL columns, followed by the ids of the NULL columns.
     ids: &'a [u8],
     ends: &'a [u8],
     data: &'a [u8],
@@ -56,7 +57,7 @@ impl<'a> RowView<'a> {
         })
     }
 
-    /// Columns that the row has, NULLs included.
+    /// Returns the number of columns stored in the row, including explicit NULLs.
     pub fn len(&self) -> usize {
         self.values + self.nulls
     }
@@ -65,7 +66,8 @@ impl<'a> RowView<'a> {
         self.len() == 0
     }
 
-    /// The id at a place among the ids: values first, then NULLs, each ascending.
+    /// Returns the column id at position `at`. Non-NULL columns come first, then NULL columns, each in
+    /// ascending order.
     #[inline]
     fn id(&self, at: usize) -> u32 {
         if self.large {
@@ -93,12 +95,12 @@ impl<'a> RowView<'a> {
         None
     }
 
-    /// Where among the row's values the column's is.
+    /// Returns the position of a column among the row's non-NULL values.
     pub(super) fn position(&self, id: ColumnId) -> Option<usize> {
         self.search(0, self.values, u32::try_from(id).ok()?)
     }
 
-    /// What the row has of a column.
+    /// Looks up a column by id.
     #[inline]
     pub fn find(&self, id: ColumnId) -> Result<Cell<'a>> {
         let Ok(wanted) = u32::try_from(id) else {
@@ -132,7 +134,7 @@ impl<'a> RowView<'a> {
             .ok_or_else(|| corrupt("a value out of bounds"))
     }
 
-    /// All columns that the row has: values first, then NULLs, each by id.
+    /// Iterates over all stored columns: first the non-NULL columns, then the NULL columns, each in id order.
     pub fn cells(&self) -> impl Iterator<Item = Result<(ColumnId, Cell<'a>)>> + use<'a> {
         let this = *self;
         (0..this.len()).map(move |at| {
@@ -146,29 +148,32 @@ impl<'a> RowView<'a> {
     }
 }
 
-/// Finds a column in rows whose ids take one byte, as long as they have the same header and it is the same of their values.
+/// Precomputed offsets for locating one column in small-format rows (with one-byte ids). They apply to all
+/// rows that have the same header and store the column at the same position.
 #[derive(Clone, Copy)]
 pub(super) struct SmallCells {
     header: u64,
     id: u8,
-    /// Where in a row the id is, where it has been told where the column's value ends, and where the data begin. So short that adding
-    /// them to a place cannot overflow.
+    /// Offsets within a row: `id_at` is the column's id, `told_at` is just past the column's entry in the
+    /// offset array, and `data_at` is the start of the data. All are small enough that adding them to a
+    /// buffer offset cannot overflow.
     id_at: u32,
     told_at: u32,
     data_at: u32,
-    /// Of the end of the value before: none where there is none.
+    /// The mask applied to the previous value's end offset. It is zero for the first value, which starts at
+    /// offset 0.
     start_mask: u32,
 }
 
-/// The header of a row, as the high bytes of a number.
+/// Returns a row's header in the high bytes of a `u64`.
 #[inline(always)]
 fn header_of(row: &[u8]) -> Option<u64> {
-    // A row with a value is longer than this.
+    // Any row that contains a value is longer than eight bytes.
     Some(u64::from_le_bytes(*row.first_chunk::<8>()?) << (64 - 8 * HEADER_LEN))
 }
 
 impl SmallCells {
-    /// For rows like this one, and their `nth` value.
+    /// Computes the offsets of the `nth` value for rows that have the same header as `row`.
     #[inline(always)]
     pub(super) fn like(row: &[u8], id: u8, nth: usize) -> Option<SmallCells> {
         let header = header_of(row)?;
@@ -184,12 +189,14 @@ impl SmallCells {
             data_at: ends + 2 * values,
             start_mask: if nth == 0 { 0 } else { 0xffff },
         };
-        // These follow from the others; said here, they are not asked again for each row.
+        // These conditions follow from the others. Checking them here lets the compiler drop the per-row
+        // bounds checks.
         let is_within = cells.id_at < cells.told_at && cells.told_at >= 8;
         (version == VERSION && flags & FLAG_LARGE == 0 && nth < values && is_within).then_some(cells)
     }
 
-    /// Where the column's value lies in `data`, of the row from `start` to `end`. In a damaged row that may be backward.
+    /// Returns the byte range of the column's value in `data`, for the row at `start..end`. For a corrupt
+    /// row, the range's start may exceed its end.
     #[inline(always)]
     pub(super) fn find(&self, data: &[u8], start: u32, end: u32) -> Option<Range<usize>> {
         let start = start as usize;
@@ -197,7 +204,7 @@ impl SmallCells {
         if header_of(head)? != self.header || *head.get(self.id_at as usize)? != self.id {
             return None;
         }
-        // Its end, and that of the one before.
+        // Load the end offsets of this value and the previous value together.
         let both = u32::from_le_bytes(*head.last_chunk::<4>()?);
         let from = start + self.data_at as usize;
         let cell = from + (both & self.start_mask) as usize..from + (both >> 16) as usize;

@@ -4,7 +4,8 @@ use ilmenite_types::{Datum, TypeCode};
 use crate::index::{PREFIX, index_column, layout, row};
 use crate::values::*;
 
-/// As TiDB has them: an entry for each element, and one with NULL where there is no array.
+/// A multi-valued index has one entry per array element, and a single NULL entry for a NULL array, as in
+/// TiDB.
 #[test]
 fn a_row_has_an_entry_for_each_element_of_an_array() {
     let mut element = unsigned(TypeCode::LongLong);

@@ -24,7 +24,7 @@ pub(crate) fn index_column(id: i64, field_type: FieldType) -> IndexColumn {
     }
 }
 
-/// Of the version that TiDB's indexes have.
+/// Returns an index layout with the value version that TiDB uses for this kind of handle.
 pub(crate) fn layout(unique: bool, columns: Vec<IndexColumn>, handle: HandleLayout) -> IndexLayout {
     IndexLayout {
         table_id: TABLE,
@@ -105,7 +105,7 @@ fn plain_layout_golden() {
     );
     assert_eq!(decode(&unique, &[3], &e), (vec![Datum::Int(5)], Handle::Int(-2)));
 
-    // A NULL makes the entry of a unique index carry its handle.
+    // If a unique index entry contains a NULL, the handle is appended to its key.
     let e = entry(&unique, &row(&[]), HandleRef::Int(1));
     assert_eq!(key_hex(&e), "00038000000000000001");
     assert_eq!((&e.value[..], e.distinct), (&b"0"[..], false));
@@ -124,7 +124,7 @@ fn restored_strings_with_integer_handles_golden() {
     let unique = layout(true, one.clone(), HandleLayout::HIDDEN);
     let e = entry(&unique, &stored, HandleRef::Int(1));
     assert_eq!(key_hex(&e), "010041004200430000fd");
-    // tail of 8; a row of column 2 with "Abc"; the handle
+    // The value contains the tail length (8), restored data with column 2 = "Abc", and the handle.
     assert_eq!(
         hex::encode(&e.value),
         "088000010000000203004162630000000000000001"
@@ -142,7 +142,8 @@ fn restored_strings_with_integer_handles_golden() {
         (vec![Datum::text("Abc")], Handle::Int(1))
     );
 
-    // With one string to restore, all columns are there; a value shorter than ten bytes would be padded.
+    // If one string needs restored data, all index columns are stored. A value shorter than ten bytes would
+    // be padded.
     let both = layout(
         false,
         vec![index_column(3, int), index_column(2, text)],
@@ -172,7 +173,7 @@ fn varchar_bin_keeps_trailing_spaces() {
             hex::encode(&e.value)
         })
     };
-    // Version 0 has the string.
+    // Version 0 stores the whole string in the value.
     assert_eq!(
         values(false, 0),
         ["00800001000000020300612020", "0080000100000002010061"]
@@ -184,7 +185,7 @@ fn varchar_bin_keeps_trailing_spaces() {
             "08800001000000020100610000000000000001"
         ]
     );
-    // Version 1 has how many spaces there are, if there are any.
+    // Version 1 stores the number of trailing spaces, and only if there are any.
     assert_eq!(values(false, 1), ["007d0180000100000002010002", "30"]);
     assert_eq!(
         values(true, 1),
@@ -208,7 +209,8 @@ fn version_1_with_integer_handles_restores_what_keys_lack() {
         (4, int, Datum::Int(7)),
     ]);
     let e = entry(&l, &stored, HandleRef::Int(1));
-    // No spaces, the string whose case is lost, and nothing of the number.
+    // The restored data has a space count of 0 for the `_bin` string, the full case-insensitive string, and
+    // no entry for the integer.
     assert_eq!(hex::encode(&e.value), "007d01800002000000020301000300004162");
     let values = vec![Datum::text("a"), Datum::text("Ab"), Datum::Int(7)];
     assert_eq!(decode(&l, &[2, 3, 4], &e), (values, Handle::Int(1)));
@@ -241,7 +243,7 @@ fn clustered_key_golden() {
     let plain = layout(false, vec![index_column(3, int.clone())], clustered(key.clone()));
     let e = entry(&plain, &stored, handle.as_ref());
     assert_eq!(key_hex(&e), "038000000000000005016b00000000000000f8");
-    // version 1; a row in which column 1 (of the clustered key) has one trailing space
+    // The value is in version 1, and its restored data records one trailing space for clustered key column 1.
     assert_eq!(hex::encode(&e.value), "007d0180000100000001010001");
     assert_eq!(
         decode(&plain, &[1, 3], &e),
@@ -260,7 +262,7 @@ fn clustered_key_golden() {
         (vec![Datum::text("k "), Datum::Int(5)], handle.clone())
     );
 
-    // The clustered key's column is restored once, though it is in the index as well.
+    // A column that is in both the clustered key and the index appears only once in the restored data.
     let both = IndexLayout {
         columns: vec![index_column(1, text)],
         ..plain
@@ -268,7 +270,7 @@ fn clustered_key_golden() {
     let e = entry(&both, &stored, handle.as_ref());
     assert_eq!(hex::encode(&e.value), "007d0180000100000001010001");
 
-    // Nothing to restore: three bytes.
+    // Without restored data, the value is three bytes long.
     let key = vec![HandleColumn {
         id: 1,
         field_type: decimal(2, 0),
@@ -391,13 +393,13 @@ fn misuse_is_an_error() {
     assert!(IndexEncoder::new(&layout(true, vec![], HandleLayout::HIDDEN)).is_err());
 }
 
-/// A table of three columns, clustered by the first or not, with an index on the other two (and perhaps the first).
-/// Key and index may take prefixes of strings.
+/// A generated test case: a table of three columns, optionally clustered on the first, with an index on the
+/// other two and optionally the first. Both the key and the index may use string prefixes.
 #[derive(Debug, Clone)]
 struct Case {
     layout: IndexLayout,
     types: Vec<FieldType>,
-    /// Two rows.
+    /// The column values of two sample rows.
     rows: [Vec<Datum>; 2],
 }
 
@@ -451,7 +453,7 @@ fn any_case() -> impl Strategy<Value = Case> {
     )
 }
 
-/// The first `len` characters of a string, bytes of a binary one.
+/// Truncates a string to `len` characters (bytes, for a binary string).
 fn cut(value: &Datum, field_type: &FieldType, len: Option<usize>) -> Datum {
     match (value, len) {
         (Datum::Bytes(b), Some(len)) if field_type.is_binary_string() => {
@@ -479,7 +481,7 @@ impl Case {
         }
     }
 
-    /// The row as stored: without the key where the handle gives it back.
+    /// Encodes a sample row, omitting the key column if it can be recovered from the handle.
     fn stored(&self, which: usize) -> Vec<u8> {
         let given = match &self.layout.handle {
             HandleLayout::Int { .. } => false,
@@ -495,7 +497,7 @@ impl Case {
         entry(&self.layout, &self.stored(which), self.handle(which).as_ref())
     }
 
-    /// The indexed values of a row, prefixes cut.
+    /// Returns a row's indexed values, truncated to their prefix lengths.
     fn indexed(&self, which: usize) -> Vec<Datum> {
         self.layout
             .columns
@@ -504,7 +506,8 @@ impl Case {
             .collect()
     }
 
-    /// How much of the first column the entries of a clustered table have.
+    /// Returns the longest prefix of the first column that the index entries of a clustered table contain.
+    /// `None` means the whole column.
     fn longest_of_key(&self) -> Option<usize> {
         let HandleLayout::Common { columns } = &self.layout.handle else {
             return None;
@@ -564,7 +567,7 @@ proptest! {
         match by_values {
             Some(order) => prop_assert_eq!(a.key.cmp(&b.key), order),
             None if a.distinct => prop_assert_eq!(a.key, b.key),
-            // Equal values: the handle decides.
+            // Entries with equal values are distinguished by their handles.
             None => prop_assert!(a.key.cmp(&b.key) != Ordering::Equal || case.handle(0) == case.handle(1)),
         }
     }

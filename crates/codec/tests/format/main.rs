@@ -1,4 +1,4 @@
-//! The storage format as a whole: golden vectors, round trips, order, and damage.
+//! Tests of the storage format: golden vectors, round trips, key ordering and corrupt input.
 
 mod array;
 mod index;

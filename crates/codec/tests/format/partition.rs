@@ -9,7 +9,7 @@ use crate::index::{INDEX, TABLE, index_column, layout, row};
 pub(crate) const PLACES: [PartitionIn; 3] =
     [PartitionIn::Prefix, PartitionIn::Value, PartitionIn::KeyAndValue];
 
-/// As TiDB writes them. Against F204 of docs/faults.md.
+/// Global index entries record the partition id of their row, in the same format as TiDB.
 #[test]
 fn entries_of_all_partitions_say_which_one_it_is() {
     let int = FieldType::new(TypeCode::LongLong);
@@ -64,7 +64,7 @@ fn entries_of_all_partitions_say_which_one_it_is() {
     );
 }
 
-/// What a copy of the table has under other ids is what its own encoder writes.
+/// Rewriting an entry's partition id gives the same bytes as encoding the entry for the new partition.
 #[test]
 fn entries_can_be_renumbered() {
     let int = FieldType::new(TypeCode::LongLong);

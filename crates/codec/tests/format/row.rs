@@ -17,7 +17,8 @@ fn column(id: i64, field_type: FieldType) -> RowColumn {
     RowColumn::new(id, field_type)
 }
 
-/// With NULLs stored, as for columns that have a default.
+/// Returns a column with a default value for older rows. If the default is not NULL, the encoder stores NULLs
+/// explicitly.
 fn with_default(id: i64, field_type: FieldType, missing: Datum) -> RowColumn {
     RowColumn {
         missing,
@@ -43,7 +44,7 @@ fn decode(columns: &[RowColumn], row: &Bytes) -> Vec<Datum> {
     values
 }
 
-/// As a scan gives them.
+/// Packs encoded rows into a batch like the ones that scans return.
 fn stored(rows: &[&Bytes]) -> StoredRows {
     let (mut data, mut entries) = (Vec::new(), Vec::new());
     for row in rows {
@@ -69,7 +70,7 @@ fn a_column_is_read_wherever_each_row_has_it() {
     };
     let (mut data, mut entries, mut expected) = (Vec::new(), Vec::new(), Vec::new());
     for n in -20i64..20 {
-        // A NULL is left out, and the column behind it moves up.
+        // NULLs are omitted from the row, which shifts the position of the following column.
         let or_null = |every: i64| {
             if n % every == 0 {
                 Datum::Null
@@ -132,7 +133,7 @@ fn small_row_golden() {
         column(1, of(TypeCode::LongLong)),
         column(2, string(TypeCode::Varchar, "utf8mb4_bin")),
         with_default(3, of(TypeCode::Long), Datum::Int(0)),
-        // A NULL that reading gives anyway is left out.
+        // This column reads as NULL when it is absent, so its NULL is not stored.
         column(9, of(TypeCode::Long)),
     ];
     let values = [
@@ -143,7 +144,8 @@ fn small_row_golden() {
         Datum::Null,
     ];
     let row = encode(&columns, &values);
-    // version, flags, 3 values, 1 NULL; ids 1 2 4, NULL 3; ends 1 4 6; data
+    // The bytes are: version, flags, 3 values, 1 NULL, value ids 1 2 4, NULL id 3, end offsets 1 4 6, and the
+    // data.
     assert_eq!(hex::encode(&row), "80000300010001020403010004000600ff6162632c01");
     assert_eq!(decode(&columns, &row), values);
 }
@@ -217,7 +219,7 @@ fn large_row_golden() {
     let row = encode(&columns, &[Datum::Int(5), Datum::Null]);
     assert_eq!(hex::encode(&row), "80010100010001000000000100000100000005");
     assert_eq!(decode(&columns, &row), [Datum::Int(5), Datum::Null]);
-    // Small ids, but more data than two bytes count.
+    // The ids are small, but the data is too long for two-byte offsets.
     let columns = [column(1, of(TypeCode::Blob)), column(2, of(TypeCode::Long))];
     let values = [Datum::Bytes(vec![b'x'; 70_000].into()), Datum::Int(3)];
     let row = encode(&columns, &values);
@@ -314,7 +316,7 @@ fn columns_of_the_handle() {
         .unwrap()
         .encode(&pk, None)
         .unwrap();
-    // The string, whose trailing space the handle has lost, is in the row.
+    // The string column is also stored in the row, because the handle drops its trailing space.
     let columns: Vec<_> = key_columns
         .iter()
         .map(|c| column(c.id, c.field_type.clone()))
@@ -351,7 +353,7 @@ fn strings_are_slices_of_the_row() {
     assert!(row.as_ptr_range().contains(&text.as_ptr()));
 }
 
-/// A row of columns of any types, by ids that may need a large row.
+/// Generates a row with arbitrary column types. Some cases use column ids that require the large row format.
 fn any_row() -> impl Strategy<Value = (Vec<RowColumn>, Vec<Datum>)> {
     let mut types = indexable();
     types.push(of(TypeCode::Json));
@@ -382,12 +384,12 @@ proptest! {
         let zone = TimeZone::get("America/New_York").unwrap();
         let mut row = Vec::new();
         let mut encoder = RowEncoder::new(&columns).unwrap();
-        // A time that the clocks of the zone skip cannot be stored.
+        // A local time that falls in a daylight saving gap cannot be stored.
         if encoder.encode(&values, Some(&zone), &mut row).is_err() {
             return Ok(());
         }
         let row = Bytes::from(row);
-        // All columns, then one alone.
+        // Decode all columns, and then a single column.
         let decoder = RowDecoder::new(&columns, &HandleLayout::HIDDEN).unwrap();
         let mut back = Vec::new();
         decoder.decode(&row, HANDLE, Some(&zone), &mut back).unwrap();
@@ -399,7 +401,7 @@ proptest! {
         prop_assert_eq!(&single[0], &values[i]);
         let view = RowView::new(&row).unwrap();
         prop_assert_eq!(view.cells().count(), view.len());
-        // Column by column, of several rows.
+        // Decode several rows column by column, using the vectorized decoder.
         let rows = stored(&[&row, &row, &row]);
         for (at, value) in values.iter().enumerate() {
             let read = decoder.column(at, &rows, &[0, 2], &zone).unwrap();

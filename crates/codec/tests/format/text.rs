@@ -36,7 +36,8 @@ fn numbers_as_mysql_prints_them() {
     assert_eq!(format_float(16777216.0), "16777200");
     assert_eq!(format_float(2.71825), "2.71825");
     assert_eq!(format_float(1e20), "1e20");
-    // Within an expression there is room for 22 characters, and in results for all digits.
+    // A double converted to a string in an expression is limited to 22 characters, but a result set shows all
+    // digits.
     assert_eq!(format_double(1e-14 / 3.0), "3.3333333333333332e-15");
     assert_eq!(
         shown(&Datum::Double(1e-14 / 3.0), &of(TypeCode::Double)),
@@ -45,7 +46,7 @@ fn numbers_as_mysql_prints_them() {
     assert_eq!(format_double_within(-2.5, 3), ("-2".to_owned(), true));
     assert_eq!(format_double_within(1.0 / 3.0, 4), ("0.33".to_owned(), true));
     assert!(!format_double_within(1e100, 3).1);
-    // Halfway between two of as many digits, the even one.
+    // If two shortest representations are equally close, the one with an even last digit is chosen.
     assert_eq!(format_double(1_167_185_573_305_522.2), "1167185573305522.2");
     let mut fixed = of(TypeCode::Double);
     fixed.decimal = 2;
@@ -173,7 +174,8 @@ proptest! {
         (field_type, value) in proptest::sample::select(indexable())
             .prop_flat_map(|ft| (Just(ft.clone()), value_of(&ft)))
     ) {
-        // Floats print six digits only, and sets with an empty name or strings at their limits have tests of their own.
+        // FLOAT does not round-trip, because it prints only six digits. Sets with an empty member name and
+        // maximum-length strings are tested separately.
         prop_assume!(field_type.tp != TypeCode::Float);
         let text = value.to_text(&field_type).unwrap();
         prop_assert_eq!(Datum::parse_text(&text, &field_type, DateFlags::ZEROS).unwrap(), value);

@@ -1,4 +1,4 @@
-//! Column types and values of them, for property tests.
+//! Column types and value generators for property tests.
 
 use ilmenite_types::{
     Collation, DateFlags, Datum, Decimal, Duration, FieldFlags, FieldType, Json, Time, TimeKind, TypeCode,
@@ -39,7 +39,7 @@ pub(crate) fn members(tp: TypeCode) -> FieldType {
     ft
 }
 
-/// All types a table can have, JSON (which no index takes) aside.
+/// Returns a sample of every column type except JSON, which cannot be indexed.
 pub(crate) fn indexable() -> Vec<FieldType> {
     use TypeCode::*;
     let mut bit = of(Bit);
@@ -76,7 +76,7 @@ pub(crate) fn indexable() -> Vec<FieldType> {
     ]
 }
 
-/// A value of a type, never NULL.
+/// Generates a non-NULL value of the given type.
 pub(crate) fn value_of(ft: &FieldType) -> BoxedStrategy<Datum> {
     let (min, max) = ft.integer_range();
     match ft.tp {
@@ -141,7 +141,7 @@ pub(crate) fn value_of(ft: &FieldType) -> BoxedStrategy<Datum> {
         _ if ft.is_binary_string() => proptest::collection::vec(0u8..4, 0..20)
             .prop_map(|b| Datum::Bytes(b.into()))
             .boxed(),
-        // CHAR has no trailing spaces once stored.
+        // Stored CHAR values have no trailing spaces.
         TypeCode::String => "[aAbéß😀]{0,10}".prop_map(Datum::text).boxed(),
         _ => prop_oneof!["[aAb ]{0,4}", "[aAbéß€😀 ]{0,20}"]
             .prop_map(Datum::text)
@@ -149,7 +149,7 @@ pub(crate) fn value_of(ft: &FieldType) -> BoxedStrategy<Datum> {
     }
 }
 
-/// A value of a type, or NULL.
+/// Generates a value of the given type, or NULL.
 pub(crate) fn nullable(ft: &FieldType) -> BoxedStrategy<Datum> {
     prop_oneof![1 => Just(Datum::Null), 5 => value_of(ft)].boxed()
 }
